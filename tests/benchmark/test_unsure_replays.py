@@ -178,6 +178,8 @@ def test_milliseconds_are_no_zone(replay, header, form, mark):
         (["% name, toy", "1,2,5", "2,3,4", "3,1,6"], "from=1,to=2"),
         (["% friends", "% directed", "ann bob", "% more", "bob cy", "cy ann"], "from=1,to=2"),
         (["% name, toy", "% kind, directed", "ann,bob", "bob,cy", "cy,ann"], "from=1,to=2"),
+        (["%% name, toy", "ann,bob", "%% part, two", "bob,cy", "cy,ann"], "from=1,to=2"),
+        (["% from,to", "1,2", "%7,8", "2,3", "3,1"], "from=1,to=2"),
     ],
 )
 def test_comments_of_a_list_are_not_paid(replay, lines, columns, mark):
@@ -186,8 +188,36 @@ def test_comments_of_a_list_are_not_paid(replay, lines, columns, mark):
     assert (read.transfers, read.left_out) == (3, 0)
 
 
-def test_names_may_begin_like_comments(replay):
-    assert replay("#1,#2,5", "#2,#3,4", "#3,#1,6", columns="from=1,to=2,amount=3").transfers == 3
+@pytest.mark.parametrize(
+    ("lines", "columns"),
+    [
+        (["#1,#2,5", "#2,#3,4", "#3,#1,6"], "from=1,to=2,amount=3"),
+        (["memo,from,to", "# 1,ann,bob", "# 2,bob,cy", "x,cy,ann"], ""),
+        (["from,to", "% Arabica,bob", "# 12,cy", "bob,cy"], ""),
+        (["#7,ann,bob,5", "2,bob,cy,6", "#8,cy,ann,7"], "from=2,to=3,amount=4"),
+    ],
+)
+def test_rows_may_begin_like_comments(replay, lines, columns):
+    assert replay(*lines, columns=columns).transfers == 3
+
+
+@pytest.mark.parametrize(
+    ("lines", "columns", "hours"),
+    [
+        (["#,a,b,c,hour", "1,1,2,5,1", "2,2,3,6,2", "3,3,1,7,3"], "from=2,to=3,amount=4,time=5", 2),
+        (["# a,b,c,day", "1,2,5,1", "2,3,6,2", "3,1,7,3"], "from=1,to=2,amount=3,time=4", 48),
+        (["# a b c day", "1 2 5 1", "2 3 6 2", "3 1 7 3"], "from=1,to=2,amount=3,time=4", 48),
+    ],
+)
+def test_header_that_begins_like_a_comment_gives_the_unit_of_time(replay, lines, columns, hours):
+    assert replay(*lines, columns=columns).length_s == hours * 3_600
+
+
+@pytest.mark.parametrize("columns", ["", "from=1,to=2"])
+def test_size_of_a_matrix_is_not_paid(replay, columns):
+    banner = "%%MatrixMarket matrix coordinate integer general"
+    read = replay(banner, "3 4 3", "1 2 5", "2 3 6", "3 1 7", columns=columns)
+    assert (read.transfers, read.left_out) == (3, 0)
 
 
 @pytest.mark.parametrize(

@@ -182,3 +182,16 @@ def test_faulty_graph_is_known_without_its_name(old, new, fact):
 def test_refusal_names_the_real_format_whatever_the_name(text, facts, name):
     with pytest.raises(HmetisError, match=facts):
         parse(text.encode(), name)
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "fact"),
+    [
+        ("5 4 1\n2 1 2\n1 2 3\n3 3 4\n1 1 4\n", 5, "5"),
+        ("4 5\n1 2 3\n2 3 4\n3 4 5\n1 4 5\n1 2 5\n", 6, "more lines"),
+        ("# my nets\n3 4\n1 2\n2 3\n3 4\n", 1, "'#'"),
+    ],
+)
+def test_slip_keeps_its_error_beside_the_guess_of_a_list_of_edges(text, line, fact):
+    with pytest.raises(HmetisError, match=f"a.hgr:{line}: .*{fact}.*list of edges"):
+        parse(text.encode(), "a.hgr")

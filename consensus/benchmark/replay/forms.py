@@ -22,7 +22,7 @@ from numpy.typing import NDArray
 from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.replay.cells import Block, Cells, Flags, IntArray, packed
 from consensus.benchmark.replay.names import NO_ACCOUNT, Accounts, Names, Spellings, too_many_accounts_error
-from consensus.benchmark.replay.table import Table, looks_like_comment
+from consensus.benchmark.replay.table import Table, looks_like_comment, mark_stands_alone
 from consensus.benchmark.replay.times import Times, is_date, parse_time_of_day
 from consensus.benchmark.replay.transfers import RECORD
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
@@ -165,7 +165,8 @@ class OwnFormatParser:
 class ForeignFormatParser:
     """Skips rows that are not transfers. ``reversed`` counts the deposits (see ``DEPOSIT_TYPES``).
 
-    ``is_list_of_numbers`` says that no row begins with a name, so that ``#7`` begins a comment.
+    ``is_list`` says that rows begin with an account, and that any header is a comment. Then ``# 7`` begins a
+    comment. ``is_list_of_numbers`` adds that no row begins with a name, so that ``#7`` begins one too.
     """
 
     def __init__(
@@ -175,8 +176,10 @@ class ForeignFormatParser:
         times: Times,
         *,
         counts_zeros: bool = False,
+        is_list: bool = False,
         is_list_of_numbers: bool = False,
     ) -> None:
+        self._is_list = is_list
         self._is_list_of_numbers = is_list_of_numbers
         self._counts_zeros = counts_zeros
         self._table = table
@@ -251,9 +254,12 @@ class ForeignFormatParser:
         is_marked = np.isin(heads & np.uint64(0xFF), (ord("#"), ord("%")))
         if self._is_list_of_numbers:
             return is_marked
-        # A name may begin with the mark too, as #1001 does.
-        mark_stands_alone = np.isin(heads >> np.uint64(8) & np.uint64(0xFF), (0, ord(" ")))
-        is_comment: Flags = is_marked & (mark_stands_alone | (block.widths != len(self._table.names)))
+        is_comment: Flags = is_marked & (block.widths != len(self._table.names))
+        if self._is_list:
+            # A name may begin with the mark too, as #1001 does.
+            second_bytes = heads >> np.uint64(8) & np.uint64(0xFF)
+            for row in np.flatnonzero(is_marked & np.isin(second_bytes, list(b"\0 #%"))).tolist():
+                is_comment[row] |= mark_stands_alone(block.row(row)[0])
         return is_comment
 
     def _parse_amounts(self, block: Block) -> tuple[IntArray, IntArray, Flags]:

@@ -88,8 +88,10 @@ def _is_header(words: list[str], width: int, user_mapping: Mapping[str, str]) ->
     if len(words) != width or any(re.fullmatch(_NUMBER, word) for word in words):
         return False
     found = find_columns(words, user_mapping)
-    if all(user_mapping.get(field, "").isdecimal() for field in found) and len(find_columns(words, {})) < 2:
-        return False  # the numbers of columns fit any comment
+    has_only_numbers = all(user_mapping.get(field, "").isdecimal() for field in found)
+    # The numbers of columns fit any comment. But the name of a column of times may give their unit.
+    if has_only_numbers and "time" not in found and len(find_columns(words, {})) < 2:
+        return False
     # A sentence such as "from users to films" has these words, too.
     return {"from", "to"} <= found.keys() and (
         2 * len(found) > width or abs(found["to"] - found["from"]) == 1

@@ -106,11 +106,11 @@ def find_table(
     has_only_numbers = bool(user_mapping) and all(map(str.isdecimal, user_mapping.values()))
     for separator, lines_before, line_number, row in _possible_headers(lines):
         names = unique_names(row[:COLUMNS_MAX])
-        if has_only_numbers and _is_comment(row, lines) and len(find_columns(names, {})) < 2:
-            continue  # the numbers of columns fit any comment
         table = Table(
             separator, line_number, names, find_columns(names, user_mapping), kind=find_type_column(names)
         )
+        if has_only_numbers and _is_comment(row, lines) and not _may_belong_to_table(table, lines):
+            continue  # the numbers of columns fit any comment
         if _is_transfer(table, row, lines, user_mapping):  # so only the user's numbers say which is which
             numbers = _column_numbers(names)
             table = Table(separator, lines_before, numbers, find_columns(numbers, user_mapping))
@@ -285,12 +285,22 @@ def looks_like_comment(row: Sequence[str]) -> bool:
 
 
 def _is_comment(row: Sequence[str], lines: Sequence[str]) -> bool:
-    """Whether it surely is one. A row may also begin with a name such as ``#1001``."""
+    """Whether it begins as one. A row may also begin with a name such as ``#1001``."""
     if not looks_like_comment(row):
         return False
     starts = [line.lstrip()[0] for line in lines[:HEADER_LINES] if not looks_like_comment([line])]
-    mark_stands_alone = not row or not row[0].strip().lstrip("#%")[:1].strip()
-    return mark_stands_alone or (bool(starts) and all(map(str.isdecimal, starts)))
+    return not row or mark_stands_alone(row[0]) or (bool(starts) and all(map(str.isdecimal, starts)))
+
+
+def mark_stands_alone(cell: str) -> bool:
+    """True for ``# note`` and ``## note``, but not for ``#1001``."""
+    return not cell.strip().lstrip("#%")[:1].strip()
+
+
+def _may_belong_to_table(table: Table, lines: Sequence[str]) -> bool:
+    """Whether the supposed header has known names of columns, or is as wide as a row below it."""
+    widths = set(map(len, _data_rows(table, lines)))
+    return len(find_columns(table.names, {})) >= 2 or not widths or len(table.names) in widths
 
 
 def _is_value(cell: str) -> bool:

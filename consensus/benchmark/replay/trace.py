@@ -185,6 +185,8 @@ def prepare(
                     raise
                 cause = f"is a graph in the format {graph_format}; convert it to a list with one edge a line"
                 raise LoadError(f"replay: {path} {cause}") from error
+            if graph_format == graph_formats.MATRIX_MARKET:
+                _blank_size_of_matrix(sample_lines)
             plan = _make_plan(path, table, sample_lines, reading)
             with closing(Writer(Path(folder) / "rows", plan.steps_s)) as writer:
                 blocks = _read_blocks(
@@ -205,6 +207,14 @@ def prepare(
             raise LoadError(f"replay: {path} {error}") from error
         except (*DECOMPRESSION_ERRORS, csv.Error) as error:
             raise LoadError(f"replay: {path} cannot be read: {error}") from error
+
+
+def _blank_size_of_matrix(lines: list[str]) -> None:
+    """In Matrix Market, the first numbers count rows, columns and entries, so they are no transfer."""
+    for index, line in enumerate(lines):
+        if line.lstrip()[:1].isdecimal():
+            lines[index] = "\n"
+            return
 
 
 class _Plan(NamedTuple):
@@ -270,13 +280,16 @@ def _make_plan(path: str, table: Table, lines: Sequence[str], reading: ParseOpti
         time_format = "days"
     time_parser = times.Times(time_format or "seconds", number_parser, reading.zones)
     first_cells = [row[0].strip() for row in rows if not looks_like_comment(row)]
-    is_list_of_numbers = not table.has_header and bool(first_cells) and all(map(str.isdecimal, first_cells))
+    has_plain_header = table.has_header and not looks_like_comment(table.names)
+    begins_with_account = 0 in (table.columns["from"], table.columns["to"])
+    is_list = begins_with_account and not has_plain_header and bool(first_cells)
     parser = ForeignFormatParser(
         table,
         number_parser,
         time_parser,
         counts_zeros=reading.counts_zeros,
-        is_list_of_numbers=is_list_of_numbers,
+        is_list=is_list,
+        is_list_of_numbers=is_list and all(map(str.isdecimal, first_cells)),
     )
     is_guessed = not (table.has_header or reading.columns or reading.times) and "amount" not in table.columns
     first_time = time_parser.read(time_cells[0]) if is_guessed and time_cells else 0

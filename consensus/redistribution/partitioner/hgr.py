@@ -45,6 +45,7 @@ CHUNK: Final = 8 << 20
 GRAPH_SUFFIXES: Final = (".graph", ".metis")
 GZIP_MAGIC: Final = b"\x1f\x8b"
 _LIST_OF_EDGES: Final = "a list of edges"
+_ADVICE: Final = "convert it to a METIS graph or an hMETIS hypergraph"
 _SAMPLE_LINES: Final = 30
 _COMMENT: Final = re.compile(rb"^[ \t]*%[^\n]*", re.MULTILINE)
 _BLANKED_COMMENT: Final = b"\f"
@@ -114,8 +115,11 @@ def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> ParsedHype
     text = _without_comments(text)
     try:
         rows = _parse_rows(text, name)
-    except HmetisError:
-        if other_format := _format_with_words(start):
+    except HmetisError as error:
+        other_format = _format_with_words(start)
+        if other_format == _LIST_OF_EDGES:
+            _refuse_possible_edges(error, name)
+        if other_format:
             _refuse_format(name, other_format)
         raise
     plain_name = name.lower().removesuffix(".gz")
@@ -134,7 +138,7 @@ def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> ParsedHype
         if not may_be_graph or (uses_last_vertex and not is_square):
             return hypergraph
         if _is_list_of_edges(rows):
-            _refuse_format(name, _LIST_OF_EDGES)
+            _refuse_possible_edges(graph_error, name)
         _refuse_as_graph(graph_error, name)
     # With as many edges as vertices, both readings make sense, and only the name can tell.
     if not is_named_graph and rows.numbers[0] == rows.numbers[1]:
@@ -183,10 +187,11 @@ def _refuse_numbers(
     may_be_graph: bool,
 ) -> NoReturn:
     """Give the error of the format that the numbers show. ``may_be_graph`` decides only if they do not."""
+    shows_graph = _shows_graph(rows, text)
+    is_graph = may_be_graph if shows_graph is None else shows_graph
     if _is_list_of_edges(rows):
-        _refuse_format(name, _LIST_OF_EDGES)
-    is_graph = _shows_graph(rows, text)
-    if may_be_graph if is_graph is None else is_graph:
+        _refuse_possible_edges(as_graph if is_graph else as_hypergraph, name)
+    if is_graph:
         _refuse_as_graph(as_graph, name)
     raise as_hypergraph
 
@@ -235,8 +240,13 @@ def _refuse_as_graph(error: HmetisError, name: str) -> NoReturn:
     _fail(name, error.line, error.cause if is_named else f"{error.cause} (read as a METIS graph)")
 
 
+def _refuse_possible_edges(error: HmetisError, name: str) -> NoReturn:
+    """A file with one slip can look like a list of edges, so its error stays beside that guess."""
+    _fail(name, error.line, f"{error.cause}; if it is {_LIST_OF_EDGES}, {_ADVICE}")
+
+
 def _refuse_format(name: str, description: str) -> NoReturn:
-    _fail(name, 0, f"it is {description}; convert it to a METIS graph or an hMETIS hypergraph")
+    _fail(name, 0, f"it is {description}; {_ADVICE}")
 
 
 def _parse_hypergraph(rows: _Rows, name: str) -> ParsedHypergraph:
