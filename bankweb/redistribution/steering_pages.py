@@ -109,6 +109,8 @@ async def move_effect(request: HttpRequest) -> HttpResponse:
     if not form.is_valid():
         return render(request, "partials/move_effect.html", {"error": form.first_error()})
     ranges, wanted = form.cleaned_data["accounts"], form.cleaned_data["to"]
+    if str(wanted) == request.POST.get("proposed"):  # the last answer chose it, not the user
+        wanted = None
     transactions, before_pct, effects = await _effects(ranges)
     context = {"transactions": transactions, "before_pct": before_pct, "effects": effects}
     if effects:
@@ -121,6 +123,7 @@ async def move_effect(request: HttpRequest) -> HttpResponse:
         }
         context |= {
             "chosen": chosen,
+            "is_proposed": chosen.cluster != wanted,
             "is_automatic": (await records.trigger()).on,
             "snippets": post_snippets(
                 request, "api-move", {name: part for name, part in body.items() if part}

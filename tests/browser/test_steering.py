@@ -75,6 +75,8 @@ def test_a_range_a_group_and_an_account_are_picked_and_moved(visitor: Visitor, a
     expect(card).to_contain_text(
         re.compile(r"0\.0 % → [1-9]\.\d %.*may move these 3 accounts again", re.DOTALL)
     )
+    expect(card.locator(".move-effect")).to_have_role("status")
+    expect(page.locator(".map-surface")).to_have_accessible_name(re.compile("Shift"))
     predicted = re.findall(r"[\d.]+", card.locator("b").inner_text())[1]
     assert """'{"ranges": [[1, 3]], "to": 2}'""" in copied(card)
     assert serious_violations(page, axe) == []
@@ -85,14 +87,18 @@ def test_a_range_a_group_and_an_account_are_picked_and_moved(visitor: Visitor, a
     assert run["predicted"]["cross_shard_pct"] == pytest.approx(float(predicted), abs=0.5)
 
     click_dot(page, 75)
+    expect(card.locator(".move-effect")).to_be_empty()
     card.get_by_text("Move…").click()
     accounts.fill("75, 500")
     expect(card).to_contain_text("The bank has accounts 1 to 120.")
     click(card, "Its group of 10")
     expect(accounts).to_have_value("71-80")
     card.get_by_role("combobox").select_option("1")
-    click(card, "Move now")
+    addresses: list[str] = []
+    page.on("request", lambda request: addresses.append(request.url))
+    card.get_by_role("button", name="Move now").evaluate("(button) => { button.click(); button.click(); }")
     expect_caption(page, "10 accounts moved to cluster 1")
+    assert sum(address.endswith("/shards/move/") for address in addresses) == 1
     assert expect_dots(page, owners(visitor))[70:80] == [1] * 10
     api_post(visitor, "/api/redistributions/move/", accounts=[100], to=1)
     assert expect_dots(page, lambda: [*owners(visitor)[:99], 1, *[2] * 20])[70] == 1, "the result gives way"
@@ -123,6 +129,7 @@ def test_a_cluster_is_added_filled_drained_and_rejoined(visitor: Visitor, axe: s
     assert "/api/clusters/ " in copied(menu)
     click(menu, "Add it")
     expect_caption(page, "Cluster 3 owns no account")
+    expect(page.locator(".map-surface")).to_be_focused()
     expect(stage.locator("#node-3")).to_be_attached()  # the drawer is fetched after the node is drawn
     stage.locator("[data-node='3']").click()
     expect(stage.locator("#node-3")).to_be_visible()
@@ -130,13 +137,20 @@ def test_a_cluster_is_added_filled_drained_and_rejoined(visitor: Visitor, axe: s
 
     click(page, "Plan to fill it: cluster 3")
     expect_caption(page, "40 accounts will move to cluster 3, in whole groups")
+    expect(page.locator(".map-surface")).to_be_focused()
     click(page, "Move them")
     expect_caption(page, "40 accounts moved to cluster 3")
     assert expect_dots(page, owners(visitor)).count(3) == 40
 
+    page.route("**/api/map/now/", lambda route: route.fulfill(json={}), times=1)
+    page.route("**/shards/clusters/2/", lambda route: route.fulfill(status=204), times=1)
+    click(page, "Cluster 2")
+    expect(page.get_by_text("The map is not up to date")).to_be_visible()
+    expect(menu).to_be_hidden()  # without a new menu, the last one must not open
     click(page, "Cluster 1")
     assert "/api/clusters/1/drain/" in copied(menu)
     assert serious_violations(page, axe) == []
+    expect(page.get_by_text("The map is not up to date")).to_be_hidden()
     click(menu, "Drain")
     expect_caption(page, "Cluster 1 is drained")
     assert 1 not in expect_dots(page, owners(visitor))
@@ -148,6 +162,7 @@ def test_a_cluster_is_added_filled_drained_and_rejoined(visitor: Visitor, axe: s
     api_post(visitor, "/api/nodes/1/kill/")
     expect(page.locator("[data-checks-chip]")).to_contain_text("no account affected")
     expect_caption(stage, "It is drained, so no account is affected")
+    expect_caption(page, "It is drained, so no account is affected")
     visitor.heal()
 
     click(page, "Cluster 1")
@@ -156,4 +171,6 @@ def test_a_cluster_is_added_filled_drained_and_rejoined(visitor: Visitor, axe: s
     click(page, "Cluster 1")
     click(menu, "Plan to fill it")
     expect_caption(page, "will move to cluster 1")
+    click(page, "Live map")
+    expect(page.get_by_role("button", name="Options", exact=True)).to_be_visible()
     assert page.evaluate("window.isSamePage")

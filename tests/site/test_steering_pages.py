@@ -35,6 +35,15 @@ async def test_typed_ranges_move_and_lead_to_their_flight(site_of, nodes):  # no
     assert sorted(nodes.moved) == [7, 9, 10, 11, 62, 63]
 
 
+async def test_a_proposed_cluster_does_not_pass_for_the_choice_of_the_user(site_of, nodes):  # noqa: F811
+    async def preview(**fields):
+        text = (await site_of.form("/shards/move/effect/", accounts="1", **fields)).text
+        return re.findall(r"selected>cluster (\d)", text), re.findall(r'"proposed" value="(\d)"', text)
+
+    assert await preview(to=3, proposed=3) == (["2"], ["2"])
+    assert await preview(to=3, proposed=2) == await preview(to=3) == (["3"], [])
+
+
 async def test_a_drained_cluster_is_offered_no_account_until_it_rejoins(site_of, nodes):  # noqa: F811
     async def offered():
         return re.findall(r'<option value="(\d)"', await effect(site_of, "1"))

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { dotsIn, groupOf, textOf } from "../../static/js/map/pick.js";
+import { dotsIn, groupLabel, groupOf, textOf } from "../../static/js/map/pick.js";
 import { clustersToFill, drainedIn, figuresOf } from "../../static/js/map/story.js";
 
 test("a group is written as ranges, and read back as its dots", () => {
@@ -10,6 +10,7 @@ test("a group is written as ranges, and read back as its dots", () => {
   assert.deepEqual(dotsIn(picture, "1-3, 8"), [0, 1, 2, 4]);
   assert.deepEqual(dotsIn(picture, "9 – 4"), [3, 4, 5]);
   assert.deepEqual(groupOf(picture, 3), []);
+  assert.equal(groupLabel({ per_dot: 5 }, 4), "4 of its group");
 });
 
 test("only an active cluster far below its share is offered a plan that fills it", () => {

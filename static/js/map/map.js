@@ -48,7 +48,8 @@ export class MapView {
     this.card.update();
     const owned = picture.clusters.map((cluster, index) => `cluster ${cluster} ${scene.small?.includes(cluster) ? "is drained" : `owns ${count(sizes[index])}`}`).join(", ");
     const crossed = ties.length ? ` Of ${count(ties.length)} transfers, ${count(crossing(ties, owners))} cross clusters.` : "";
-    attribute(this.picture.surface, "aria-label", `Map of ${count(picture.accounts)} accounts: ${owned}.${crossed} Arrow keys choose an account, Enter zooms.`);
+    const range = find("[data-move]", this.card.element) ? " Shift with left or right picks a range." : "";
+    attribute(this.picture.surface, "aria-label", `Map of ${count(picture.accounts)} accounts: ${owned}.${crossed} Arrow keys choose an account, Enter zooms.${range}`);
   }
 
   #showFigure(element, figure, meter) {

@@ -1,5 +1,7 @@
 /** The accounts that a visitor has picked, as they are typed: "21, 30-40". The site reads the same text. */
 
+import { count } from "../base/format.js";
+
 /** Ascending accounts as text. Neighbours become ranges. */
 export function textOf(accounts) {
   const ranges = [];
@@ -23,3 +25,7 @@ export function dotsIn({ dots }, text) {
 export function groupOf({ dots, groups }, dot) {
   return groups?.[dot] >= 0 ? dots.filter((_, other) => groups[other] === groups[dot]) : [];
 }
+
+/** Where the dots are a sample, the map knows only a part of each group. */
+export const groupLabel = (picture, size) =>
+  picture.per_dot > 1 ? `${count(size)} of its group` : `Its group of ${count(size)}`;

@@ -27,6 +27,8 @@ const PARTNERS_MAX = 100_000;
 /** The picture of the present traffic costs the site much more than its figures do. */
 const PICTURE_MS = 15_000;
 
+const isPlanOrResult = (run) => isOver(run) || run?.status === "planned";
+
 /** The buttons for a redistribution, or for none. */
 function buttonsFor(run, now) {
   if (!run) return ["terms", "plan", "redistribute", now?.few && "few"];
@@ -71,6 +73,8 @@ export class LiveMap extends EventTarget {
     });
     actions.save = () => this.#save().catch((error) => toast(`Not saved: ${error.message}`, "bad"));
     actions.again = () => this.map.open(this.tale, { state: this.map.player.beats[0].kind, plays: true });
+    const resume = actions.live;
+    actions.live = () => (store.held || this.isPlanPage ? resume() : this.#leaveRun());
     this.form.addEventListener("submit", (event) => this.#onCommand(event));
     this.sightings = new Sightings();
     store.onEvents((events) => this.sightings.note(events, store.head));
@@ -90,6 +94,19 @@ export class LiveMap extends EventTarget {
     return this.tale.run ? POLL_MS : REST_POLL_MS;
   }
 
+  /** From a plan or a result to the map of the present. */
+  #leaveRun() {
+    if (!isPlanOrResult(this.tale.run)) return;
+    this.#focusMap();
+    this.polling = this.polling.then(() => this.#turnTo(""));
+    this.pollInTurn();
+  }
+
+  /** For when the control that has the focus is about to disappear. */
+  #focusMap() {
+    this.map.view.picture.surface.focus({ preventScroll: true });
+  }
+
   /** The index of the beat at which the page opens. */
   #home() {
     return this.tale.run ? this.map.player.beats.length - 1 : 0;
@@ -103,6 +120,7 @@ export class LiveMap extends EventTarget {
     this.now = now;
     const clusters = this.#clustersOf(now);
     if (isOver(before) && this.hasPolled) {
+      text(this.map.player.parts.note, "");
       const isSame = String(clusters.drained) === String(this.tale.drained);
       Object.assign(this.tale, clusters);
       if (isSame) this.#showButtons();
@@ -130,16 +148,19 @@ export class LiveMap extends EventTarget {
   }
 
   /** The Shards page follows each new redistribution. It shows a plan or a result until the bank changes again. */
-  #keepUp({ redistribution, states, adding }) {
+  #keepUp(now) {
+    const { redistribution, states, adding } = now;
     const { run } = this.tale;
     const active = redistribution?.id;
     if (this.begun) this.#turnTo(this.begun);
     else if (active && active !== this.key) this.#turnTo(active);
-    else if (!active && (isOver(run) || run?.status === "planned")) {
+    else if (!active && isPlanOrResult(run)) {
       const { inc, moves } = this.store.head;
       const bank = JSON.stringify([inc, states.map((state) => state === "active"), Boolean(adding)]);
       const haveOthersMoved = moves.some(({ plan, ts }) => plan !== this.key && ts > 1_000 * Date.parse(run.ended ?? run.created));
-      if (haveOthersMoved || bank !== (this.restingBank ??= bank)) this.#turnTo("");
+      const { drained, down } = this.#clustersOf(now);
+      const hasDrainedStopped = down.some((cluster) => drained.includes(cluster) && !this.tale.down?.includes(cluster));
+      if (haveOthersMoved || hasDrainedStopped || bank !== (this.restingBank ??= bank)) this.#turnTo("");
     }
   }
 
@@ -264,6 +285,7 @@ export class LiveMap extends EventTarget {
     const seen = this.sightings.bestOf(this.key);
     const followed = run && ["move", "result"].includes(this.map.state)
       && (seen ? `/?follow=${followWordOfMove(seen)}` : this.#stageAddress(isTracedMove) || this.#stageAddress(() => true));
+    if (!this.isPlanPage && (isOver(run) || names.includes("apply"))) names.push("live");
     if (followed) names.push("follow");
     if (this.map.state === "groups") names.push("by-hand");
     const isAtHome = !this.store.held && !this.isSending && this.map.player.index === this.#home() && (!run || isOver(run));
@@ -316,8 +338,10 @@ export class LiveMap extends EventTarget {
     if (this.isPlanPage) return;
     event.preventDefault();
     event.stopPropagation();
+    if (this.isSending) return;
     const { target: form, submitter } = event;
     form.closest("[popover]")?.hidePopover();
+    if (!form.closest(".map-card")) this.#focusMap();
     // The polls report on a form that takes long.
     this.isSending = form.dataset.steers !== "slowly";
     attribute(this.form, "data-under-way", "");
@@ -329,7 +353,7 @@ export class LiveMap extends EventTarget {
       await this.polling;
       this.store.resume();
       if (redistribution) {
-        if (form.closest(".map-card")) this.map.view.picture.surface.focus({ preventScroll: true });
+        if (form.closest(".map-card")) this.#focusMap();
         this.map.view.card.choose(0);
         Object.assign(this, { begun: redistribution, wanted: { plays: true } });
       }

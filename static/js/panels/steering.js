@@ -4,10 +4,9 @@
  */
 
 import { attribute, find, findAll, make, show, text } from "../base/dom.js";
-import { count } from "../base/format.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { dotNear } from "../map/dots.js";
-import { dotsIn, groupOf, textOf } from "../map/pick.js";
+import { dotsIn, groupLabel, groupOf, textOf } from "../map/pick.js";
 import { clustersToFill } from "../map/story.js";
 
 const GAP_PX = 8;
@@ -47,7 +46,8 @@ export class MoveForm {
     if (!account) this.details.open = false;
     this.group = account ? groupOf(picture.scene.picture, dotNear(picture.scene.picture, account)) : [];
     show(this.groupButton, this.group.length > 1);
-    text(this.groupButton, `Its group of ${count(this.group.length)}`);
+    if (account) text(this.groupButton, groupLabel(picture.scene.picture, this.group.length));
+    find(".move-effect", this.form).replaceChildren();
     this.#pick(String(account));
   }
 
@@ -71,6 +71,7 @@ export class MoveForm {
 export class ClusterControls {
   constructor() {
     this.menu = find("#cluster-menu");
+    this.loading = Promise.resolve();
     this.addButton = find("[data-add-cluster]");
     this.offers = find("[data-offers]");
     this.addButton?.addEventListener("click", (event) => {
@@ -95,7 +96,16 @@ export class ClusterControls {
   async #openMenu(path, opener) {
     const { menu } = this;
     this.opener = opener;
-    await globalThis.htmx.ajax("GET", menu.dataset.url + path, { source: menu, target: menu });
+    // htmx resolves without a new menu after an error, and also while an earlier request is in flight.
+    const load = () => {
+      menu.hidePopover();
+      menu.replaceChildren();
+      return globalThis.htmx.ajax("GET", menu.dataset.url + path, { source: menu, target: menu });
+    };
+    const loading = Promise.allSettled([this.loading.then(load)]); // main.js reports failures
+    this.loading = loading;
+    await loading;
+    if (loading !== this.loading || !menu.hasChildNodes()) return;
     menu.showPopover();
     placeAt(menu, opener);
     menu.focus({ preventScroll: true });
