@@ -114,6 +114,9 @@ async def site(
     monkeypatch.setattr(gateway, "client_factory", lambda: bank)
     # Without the fixture ``workers``, a test plays the nodes itself, so no cluster counts as down.
     monkeypatch.setattr("bankweb.redistribution.outage.cluster_rows", list)
+    # Several tests visit every route. A real build of the manual would outlive them and their event loops.
+    monkeypatch.setattr("bankweb.manual.views.BUILD_COMMAND", ("true",))
+    monkeypatch.setattr("bankweb.manual.views.PATIENCE_S", None)
     from bankweb import asgi
 
     monkeypatch.setattr(runs, "bank_factory", FakeBench.open)

@@ -19,12 +19,6 @@ Request = tuple[str, str, dict[str, str], str | None]
 """Method, URL, headers and API token."""
 
 
-@pytest.fixture(autouse=True)
-def _own_builds_of_the_manual(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A build that an earlier test has left unfinished belongs to that test's event loop."""
-    monkeypatch.setattr("bankweb.manual.views._builds", {})
-
-
 async def test_unsafe_requests_without_trailing_slash_reach_their_view(site: Site) -> None:
     unsafe_routes = [
         route for route in routes() if route.unsafe_methods and route.path.endswith("/") and route.path != "/"
@@ -60,10 +54,9 @@ async def test_get_without_trailing_slash_is_redirected(site: Site) -> None:
 
 
 @pytest.mark.long
-async def test_pages_vary_on_the_htmx_request_header(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_pages_vary_on_the_htmx_request_header(site: Site) -> None:
     """Without ``Vary: HX-Request``, the Back button would show a cached fragment instead of the full page."""
     await site.sign_in()
-    monkeypatch.setattr("bankweb.manual.views.BUILD_COMMAND", ("true",))
     paths_with_fragment = set()
     for route in routes():
         if route.is_rest:

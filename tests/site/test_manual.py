@@ -11,7 +11,6 @@ WRITE = f'mkdir -p "$0/manual" && printf "{PAGE}" > "$0/manual/index.html"'
 @pytest.fixture
 def build_with(site, settings, tmp_path, monkeypatch):
     settings.BANK_DATA = tmp_path
-    monkeypatch.setattr("bankweb.manual.views.PATIENCE_S", None)
     return lambda script: monkeypatch.setattr("bankweb.manual.views.BUILD_COMMAND", ("sh", "-c", script))
 
 
