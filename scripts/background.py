@@ -20,6 +20,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
+from consensus.storage.files import Files  # noqa: E402
 from consensus.supervisor import control_socket  # noqa: E402
 from consensus.supervisor.folder import DataFolder, FolderError  # noqa: E402
 from consensus.supervisor.process_lifetime import keep_exit_statuses  # noqa: E402
@@ -41,7 +42,7 @@ def start(folder: DataFolder, options: list[str]) -> int:
         return 0
     log_path = folder.log_path("runbank")
     try:
-        folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        Files().make_folder(folder.path, 0o700)
         log_path.parent.mkdir(exist_ok=True)
         log_file = log_path.open("wb")
     except OSError as error:

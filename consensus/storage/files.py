@@ -156,6 +156,16 @@ class Files:
                 os.close(fd)
         os.sync()
 
+    def make_folder(self, path: Path, mode: int = 0o777) -> None:
+        """Create a folder and its missing parents durably. Syncing a file does not keep its folders."""
+        missing = [each for each in (path, *path.parents) if not each.exists()]
+        path.mkdir(mode, parents=True, exist_ok=True)
+        for each in missing:
+            try:
+                self.sync_folder(each.parent)
+            except PermissionError:  # it may be written, but not read
+                os.sync()
+
     def close(self, fd: int) -> None:
         os.close(fd)
 

@@ -88,7 +88,7 @@ class NodeFolder:
         self._before_opening = before_opening
         self._segment_bytes = max(segment_bytes, segments.SEGMENT_BYTES_MIN)
         try:
-            self.path.mkdir(parents=True, exist_ok=True)
+            self.files.make_folder(self.path)
             self._lock_fd = os.open(self.path / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
             raise storage_error("opening", self.path, error) from error
@@ -132,6 +132,9 @@ class NodeFolder:
         """
         try:
             incarnations = self._incarnation_numbers()
+            # A process that was killed may have left new names that a power cut would still take back.
+            for folder in (self.path, *self.path.glob("incarnation-*/journal")):
+                self.files.sync_folder(folder)
             self.label = label.read(self.files, self.path)
             if shape is not None:
                 self._record_shape(shape, has_data=any(incarnations))
@@ -222,6 +225,8 @@ class NodeFolder:
             # it is for the very next incarnation, which an ordinary reset would begin.
             is_joining = learner and not any(self._incarnation_numbers())
             keeps_upload = is_joining and not self.has_restored(incarnation + 1)
+            if not uses_backup and not keeps_upload:
+                self._remove_restored_folders()
             if not uses_backup and staging_folder.exists():
                 shutil.rmtree(staging_folder)  # left over from a crash during an earlier attempt
             promised = BALLOT_NONE if learner else self._first_ballot
@@ -237,8 +242,6 @@ class NodeFolder:
             opened_incarnation = self._open(incarnation)
             if slot := checkpoint.slot_in(opened_incarnation.recovered.rows):
                 segments.begin_after(files, opened_incarnation.journal_folder, slot)
-            if not keeps_upload:
-                self._remove_restored_folders()
         except OSError as error:
             raise storage_error("creating an incarnation in", self.path, error) from error
         opened_incarnation.recovered.bootstrap = not learner
@@ -274,8 +277,14 @@ class NodeFolder:
         return self.path / f"restored-{incarnation}"
 
     def _remove_restored_folders(self) -> None:
-        for path in self.path.glob("restored*"):
-            shutil.rmtree(path)
+        """An upload first loses its name durably, since what a crash leaves of it would pass for a state."""
+        discarded = self.path / "restored.new"
+        if discarded.exists():
+            shutil.rmtree(discarded)
+        for path in list(self.path.glob("restored-*")):
+            self.files.rename(path, discarded)
+            self.files.sync_folder(self.path)
+            shutil.rmtree(discarded)
 
     def _open(self, incarnation: int) -> OpenedIncarnation:
         """Remove all earlier incarnations, and recover the checkpoint and the journal of this one."""

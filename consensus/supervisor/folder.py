@@ -77,7 +77,7 @@ class DataFolder:
             FolderError: the folder cannot be created.
         """
         with self._translate_os_errors():
-            self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+            Files().make_folder(self.path, 0o700)
 
     def close(self) -> None:
         if self._lock_fd is not None:

@@ -114,6 +114,8 @@ class PositionFile:
         self._delete_leftovers()
         self._lock.truncate(0)
         self._lock.write(os.fsencode(self._hidden))
+        self._files.sync(self._lock.fileno())  # or a power cut could leave a file that nobody deletes
+        self._files.sync_folder(self._path.parent)
         with self._hidden.open("xb") as file:
             yield file
             file.flush()
@@ -184,8 +186,9 @@ class PositionFile:
             self._lock.seek(0)
             hidden = Path(os.fsdecode(self._lock.read()))
             if _HIDDEN_NAME.fullmatch(hidden.name):
-                with suppress(OSError):  # it may be gone, or in a folder that is no longer in use
-                    hidden.unlink()
+                with suppress(OSError, ValueError):  # its folder may be out of use, or its path torn
+                    hidden.unlink(missing_ok=True)
+                    self._files.sync_folder(hidden.parent)
 
     @contextmanager
     def _naming_errors(self, participle: str) -> Iterator[None]:

@@ -47,3 +47,13 @@ def a_file_claims_too_high_a_version(patch):
         return head
 
     patch.setattr(history_file, "_head_of", with_higher_versions)
+
+
+def balances_are_wrong_from_the_fifth_leg_on(patch):
+    on_single = Notes.on_single
+
+    def with_earlier_balances(notes, session, number, legs, values):
+        values = [value - legs[i] if i > 8 and i % 2 else value for i, value in enumerate(values)]
+        on_single(notes, session, number, legs, values)
+
+    patch.setattr(Notes, "on_single", with_earlier_balances)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import random
 from pathlib import Path
 
 import pytest
@@ -195,6 +196,28 @@ async def test_segments_below_a_checkpoint_are_dropped_but_never_the_current_one
         SegmentHead(INCARNATION, PROMISED, watermark=27, learner=False),
         accepted_value(29, LARGE_VALUE_BYTES),
     ]
+
+
+@pytest.mark.parametrize("seed", range(8))
+async def test_no_slot_above_a_checkpoint_is_dropped_in_whatever_order_they_came(shelf, seed) -> None:
+    """A new leader proposes earlier slots again, and records without a slot come in between."""
+    dice, written = random.Random(seed), set()
+    for checkpoint in range(4, 40, 4):
+        journal = shelf.open(shelf.recover(checkpoint))
+        for _ in range(dice.randint(1, 10)):
+            written.add(slot := checkpoint + dice.choice((-3, -2, -1, 0, 1, 9)))
+            journal.append(accepted_value(slot, LARGE_VALUE_BYTES), slot)
+            if dice.random() < 0.3:
+                journal.append(Promised(PROMISED))
+        journal.flush(now_us=0)
+        await until(lambda journal=journal: journal.synced == journal.position)
+        journal.drop_below(checkpoint)
+        assert journal.close()
+        recovered = shelf.recover(checkpoint)
+        shelf.files.close(recovered.current.fd)
+        lost = written - {record.slot for record in recovered.records if type(record) is AcceptedValue}
+        assert not recovered.loss and max(lost, default=0) <= checkpoint
+    assert lost
 
 
 async def test_gap_between_checkpoint_and_journal_is_reported_as_a_loss(shelf: JournalHarness) -> None:

@@ -16,6 +16,7 @@ import functools
 import gc
 import inspect
 import logging
+import math
 import os
 import random
 import shutil
@@ -46,8 +47,9 @@ from consensus.simulation.small_limits import tightened
 from consensus.storage import checkpoint, files, writer
 from consensus.storage.segments import SEGMENT_BYTES_MIN
 from tests.virtual.disk import Disk, Queue, Thread
-from tests.virtual.loop import Loop, Process, current_process
+from tests.virtual.loop import Halted, Loop, Process, current_process
 from tests.virtual.network import Network
+from tests.virtual.platter import Platter
 
 SECRET = "virtual"
 EPOCH_S = 1_800_000_000
@@ -95,9 +97,12 @@ class Bank:
         self.topology = setup.topology()
         self.loop = Loop()
         self.network = Network(self.loop, random.Random(f"network {seed}"), functools.cache(self._delay_s))
+        self.platter = Platter(folder, random.Random(f"platter {seed}"))
         self.nodes = {}
         self.processes = {}
+        self.on_new_node = lambda node: None
         self._counters = []
+        self._still_powered = set()
 
     def _delay_s(self, *names):
         clusters = {self.topology.cluster_by_node[name].id for name in names if name in self.topology.nodes}
@@ -124,14 +129,57 @@ class Bank:
 
     def start(self, node, bootstrap=False):
         assert node not in self.processes
+        if node not in self._still_powered:  # a test may have changed the files meanwhile
+            self.platter.sync_tree(self.folder_of(node))
+        self._still_powered.discard(node)
         self.processes[node] = self.process(node)
         serving = node_program._run_node(node, self.topology, self.folder, bootstrap, SECRET, [])
         task = self.processes[node].spawn(serving)
         task.add_done_callback(functools.partial(self._on_exit, node), context=self.processes[node].context)
 
-    def kill(self, node):
+    def folder_of(self, node):
+        return self.folder / f"node-{node}"
+
+    def sync(self):
+        """Call this after changing the files of a running node, or a power cut may undo the change."""
+        for node in self.topology.nodes:
+            self.platter.sync_tree(self.folder_of(node))
+
+    def kill(self, node, cuts_power=True):
+        """If only the process dies, what it has not synced stays at risk until a later cut."""
         self.processes.pop(node).kill()
         self.nodes.pop(node, None)
+        if cuts_power:
+            self.platter.cut_power(self.folder_of(node))
+        else:
+            self._still_powered.add(node)
+
+    def kill_at_sync(self, process, folder, count, cuts_power=True):
+        """Let a process die just before its ``count``-th sync from now, not counting appends to a journal."""
+
+        def count_down():
+            nonlocal count
+            count -= 1
+            if count == 0:
+                # Python's cleaning up cannot be prevented, so its messages and its writes are discarded.
+                dying = current_process.get()
+                dying.pauses = math.inf
+                self.network.reset(dying.name)
+                self.loop.call_soon(
+                    die, dying, self.platter.remains(folder), context=self.loop.kernel.context
+                )
+            if count <= 0:
+                raise Halted
+
+        def die(dying, remains):
+            if dying.name in self.processes:
+                self.kill(dying.name, cuts_power=False)
+            else:
+                dying.kill()
+            if cuts_power:
+                self.platter.put_back(folder, remains)
+
+        process.before_sync = count_down
 
     async def stop(self, node):
         process = self.processes[node]
@@ -139,7 +187,7 @@ class Bank:
         await until(lambda: process.is_dead)
 
     def wipe(self, node):
-        shutil.rmtree(self.folder / f"node-{node}")
+        shutil.rmtree(self.folder_of(node))
 
     async def healthy(self):
         """Wait until every node votes, and has a leader and a connection from each other node."""
@@ -157,11 +205,13 @@ class Bank:
     def _on_exit(self, node, task):
         if not task.cancelled():
             assert task.result() == runtime.EXIT_STOPPED, f"node {node} exited with {task.result()}"
+            self.platter.sync_tree(self.folder_of(node))
             self.kill(node)
 
     def _new_node(self, *arguments, **options):
         node = runtime.Node(*arguments, **options)
         self.nodes[node.me] = node
+        self.on_new_node(node)
         node.folder.close = functools.cache(node.folder.close)  # once, by the node or by its death
         self.processes[node.me].at_kill.append(node.folder.close)
         return node
@@ -229,6 +279,10 @@ def _install(patch, bank, seed):
         skew_s = bank.setup.skews_s.get(current_process.get(loop.kernel).name, 0)
         return EPOCH_S * 10**9 + int((loop.now + skew_s) * 1e9)
 
+    def sync(fd):
+        current_process.get().before_sync()
+        bank.platter.sync(fd)
+
     # Clocks.
     patch.setattr(time, "monotonic", loop.time)
     patch.setattr(time, "monotonic_ns", lambda: int(loop.now * 1e9))
@@ -246,7 +300,11 @@ def _install(patch, bank, seed):
     loop.create_server, loop.create_connection = network.create_server, network.create_connection
     patch.setattr(sockets, "connect", network.connect)
     # Disks and their threads.
-    patch.setattr(node_program, "Files", functools.partial(Disk, random.Random(f"disks {seed}"), sync_s))
+    new_disk = functools.partial(Disk, bank.platter, random.Random(f"disks {seed}"), sync_s)
+    patch.setattr(node_program, "Files", new_disk)
+    patch.setattr(os, "fsync", sync)
+    patch.setattr(files, "_fdatasync", sync)
+    patch.setattr(files.Files, "_can_full_sync", False)
     for module in (checkpoint, files, writer):
         patch.setattr(module, "threading", SimpleNamespace(Thread=Thread, Event=threading.Event))
     patch.setattr(writer, "SimpleQueue", Queue)

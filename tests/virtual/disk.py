@@ -12,8 +12,6 @@ from greenlet import getcurrent, greenlet
 from consensus.storage.files import Files
 from tests.virtual.loop import current_process
 
-SECTOR_BYTES = 512
-
 
 class Thread(greenlet):
     def __init__(self, target, args=(), name="", daemon=True):
@@ -76,34 +74,33 @@ class Queue:
 
 
 class Disk(Files):
-    """A write to the journal takes up to ``sync_s``. A kill meanwhile loses sectors, like a power cut."""
+    """A write to the journal takes up to ``sync_s``, and may be lost meanwhile. Other syncs are instant."""
 
-    def __init__(self, random, sync_s):
+    def __init__(self, platter, random, sync_s):
         self.sync_s = sync_s
-        self._random = random
+        self._platter, self._random = platter, random
         self._loop = asyncio.get_running_loop()
         self._process = current_process.get()
-        self._process.at_kill.append(self._lose_power)
+        self._process.at_kill.append(self._end)
         self._open_files = set()
         self._last_write = None
         self._synced_at_s = 0
 
     def write_durably(self, fd, data, offset):
         self.write(fd, data, offset)
+        self._platter.write(fd, data, offset)
         span_s = self.sync_s * self._random.uniform(0.5, 1)
-        self._last_write, self._synced_at_s = (fd, offset, offset + len(data)), self._loop.now + span_s
+        self._last_write, self._synced_at_s = (fd, offset, len(data)), self._loop.now + span_s
         if isinstance(thread := getcurrent(), Thread):
             thread.wake(span_s)
             thread.block()
         else:
             self._process.pause(span_s)
 
-    def _lose_power(self):
+    def _end(self):
         if self._loop.now < self._synced_at_s:
-            fd, start, end = self._last_write
-            for sector in range(start - start % SECTOR_BYTES, end, SECTOR_BYTES):
-                if self._random.random() < 0.5:
-                    self.zero(fd, max(start, sector), min(end, sector + SECTOR_BYTES))
+            fd, offset, size = self._last_write
+            self._platter.write(fd, bytes(size), offset)
         while self._open_files:
             os.close(self._open_files.pop())
 
@@ -121,8 +118,3 @@ class Disk(Files):
         if self._last_write and self._last_write[0] == fd:
             self._synced_at_s = 0
         super().close(fd)
-
-    def sync(self, file):
-        """Every other write is durable at once."""
-
-    sync_data = sync_folder = sync

@@ -81,10 +81,14 @@ class Exports(Archive):
     def __init__(self, world):
         super().__init__(world.bank)
         self._world, self._random = world, world.random("exports")
+        self.bank.platter.sync_tree(self.folder)
 
     async def exporter(self):
-        """A program of the load. It kills its own process, at any moment or between two steps."""
+        """A program of the load. It kills its own process, at any moment, step or sync."""
         world, random, process = self._world, self._random, current_process.get()
+        if random.random() < 0.7:  # the last kill was a power cut
+            self.bank.platter.cut_power(self.folder)
+        self.bank.kill_at_sync(process, self.folder, random.randint(1, 20))
         while world.is_open:
             await asyncio.sleep(random.uniform(0, 0.3))
             killer = self.bank.loop.call_later(random.choice((random.uniform(0, 0.03), 1e3)), process.kill)

@@ -35,7 +35,7 @@ class Faults:
         self._bank, self._random, self._programs, self._seen = bank, random, programs, seen
         self.struck_s = {}
         self.only_copies = {}
-        self._wiped_clusters = set()
+        self._wiped = set()
         self._down = set()
         self._has_rolled_out = False
 
@@ -61,10 +61,31 @@ class Faults:
                 group.create_task(getattr(self, kind)(node, *random.choices(SPANS_S, (12, 12, 5, 1))))
 
     async def kill(self, node, span_s):
-        if node not in self._down:
-            self._down.add(node)
-            self._bank.kill(node)
-            await self._start_later(node, span_s)
+        """End the process or the power: now, or amid the syncs of its next file, and perhaps of its start."""
+        bank, random = self._bank, self._random
+        if node in self._down:
+            return
+        self._down.add(node)
+        if random.random() < 0.3:
+            await self._kill_amid_syncs(node, SPANS_S[1])
+        else:
+            bank.kill(node, cuts_power=random.random() < 0.8)
+        if random.random() < 0.2:
+            bank.start(node)
+            await self._kill_amid_syncs(node, SPANS_S[0])
+        await self._start_later(node, span_s)
+
+    async def _kill_amid_syncs(self, node, within_s):
+        bank, process, end_s = self._bank, self._bank.processes[node], self._bank.loop.now + within_s
+        bank.kill_at_sync(
+            process, bank.folder_of(node), self._random.randint(1, 8), self._random.random() < 0.7
+        )
+        await until(lambda: process.is_dead or bank.loop.now > end_s, every_s=0.005)
+        process.before_sync = lambda: None
+        await asyncio.sleep(0)  # a cut in this very turn ends in the next
+        self._seen["kill amid syncs"] += process.is_dead
+        if not process.is_dead:
+            bank.kill(node)
 
     async def kill_cluster(self, node, span_s):
         """Kill all nodes of a cluster, or a bare majority."""
@@ -81,8 +102,7 @@ class Faults:
     async def wipe(self, node, span_s):
         """A cluster loses one disk at most, and never its only one."""
         cluster = self._bank.topology.cluster_by_node[node]
-        if node not in self._down and len(cluster.members) > 1 and cluster.id not in self._wiped_clusters:
-            self._wiped_clusters.add(cluster.id)
+        if node not in self._down and len(cluster.members) > 1 and self._wiped.isdisjoint(cluster.members):
             self._down.add(node)
             histories = {
                 me: each.engine.history for me, each in self._bank.nodes.items() if me in cluster.members
@@ -92,6 +112,7 @@ class Faults:
             self.only_copies[cluster.id] = [part for span in own for part in without(span, others)]
             self._bank.kill(node)
             self._bank.wipe(node)
+            self._wiped.add(node)
             await self._start_later(node, span_s)
 
     async def _start_later(self, node, span_s):
@@ -166,7 +187,10 @@ class Faults:
         await until(lambda: has_a_lock_elsewhere() or bank.loop.now > end_s, every_s=0.001)
         self._seen["fault dead_coordinator"] += 1
         self.struck_s[last.id] = bank.loop.now
-        await asyncio.gather(*(self.kill(node, end_s - bank.loop.now) for node in last.members))
+        self._down.update(last.members)
+        for node in last.members:
+            bank.kill(node)
+        await asyncio.gather(*(self._start_later(node, end_s - bank.loop.now) for node in last.members))
 
     async def stalled_participant(self):
         """Pause the last cluster for two lock waits, as soon as a long queue has formed in the first."""

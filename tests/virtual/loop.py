@@ -11,6 +11,10 @@ TURN_S = 1e-6
 current_process = contextvars.ContextVar("process")
 
 
+class Halted(asyncio.CancelledError):
+    """Ends the callback in whose middle a process has died. As a cancellation, it is nobody's error."""
+
+
 class Process:
     """Owns every callback that its tasks schedule. While it is paused or dead, these do not run."""
 
@@ -18,6 +22,7 @@ class Process:
         self.name = name
         self.is_dead = False
         self.at_kill = []
+        self.before_sync = lambda: None
         self.signal_handlers = {}
         self.context = contextvars.Context()
         self.context.run(current_process.set, self)
@@ -121,6 +126,8 @@ class Loop(asyncio.AbstractEventLoop):
                 continue
             try:
                 handle.context.run(handle.callback, *handle.arguments)
+            except Halted:
+                continue
             except Exception as error:
                 self.fail(error)
 

@@ -26,6 +26,9 @@ class Operators:
         accounts = range(1, self._topology.accounts + 1)
         self.owners = {account: self._topology.initial_owner(account).id for account in accounts}
         self.backups = []
+        self._folder = self._bank.folder / "backups"
+        self._folder.mkdir()
+        self._bank.platter.sync_tree(self._folder)
         self._move_plan = None
         self._batches = {}
 
@@ -119,8 +122,9 @@ class Operators:
                     await self.back_up(admin)
 
     async def back_up(self, admin):
-        path, began_ns = self._bank.folder / f"backup-{len(self.backups)}", time.monotonic_ns()
+        path, began_ns = self._folder / f"backup-{len(self.backups)}", time.monotonic_ns()
         await backup.save(admin, path, report=lambda line: None)
+        self._bank.platter.cut_power(self._folder)
         self.backups.append(path)
         rows = backup_file.read(path).accounts()
         values = {account: (version, balance) for account, balance, version in rows}

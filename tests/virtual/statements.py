@@ -45,12 +45,32 @@ async def check_replicas_agree(bank):
         assert all(copy == copies[0] for copy in copies), f"the histories of cluster {cluster.id} differ"
 
 
-async def _copy_of(history, last):
+def _blocks_of(history):
     history._seal()
-    files, transfers, spans = history.files, [], []
-    blocks = [block for file in files.stored for block in _blocks_in(files, file)]
-    blocks += [block for block in history._memory if block not in blocks]
-    for block in sorted(blocks):
+    blocks = [block for file in history.files.stored for block in _blocks_in(history.files, file)]
+    return sorted(blocks + [block for block in history._memory if block not in blocks])
+
+
+def _check_every_change(bank, is_whole):
+    """Each version of each account is noted once, and begins with the balance of the one before."""
+    changes = {}
+    for cluster in bank.topology.clusters:
+        for sealed in _blocks_of(bank.nodes[cluster.members[0]].engine.history):
+            block = sealed.open()
+            for account in set(block.versions()[0].tolist()):
+                for change in block.changes(account, 2**62):
+                    assert changes.setdefault((account, change.version), change) is change, change
+    for (account, version), change in changes.items():
+        before = changes.get((account, version - 1))
+        assert before or version == 1 or not is_whole, f"the history lacks what came before {change}"
+        if before or version == 1:
+            balance = before.balance if before else bank.topology.initial_balance
+            assert change.balance_before == balance, f"the history has a wrong balance of {account}: {change}"
+
+
+async def _copy_of(history, last):
+    transfers, spans = [], []
+    for block in _blocks_of(history):
         assert not spans or spans[-1].last < block.span.first, f"slot {block.span.first} is noted twice"
         spans.append(block.span)
         transfers += [each for each in block.open().transfers() if each.slot <= last]
@@ -99,6 +119,7 @@ async def check_statements(bank, books, random, only_copies):
                 found.update([(sender, receiver, -amount), (receiver, sender, amount)])
         found.update((*key, delta) for key, delta in nets.items())
         _compare(found, certain, possible, "the history", is_whole=not missing)
+        _check_every_change(bank, is_whole=not missing)
 
         activity = Counter(key[0] for key in certain.elements())
         accounts = [account for account, _ in activity.most_common(BUSIEST)]

@@ -233,6 +233,7 @@ async def upgrade(bank):
         (folder,) = bank.folder.glob(f"node-{node}/incarnation-*")
         shutil.rmtree(folder / "history")
         (folder / "history.marks").unlink()
+    bank.sync()
     await restart(bank, *members)
 
 
@@ -292,6 +293,7 @@ async def test_a_damaged_file_is_reported_and_fetched_again(bank, damage):
         await pay(client, 50)
         await asyncio.sleep(0.1)
         DAMAGES[damage](files_of(bank, 2)[2])
+        bank.sync()
         troubles = []
         report = bank.nodes[2].engine.history.files._report
         bank.nodes[2].engine.history.files._report = lambda *each: (report(*each), troubles.append(each))
@@ -391,6 +393,7 @@ async def test_a_node_fills_until_all_peers_have_answered_and_votes_meanwhile(ba
         await asyncio.sleep(0.1)
         for node in (1, 3):
             files_of(bank, node)[1].unlink()
+        bank.sync()
         bank.kill(2)
         bank.kill(3)
         bank.start(3)

@@ -52,6 +52,7 @@ def as_of_release_0_7(bank):
     for path in bank.folder.glob("node-*/incarnation-*/history.marks"):
         marks = msgspec.msgpack.decode(checked(path.read_bytes()))
         path.write_bytes(seal({name: marks[name] for name in ("excuses", "dropped", "prepared_bulks")}))
+    bank.sync()
 
 
 @on_virtual_bank(PAIR)

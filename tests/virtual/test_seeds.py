@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.mutations import history, rerouting, restarts, scheduler, users
+from tests.mutations import disks, history, rerouting, restarts, scheduler, users
 from tests.virtual.bank import Setup
 from tests.virtual.books import Books
 from tests.virtual.plan import draw_plan
@@ -105,6 +105,10 @@ DETECTIONS = {
         "went from version|the answers do not explain",
         lambda plan: "dead_former_owner" in plan.faults and plan.payers,
     ),
+    disks.a_file_is_renamed_without_a_sync: ("is damaged", lambda plan: "kill" in plan.faults),
+    disks.a_new_name_is_not_synced: ("has lost|the history lacks", lambda plan: "kill" in plan.faults),
+    disks.backups_and_positions_are_not_synced: ("PositionError|BackupError", lambda plan: plan.backups),
+    history.balances_are_wrong_from_the_fifth_leg_on: ("a wrong balance", lambda plan: plan.legs_max > 4),
     history.a_restart_notes_a_transfer_twice: ("is noted twice", restarts_among_checkpoints),
     history.a_prepared_bulk_is_noted_as_committed: ("has what did not commit", lambda plan: plan.payers),
     history.a_checkpoint_does_not_wait_for_the_history: ("the history lacks", restarts_among_checkpoints),

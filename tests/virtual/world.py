@@ -28,6 +28,7 @@ from tests.virtual.faults import Faults
 from tests.virtual.former_owners import abandon_a_cluster
 from tests.virtual.operators import RESET, Operators
 from tests.virtual.plan import draw_plan
+from tests.virtual.recoveries import checking_recoveries
 from tests.virtual.saves import Saves
 from tests.virtual.statements import check_after_restore, check_statements
 from tests.virtual.waiters import Waiters
@@ -79,7 +80,7 @@ class World:
         if self.plan.setup.init:
             assert await form(self.bank.topology, self.bank.secret)
             await self.bank.healthy()
-        with pytest.MonkeyPatch.context() as patch:
+        with pytest.MonkeyPatch.context() as patch, checking_recoveries(self.bank):
             patch.setattr(bulk_call, "Run", self.books.new_run)
             self.waits.watch_copies(patch)
             waiters = Waiters(self._faults.struck_s)
@@ -131,12 +132,14 @@ class World:
     async def _supervise(self, name, program):
         """Run a program in a process of its own, and again whenever that is killed."""
         task = None
-        while task is None or not task.done():
+        while task is None or not task.done() or task.cancelled():
             process = self._processes[name] = self.bank.process(name)
             killed = self.bank.loop.create_future()
             process.at_kill.append(partial(killed.set_result, None))
             task = process.spawn(program())
             await asyncio.wait((task, killed), return_when=asyncio.FIRST_COMPLETED)
+            if task.cancelled():  # by a power cut
+                await killed
         del self._processes[name]
         task.result()
 

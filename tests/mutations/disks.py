@@ -1,0 +1,31 @@
+"""Mutations of what makes files durable. The virtual bank detects them."""
+
+from consensus.storage.files import Files
+from consensus.supervisor import folder
+
+
+def _replace_file_without(patch, method):
+    replace_file = Files.replace_file
+
+    def carelessly(files, path, data):
+        with patch.context() as meanwhile:
+            meanwhile.setattr(Files, method, lambda *_: None)
+            replace_file(files, path, data)
+
+    patch.setattr(Files, "replace_file", carelessly)
+
+
+def a_file_is_renamed_without_a_sync(patch):
+    _replace_file_without(patch, "sync")
+
+
+def a_new_name_is_not_synced(patch):
+    _replace_file_without(patch, "sync_folder")
+
+
+def backups_and_positions_are_not_synced(patch):
+    class Careless(Files):
+        def sync(self, fd):
+            pass
+
+    patch.setattr(folder, "Files", Careless)

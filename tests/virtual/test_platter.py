@@ -1,0 +1,119 @@
+"""The disk forgets what a real one may, and the package's ways of writing a file withstand that."""
+
+import os
+import tempfile
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from consensus.protocol.messages.rows import Row
+from consensus.protocol.types import Ballot
+from consensus.storage import files, label
+from consensus.storage.files import Files
+from consensus.storage.folder import NodeFolder
+from consensus.supervisor.folder import DataFolder, write_durably
+from tests.virtual.bank import MEMORY_FOLDER
+from tests.virtual.platter import Platter
+
+
+class Watched:
+    """``meanwhile`` has what power cuts could have left just before each sync."""
+
+    def __init__(self, folder):
+        self.root, self.platter, self.meanwhile = folder / "root", Platter(folder, Random(1)), []
+
+    def sync(self, fd):
+        self.meanwhile += self.now()
+        self.platter.sync(fd)
+
+    def now(self):
+        return [self.platter.remains(self.root) for _ in range(40)]
+
+
+@pytest.fixture
+def disk(monkeypatch):
+    with tempfile.TemporaryDirectory(dir=MEMORY_FOLDER) as folder:
+        disk = Watched(Path(folder))
+        disk.root.mkdir()
+        (disk.root / "file").write_bytes(b"old")
+        disk.platter.sync_tree(disk.root)
+        monkeypatch.setattr(os, "fsync", disk.sync)
+        monkeypatch.setattr(files, "_fdatasync", disk.sync)
+        monkeypatch.setattr(Files, "_can_full_sync", False)
+        yield disk
+
+
+def contents(path, cuts):
+    return {remains.get(path, "missing") for remains in cuts}
+
+
+def test_content_and_name_each_need_their_own_sync(disk):
+    path = disk.root / "file"
+    (disk.root / "next").write_bytes(b"new")
+    (disk.root / "next").rename(path)
+    assert contents(path, disk.now()) == {b"old", b"", bytes(3), b"new"}
+    Files().sync_folder(disk.root)
+    assert contents(path, disk.now()) == {b"", bytes(3), b"new"}
+    with path.open("ab") as file:
+        os.fsync(file.fileno())
+    assert contents(path, disk.now()) == {b"new"}
+    path.unlink()
+    assert contents(path, disk.now()) == {b"new", "missing"}
+
+
+@pytest.mark.parametrize("replace", [Files().replace_file, write_durably])
+def test_a_replaced_file_is_old_or_new_meanwhile_and_new_afterwards(disk, replace):
+    replace(disk.root / "file", b"newer")
+    assert contents(disk.root / "file", disk.meanwhile) == {b"old", b"newer"}
+    assert contents(disk.root / "file", disk.now()) == {b"newer"}
+
+
+def test_a_new_data_folder_keeps_its_secret(disk):
+    folder = DataFolder(disk.root / "banks" / "var")
+    folder.make()
+    secret = folder.secret()
+    assert contents(folder.path / "secret", disk.now()) == {f"{secret}\n".encode()}
+
+
+@pytest.fixture
+def node(disk):
+    node = NodeFolder(disk.root / "data", 1, Ballot(1, 1), 0)
+    os.close(node.start(bootstrap=True).journal.current.fd)
+    yield node
+    node.close()
+
+
+def test_a_start_makes_durable_what_a_killed_process_has_only_renamed(disk, node, monkeypatch):
+    def rename_and_die(old, new):
+        old.replace(new)
+        if new.name == "incarnation-2":
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr(node.files, "rename", rename_and_die)
+    with pytest.raises(KeyboardInterrupt):
+        node.begin(2, learner=False)
+    os.close(node.start(bootstrap=False).journal.current.fd)
+    assert contents(node.path / "incarnation-2", disk.now()) == {None}
+
+
+def test_old_releases_stay_barred(disk, node):
+    node.relabel(label.Label(level=5))
+    assert contents(node.path / "incarnation-1/journal" / label.BAR, disk.now()) == {None}
+
+
+def test_an_upload_that_is_replaced_is_whole_or_gone(disk, node):
+    """An empty folder of that name would let the node begin the restore with the balances of a new bank."""
+    for _ in range(2):
+        node.restore(3, [Row("meta", "slot", ("7",))])
+    upload = node.path / "restored-3"
+    assert all(upload / "checkpoint.sqlite3" in remains for remains in disk.meanwhile if upload in remains)
+    assert contents(upload, disk.now()) == {None}
+
+
+def test_an_upload_that_a_reset_has_discarded_does_not_return(disk, node):
+    """The next reset would take it for its first state."""
+    node.restore(3, [Row("meta", "slot", ("7",))])
+    os.close(node.begin(2, learner=False).journal.current.fd)
+    after_the_reset = [each for each in disk.meanwhile + disk.now() if node.path / "incarnation-2" in each]
+    assert contents(node.path / "restored-3", after_the_reset) == {"missing"}
