@@ -20,6 +20,12 @@ EXAMPLE = {
     field.encode_name: field.type.extra_json_schema["example"]
     for field in msgspec.inspect.type_info(schemas.Transfer).fields
 }
+ONLY_LEGS = {"sender", "receiver", "amount"}
+"""The fields that become the legs, of which a batch keeps none."""
+WITH_LEGS = {name: value for name, value in EXAMPLE.items() if name not in ONLY_LEGS} | {
+    "legs": [[EXAMPLE["sender"], -EXAMPLE["amount"]], [EXAMPLE["receiver"], EXAMPLE["amount"]]]
+}
+BODIES = pytest.mark.parametrize("body", [EXAMPLE, WITH_LEGS], ids=["transfer", "legs"])
 ROUTES = pytest.mark.parametrize("path", ["", "batch/"], ids=["single", "batch"])
 
 
@@ -62,16 +68,34 @@ async def test_no_field_is_lost_after_an_unknown_outcome(site, bank, database, m
     assert await lost_fields(site, tx) == set(), "in its row"
 
 
-async def test_no_field_is_lost_in_a_single_transfer(site):
-    assert await lost_fields(site, (await send(site, "", EXAMPLE))["id"]) == set()
+@BODIES
+@ROUTES
+@pytest.mark.parametrize("is_database_away", [False, True], ids=["stored", "database away"])
+async def test_no_field_is_lost_but_the_legs_in_a_batch(site, database, path, body, is_database_away):
+    forgotten = ONLY_LEGS if path else set()
+    if is_database_away:
+        database.fail("locked", use=2)  # after the claim
+    tx = (await send(site, path, body))["id"]
+    if is_database_away:
+        assert unstored.unstored()
+        assert await lost_fields(site, tx) == forgotten, "in memory"
+        await kill_site()
+        assert await lost_fields(site, tx) == forgotten, "in the file that bridges the failure"
+        database.heal()
+        unstored.unstored().retry()
+    await until(lambda: not unstored.unstored())
+    assert await lost_fields(site, tx) == forgotten
 
 
-async def test_a_batch_forgets_only_the_legs_of_its_items(site):
-    assert await lost_fields(site, (await send(site, "batch/", EXAMPLE))["id"]) == {
-        "sender",
-        "receiver",
-        "amount",
-    }
+async def test_no_field_is_lost_in_the_form(site):
+    await site.sign_in()
+    blank = await site.get("/", token=None)
+    sent = await site.form("/transactions/", {"HX-Request": "true"}, **EXAMPLE)
+    for name, value in EXAMPLE.items():
+        assert f'name="{name}"' in blank.text
+        assert f'name="{name}" value="{value}"' in sent.text, "the next form repeats it"
+    await drain_store()
+    assert await lost_fields(site, (await Kept.objects.aget()).tx) == set()
 
 
 @pytest.mark.parametrize(
