@@ -14,7 +14,7 @@ DEV := .venv/.installed-dev
 NODE := node_modules/.installed
 STATIC_SCRIPTS := $(wildcard package.json package-lock.json)
 
-.PHONY: help setup run start stop status lint check test-tools test test-long test-all controls deep test-kubernetes sim soak exhaustive fuzz bench bench-laptop bench-rest bench-live bench-loop bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution bench-traces bench-sandbox playground docs manual diagrams screenshots requirements clean
+.PHONY: help setup run start stop status lint check test-tools test test-long test-all controls deep test-kubernetes sim soak mutants exhaustive fuzz bench bench-laptop bench-rest bench-live bench-loop bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution bench-traces bench-sandbox playground docs manual diagrams screenshots requirements clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-20s %s\n", $$1, $$2}' Makefile
@@ -98,6 +98,9 @@ sim: $(DEV) ## The simulation under 100 seeds, of one cluster and of several
 soak: $(DEV) ## Fresh seeds: 1,000 of the virtual bank, 2,000 long ones of the simulation. Only the latter: ARGS="--seeds 1..5000 --steps 50000"
 	@$(if $(ARGS),,$(PY) -m tests.virtual --random-seeds 1000)
 	@exec $(PY) manage.py simulate $(or $(ARGS),--random-seeds 2000 --steps 20000)
+
+mutants: $(DEV) ## Random faults in the code that handles money, and which of them no test notices: ARGS="--count 40 --seed 7"
+	@exec $(PY) -m tests.mutants $(ARGS)
 
 exhaustive: $(DEV) ## Every interleaving of small worlds on the real replica, millions of states: ARGS="quick"
 	@exec $(PY) manage.py simulate --exhaustive $(or $(ARGS),all)
