@@ -15,6 +15,7 @@ from consensus.protocol.topology_file import generate
 
 @pytest.mark.process
 @pytest.mark.long
+@pytest.mark.deep
 async def test_cost_of_old_keys_and_of_a_personal_token_is_measured(monkeypatch):
     monkeypatch.setattr(rest_bench, "STORED_KEYS", 10)
     monkeypatch.setattr(rest_bench, "EXPIRED_KEYS", 20)

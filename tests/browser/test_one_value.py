@@ -45,7 +45,11 @@ class Hand:
 
 @pytest.mark.parametrize(
     ("early", "late", "chosen"),
-    [((2, 3), (), "X"), ((3,), (2,), "X"), ((), (2, 3), "Y")],
+    [
+        pytest.param((2, 3), (), "X", marks=pytest.mark.controls),
+        ((3,), (2,), "X"),
+        pytest.param((), (2, 3), "Y", marks=pytest.mark.controls),
+    ],
     ids=["chosen already", "not chosen but seen", "not seen"],
 )
 def test_a_case_of_ongaro_and_ousterhout_takes_at_most_14_clicks(visit: Visit, early, late, chosen) -> None:

@@ -37,6 +37,7 @@ from tests.programs import require_nodejs
 from tests.simulation import synod
 from tests.simulation.sandbox_moves import BANKS, random_moves
 from tests.simulation.test_fm_practice import random_graph
+from tests.sweeps import sweep
 
 ROOT = Path(__file__).parents[2]
 PATH = "course/week-3/"
@@ -93,7 +94,8 @@ def page(browser, served):
 
 
 @pytest.mark.timeout(300)
-def test_the_browsers_engine_answers_exactly_as_native_python(page):
+@pytest.mark.parametrize("stride", sweep([1, 10], [10], pytest.mark.controls))
+def test_the_browsers_engine_answers_exactly_as_native_python(page, stride):
     requests = [{"bank": story.bank, "moves": story.moves, "variant": story.variant} for story in stories()]
     requests += [
         {"one": story.one, "rule": story.rule, "moves": story.moves} for story in one_value_stories()
@@ -104,14 +106,19 @@ def test_the_browsers_engine_answers_exactly_as_native_python(page):
     for exercise in built_in().values():
         requests.append(msgspec.to_builtins(exercise.request(exercise.start + exercise.solution)))
     hint = {"moves": exercise.start, "solution": exercise.solution, "ahead": 0}
-    requests += [requests[-1] | {"kept": True}, requests[-1] | hint, {"moves": ["kill 99"]}]
+    requests = [
+        *requests[::stride],
+        requests[-1] | {"kept": True},
+        requests[-1] | hint,
+        {"moves": ["kill 99"]},
+    ]
     texts = [json.dumps(request) for request in requests]
     page.goto(".")
     answers = page.evaluate(ASK_WORKER_JS, texts)
     assert [
         text for text, answer in zip(texts, answers, strict=True) if answer.encode() != play_json(text)
     ] == []
-    assert sum(len(json.loads(answer)["beats"]) for answer in answers) > 1_000
+    assert sum(len(json.loads(answer)["beats"]) for answer in answers) > 1_000 / stride
 
 
 @pytest.mark.timeout(300)

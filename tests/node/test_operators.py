@@ -305,8 +305,9 @@ async def test_repeated_and_killed_at_each_step(world, command):
     [("backup", "snapshot"), ("restore", "heal"), ("reset", "reset"), ("audit", "cut_accounts"),
      ("grow", "edit"), ("replace", "edit"), ("rollout", "stop 5"), ("redistribute", "move")],
 )  # fmt: skip
-async def test_beside_each_other_command_at_its_most_delicate_step(world, first, step):
-    for second in COMMANDS:
+async def test_beside_another_command_at_its_most_delicate_step(world, first, step):
+    """Each command is the second one twice. The next test has all pairs."""
+    for second in (first, COMMANDS[COMMANDS.index(first) - 3]):
         assert await overlap_at(world, first, step, second)
 
 

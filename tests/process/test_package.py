@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 from consensus.supervisor import ports
+from tests.sweeps import sweep
 from tests.waiting import until_blocking
 
 ROOT = Path(__file__).parents[2]
@@ -82,22 +83,19 @@ with connect() as bank:
 
 
 @pytest.mark.timeout(300)
-def test_installed_package_runs_a_bank_in_an_empty_folder(tmp_path):
-    """The package is installed twice: first from a wheel, then from a git URL."""
-    executable = tmp_path / "env" / "bin" / "paxos-bank"
-    install_arguments = ("pip", "install", "--python", str(executable.with_name("python")))
-    uv("build", "--wheel", "--out-dir", str(tmp_path), str(ROOT))
-    (wheel,) = tmp_path.glob("*.whl")
-    assert "consensus/py.typed" in zipfile.ZipFile(wheel).namelist()
-    assert wheel.stat().st_size < 10_000_000
+@pytest.mark.parametrize("source", sweep(["wheel", "git"], ["wheel"]))
+def test_installed_package_runs_a_bank_in_an_empty_folder(tmp_path, source):
+    executable, package = tmp_path / "env" / "bin" / "paxos-bank", f"git+file://{ROOT}"
+    if source == "wheel":
+        uv("build", "--wheel", "--out-dir", str(tmp_path), str(ROOT))
+        (package,) = tmp_path.glob("*.whl")
+        assert "consensus/py.typed" in zipfile.ZipFile(package).namelist()
+        assert package.stat().st_size < 10_000_000
     uv("venv", "--python", sys.executable, "env", cwd=tmp_path)
-    uv(*install_arguments, str(wheel))
+    uv("pip", "install", "--python", str(executable.with_name("python")), str(package))
     assert not list(tmp_path.glob("env/lib/*/site-packages/zensical*"))
     copy_bytecode(executable, Path(sysconfig.get_path("purelib")), LARGE_DEPENDENCIES)
-    check_first_transfer(executable, tmp_path / "wheel")
-    uv("pip", "uninstall", "--python", str(executable.with_name("python")), "paxos-bank")
-    uv(*install_arguments, "--no-deps", f"git+file://{ROOT}")
-    check_first_transfer(executable, tmp_path / "git")
+    check_first_transfer(executable, tmp_path / source)
 
 
 def check_first_transfer(executable, work_dir):

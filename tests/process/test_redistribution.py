@@ -156,6 +156,7 @@ def redistribute(bank: RunningBank, *options: str) -> Any:
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.deep
 def test_dots_follow_the_shard_map_through_kills_and_an_uploaded_partition(tmp_path: Path) -> None:
     accounts = 900
     with runbank(tmp_path / "bank", "--accounts", str(accounts), "--balance", str(BALANCE)) as bank:

@@ -28,6 +28,7 @@ from consensus.simulation.run import run_seed
 from tests.mutations.bulks import MUTATIONS
 from tests.mutations.cluster import Mutation
 from tests.simulation.bank import SESSION, ManualClient
+from tests.sweeps import sweep
 
 SEEDS = (32, 33, 35, 36, 38, 39)
 
@@ -272,7 +273,7 @@ def test_invariants_hold_with_bulks() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("mutation", MUTATIONS, ids=lambda mutation: mutation.__name__)
+@pytest.mark.parametrize("mutation", sweep(MUTATIONS, MUTATIONS[:1]), ids=lambda mutation: mutation.__name__)
 def test_random_runs_detect_mutation(mutation: Mutation, monkeypatch: pytest.MonkeyPatch) -> None:
     mutation(monkeypatch)
     assert any(run_seed(seed, small=False).failure for seed in SEEDS), mutation.__doc__

@@ -81,6 +81,7 @@ def test_a_run_opens_one_event_before_it_fails(monkeypatch: pytest.MonkeyPatch) 
     assert open_run(run, view_before.run.next).end == "", "without the mutation, the same move is harmless"
 
 
+@pytest.mark.deep
 def test_liveness_failure_opens_one_event_before_it_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     """Here no particular event breaks an invariant. The run fails because it does not settle in time."""
     mutations.lost_accepts_stay_lost(monkeypatch)

@@ -19,6 +19,7 @@ from consensus.simulation.stepping.play import View, play, play_with_rule_on
 from consensus.simulation.stepping.rules import BOARD_RULES, RULES, SOLUTIONS, switched_off
 from consensus.simulation.stepping.words import move_in_words
 from consensus.trace.checking import validate_recording
+from tests.sweeps import sweep
 
 SCOPE_BY_RULE = {"promise-on-disk": "restarts", "accepted-on-disk": "restarts", "highest-ballot": "ballots"}
 
@@ -71,7 +72,7 @@ def _search_shortest_moves(rule: str) -> tuple[str, ...]:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("rule", BOARD_RULES)
+@pytest.mark.parametrize("rule", sweep(BOARD_RULES, list(BOARD_RULES)[:2]))
 def test_fewest_moves_break_the_bank_only_with_the_rule_off(rule):
     moves = shortest_breaking_moves(rule)
     assert len(moves) == RULES[rule].fewest_moves, moves

@@ -24,6 +24,7 @@ from consensus.simulation.seeded_random import SeededRandom
 from consensus.simulation.small_limits import CHOICES, tightened
 from consensus.simulation.world import World
 from tests.mutations import cluster as mutations
+from tests.sweeps import sweep
 
 ROOT = Path(__file__).parents[2]
 
@@ -105,7 +106,7 @@ def test_random_seeds_are_printed_and_then_run(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", SCENARIOS)
+@pytest.mark.parametrize("name", sweep(SCENARIOS, list(SCENARIOS)[::4]))
 def test_scenario_injects_only_its_declared_faults(name: str) -> None:
     run = run_seed(1, 3_000, scenario=name)
     assert run.failure is None, run.failure

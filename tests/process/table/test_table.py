@@ -25,6 +25,7 @@ import pytest
 
 from tests.process.table.payers import PAID, PAYERS, UNKNOWN, InBulk, Payer, SingleOnThePage, SingleOverRest
 from tests.process.table.world import ACCOUNTS, BALANCE, World, eventually, running_world
+from tests.sweeps import sweep
 
 DATABASE_AWAY_S = 22
 """Longer than a bulk request waits before it answers."""
@@ -339,9 +340,10 @@ async def run(table: Table, changes: tuple[Change, ...]) -> None:
 
 
 @pytest.mark.timeout(300)
-async def test_the_answers_explain_the_balances_through_four_changes(tmp_path: Path) -> None:
+@pytest.mark.parametrize("changes", sweep([QUICK[1:2], QUICK], [QUICK[1:2]]), ids=["one", "four"])
+async def test_the_answers_explain_the_balances_through_quick_changes(tmp_path: Path, changes) -> None:
     async with running_world(tmp_path) as world:
-        await run(Table(world, redistributes=False), QUICK)
+        await run(Table(world, redistributes=False), changes)
 
 
 @pytest.mark.deep
