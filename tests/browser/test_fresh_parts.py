@@ -89,14 +89,9 @@ def test_a_picture_says_that_it_is_waiting_for_its_data(visitor: Visitor, path: 
     expect(page.locator("[data-caption]")).to_contain_text(words)
 
 
-def test_a_repeated_error_is_shown_once_and_a_new_warning_appears(visitor: Visitor) -> None:
+def test_a_repeated_error_is_shown_once(visitor: Visitor) -> None:
     page = visitor.open_live_page("/accounts/1/")
-    nodes = {"results": [{"id": 1, "history": {"gives_way": True}}]}
-    page.route("**/api/nodes/", lambda route: route.fulfill(json=nodes))
-    page.route("**/accounts/1/", lambda route: route.fulfill(body='<p id="history-notice">Nearly full</p>'))
-    page.evaluate("() => { const { now } = Date; Date.now = () => now() + 15_000; }")
     page.route(re.compile("seen="), lambda route: route.abort())
     for _ in range(3):
         page.wait_for_event("requestfailed")
     assert page.locator(".toast").count() == 1
-    expect(page.locator("#history-notice")).to_have_text("Nearly full")

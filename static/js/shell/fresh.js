@@ -1,18 +1,15 @@
 /**
  * Keeps the server-rendered parts of a live page up to date. A part has an id and the attribute `data-fresh`. The page is
  * fetched again while a part is in sight, and when a node comes or goes; the parts that differ get their new content.
- * A part with `data-fresh="topology"` changes only when the bank has gained a cluster, and one with
- * `data-fresh="history"` when the nodes report other trouble with their histories.
+ * A part with `data-fresh="topology"` changes only when the bank has gained a cluster.
  */
 
 import { find, findAll } from "../base/dom.js";
-import { read, repeat } from "../base/rest.js";
+import { repeat } from "../base/rest.js";
 
 const PAUSE_MS = 2_000;
 /** The pause is at least this many times as long as the last fetch took, to spare a busy site. */
 const PAUSE_FACTOR = 5;
-/** The live feed says nothing of histories, so the site is asked this often. */
-const HISTORY_MS = 15_000;
 const CONTROLS = "a[href], button, input, select, summary";
 
 /** Django masks the CSRF token anew in each response. */
@@ -23,14 +20,6 @@ const wordsOf = (control) => `${control.id} ${control.getAttribute("href")} ${co
 function isInSight(part) {
   const { top, bottom, height } = part.getBoundingClientRect();
   return part.checkVisibility() && height > 0 && bottom > 0 && top < innerHeight;
-}
-
-async function readHistoryTrouble() {
-  const { results } = await read("nodes/");
-  return results
-    .filter(({ history }) => history?.trouble || history?.gives_way)
-    .map(({ id, state, history }) => [id, state, history.trouble, history.gives_way])
-    .join();
 }
 
 /** Dispatches "refreshed" on the part. The focus stays on its control, if that is still there. */
@@ -50,10 +39,8 @@ export class FreshParts {
   constructor() {
     this.contents = new Map(findAll("[data-fresh]").map((part) => [part.id, contentOf(part)]));
     this.tookMs = 0;
-    this.history = find('[data-fresh="history"] > *') ? "some trouble" : "";
-    this.historyReadAt = Date.now();
-    /** What the parts show: the number of clusters, the states of the nodes, and the trouble with histories. */
-    this.shown = { clusters: Number(document.body.dataset.clusters), nodes: "", history: this.history };
+    /** What the parts show: the number of clusters, and the states of the nodes. */
+    this.shown = { clusters: Number(document.body.dataset.clusters), nodes: "" };
   }
 
   /** @param {() => boolean} isConnected the header says when the site cannot be reached, so nothing is asked then */
@@ -68,20 +55,14 @@ export class FreshParts {
   }
 
   async #refresh(head) {
-    if (Date.now() - this.historyReadAt > HISTORY_MS) {
-      this.historyReadAt = Date.now();
-      this.history = await readHistoryTrouble();
-    }
     const nodes = Object.values(head.nodes)
       .map(({ up }) => up)
       .join();
-    const bank = { clusters: Object.keys(head.clusters).length, nodes, history: this.history };
+    const bank = { clusters: Object.keys(head.clusters).length, nodes };
     this.shown.nodes ||= nodes;
     const hasGrown = bank.clusters > this.shown.clusters;
-    const hasChanged = { topology: hasGrown, history: bank.history !== this.shown.history };
-    const parts = () => findAll("[data-fresh]").filter(({ dataset }) => !dataset.fresh || hasChanged[dataset.fresh]);
-    if (!parts().some((part) => hasGrown || hasChanged.history || nodes !== this.shown.nodes || isInSight(part)))
-      return;
+    const parts = () => findAll(hasGrown ? "[data-fresh]" : '[data-fresh=""]');
+    if (!parts().some((part) => hasGrown || nodes !== this.shown.nodes || isInSight(part))) return;
     const [address, began] = [addressNow(), performance.now()];
     const response = await fetch(address, { headers: { "X-Refresh": "parts" } });
     if (!response.ok) throw new Error(`the site answered ${response.status}`);
