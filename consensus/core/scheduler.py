@@ -124,6 +124,8 @@ class Waiter(Struct, eq=False):
     place: tuple[int, int, TxId]
     deadline_us: int
     respects_places: bool
+    may_delay_others: bool
+    """False if it overtakes because it takes no claim. It then goes even before others that overtake."""
     number: int
     """Counts the waiters in the order of their arrival."""
     watched: AccountId = 0
@@ -160,7 +162,7 @@ class _Queue(Struct):
 _age = attrgetter("age_us", "tx")
 """The smaller is the older."""
 _place = attrgetter("place")
-_rank = attrgetter("respects_places", "place")
+_rank = attrgetter("respects_places", "may_delay_others", "place")
 """The order in which waiters get an account: first those that overtake."""
 _holds = attrgetter("holds")
 
@@ -313,9 +315,8 @@ class Scheduler:
             respects_places = bool(request.coordinator)
         accounts = sorted(set(request.accounts))
         place = (place_us, *_age(request))
-        waiter = Waiter(
-            request, accounts, place, now_us + self._wait_us, respects_places, next(self._numbers)
-        )
+        deadline_us, number = now_us + self._wait_us, next(self._numbers)
+        waiter = Waiter(request, accounts, place, deadline_us, respects_places, respects_places, number)
         self.waiters[tx] = waiter
         self._has_new_waits = True
         for account in accounts:

@@ -284,6 +284,15 @@ def test_a_waiter_does_not_time_out_behind_those_whom_it_has_let_pass():
     assert (leader.started, leader.aborted) == ("ACB", {})
 
 
+def test_a_local_transaction_goes_before_a_prepare_that_overtakes_too():
+    """It costs the prepare nothing, and would otherwise time out although its account was free."""
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11), leader.prepare("B", 11, older_ms=10), leader.local("C", 11, 12)
+    leader.stuck("A")
+    leader.end("A")
+    assert leader.started == "ACB"
+
+
 def test_an_overdue_waiter_overtakes_the_places():
     leader = Leader(has_convoys=True)
     leader.scheduler.pause(frozenset([11]))
