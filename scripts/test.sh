@@ -84,7 +84,7 @@ javascript() {
 }
 
 every_kind() { # MORE_MARKERS PROCESS_WORKERS BROWSER_WORKERS
-  local computing="tests/core tests/simulation tests/topology tests/transcripts" process
+  local computing="tests/core tests/simulation tests/topology tests/transcripts tests/virtual" process
   # Each worker needs three seconds to import all tests, so the later phases name their own files.
   process=$(grep -rl --include='*.py' 'mark\.process' tests | sed 's|/conftest\.py$||' | sort)
   compile_partitioner &
@@ -92,12 +92,12 @@ every_kind() { # MORE_MARKERS PROCESS_WORKERS BROWSER_WORKERS
   py fast "not process and not browser and not deep $1" $((2 * cores)) $(ignoring $computing) tests
   wait
   # These fast tests never wait. At a low priority, they use the processor while the next phases wait.
-  niceness=10
+  niceness=15
   py_in_background computing "not deep $1" "$half" --timeout=900 $computing
   niceness=0
-  [ "$mode" = long ] || javascript
-  py process "process and not deep $1" "$2" $process
   py browser "not controls $1" "$3" tests/browser
+  py process "process and not deep $1" "$2" $process
+  [ "$mode" = long ] || javascript
 }
 
 case $mode in

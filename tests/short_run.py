@@ -15,7 +15,7 @@ INCLUDED = (
     # The simulators
     "simulation/test_seeds.py",
     "virtual/test_seeds.py::test_the_answers_explain_the_bank[6]",  # backups and restores
-    "virtual/test_seeds.py::test_the_answers_explain_the_bank[7]",  # killed clients, among other faults
+    "virtual/test_seeds.py::test_the_answers_explain_the_bank[7]",  # a long queue
     # The site over a fake bank
     "site/test_accounts_api.py",
     "site/test_gate.py",
@@ -33,8 +33,6 @@ INCLUDED = (
     # The main ways through the pages
     "browser/test_first_visit.py::test_first_visit_covers",
     "browser/test_one_value.py::test_nothing_travels_until_play",
-    "browser/test_sandbox.py::test_what_if_kills_the_coordinator",
-    "browser/test_testsets.py::test_one_click_on_the_list",
     "browser/test_transfer.py::test_form_shows",
 )
 """Tests that run in any case."""
@@ -43,8 +41,13 @@ EXCLUDED = (
     "benchmark/test_epochs.py",
     "course/judge/",
     "simulation/test_board.py",
+    "simulation/test_exercises.py",
+    "simulation/test_textbook.py",
     "site/",
     "trace/test_stage.py",
+    "virtual/test_export_positions.py",
+    "virtual/test_history_",
+    "virtual/test_restores.py",
 )
 """Tests that are left out although they have no slow mark, because they are slow in sum."""
 

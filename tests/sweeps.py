@@ -3,8 +3,13 @@
 import pytest
 
 
-def sweep(cases, sample, mark=pytest.mark.deep):
-    """The cases as parameters, of which those outside ``sample`` have the mark."""
+def sweep(cases, sample, mark=pytest.mark.deep, unpacks=False):
+    """The cases as parameters, of which those outside ``sample`` have the mark.
+
+    With ``unpacks``, each case is a tuple of several arguments.
+    """
     cases, sample = list(cases), list(sample)
     assert sample and all(case in cases for case in sample)
-    return [pytest.param(case, marks=() if case in sample else mark) for case in cases]
+    return [
+        pytest.param(*(case if unpacks else [case]), marks=() if case in sample else mark) for case in cases
+    ]

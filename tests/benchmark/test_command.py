@@ -184,6 +184,7 @@ def test_floor_comparison_runs_all_loads_unless_options_define_one() -> None:
 
 @pytest.mark.process
 @pytest.mark.usefixtures("small_journals")
+@pytest.mark.deep
 async def test_floor_comparison_reports_met_and_missed_targets(capsys, monkeypatch) -> None:
     # The bank runs for a number of transfers, because a busy machine may finish none in a short time.
     monkeypatch.setattr(against_floor, "BenchOptions", partial(BenchOptions, transactions=40))

@@ -143,6 +143,7 @@ def test_million_accounts_must_keep_90_percent_of_throughput_and_start_in_20_s(
 
 @pytest.mark.process
 @pytest.mark.usefixtures("small_journals")
+@pytest.mark.deep
 async def test_programs_measure_a_bank_with_its_site(monkeypatch: pytest.MonkeyPatch) -> None:
     """The programs share one bank, because starting a bank takes longer than any of these short runs."""
     topology = topology_of(2, 1, 90, 100_000)
@@ -209,6 +210,7 @@ async def check_live_bench(topology: Topology) -> None:
 
 @pytest.mark.process
 @pytest.mark.usefixtures("small_journals")
+@pytest.mark.deep
 async def test_sizes_bench_measures_throughput_startup_and_latency(monkeypatch: pytest.MonkeyPatch) -> None:
     small_bank = {"clusters": 1, "clients": 4}
     sizes = (

@@ -60,6 +60,7 @@ def test_live_reader_counts_frames_bytes_and_event_age(monkeypatch: pytest.Monke
 
 @pytest.mark.process
 @pytest.mark.usefixtures("small_journals")
+@pytest.mark.deep
 async def test_transfer_and_failover_are_measured_on_small_banks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(laptop_bench, "SETTLE_S", 0.2)
     monkeypatch.setattr(laptop_bench, "KILLS", 1)

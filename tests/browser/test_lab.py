@@ -92,6 +92,7 @@ def test_real_bank_under_injected_faults_gets_the_verdict_ok(visit: Visit, axe: 
     assert serious_violations(page, axe) == []
 
 
+@pytest.mark.controls
 def test_a_run_with_many_faults_shows_their_kinds_and_then_each_node(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/lab/verify/")
     page.get_by_role("radio", name="Simulated").check()

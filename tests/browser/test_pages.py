@@ -12,6 +12,7 @@ from playwright.sync_api import expect
 
 from tests.browser.accessibility import problems_by_layout, serious_violations
 from tests.browser.conftest import Visitor
+from tests.sweeps import sweep
 
 Visit = Callable[..., Visitor]
 PATH_BY_PAGE = {
@@ -42,7 +43,7 @@ DUPLICATE_IDS_JS = (
 """Lists the ids that occur more than once on a page. Labels and links would reach only the first element."""
 
 
-@pytest.mark.parametrize("name", PATH_BY_PAGE)
+@pytest.mark.parametrize("name", sweep(PATH_BY_PAGE, list(PATH_BY_PAGE)[::3], pytest.mark.controls))
 def test_page_has_unique_ids_fits_the_screen_and_is_accessible(visit: Visit, axe: str, name: str) -> None:
     page = visit().open_live_page(PATH_BY_PAGE[name])
     expect(page.locator("main h1")).to_have_count(1)

@@ -201,6 +201,7 @@ def test_the_browsers_planner_steps_exactly_as_the_native_one(page):
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.controls
 def test_numpy_loads_only_for_a_graph_of_ones_own_and_again_after_a_failure(page):
     requested = []
     page.context.on("request", lambda request: requested.append(request.url))

@@ -21,6 +21,7 @@ Visit = Callable[..., Visitor]
 START_US = 1_790_000_000_000_000
 
 
+@pytest.mark.controls
 def test_recorded_transaction_is_found_and_played_in_slow_motion(visit: Visit, axe: str) -> None:
     page = visit().open_live_page()
     send_transfer(page, "808", "3808")

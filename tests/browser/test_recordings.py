@@ -117,6 +117,7 @@ def test_live_page_rewinds_into_the_recording_and_returns_to_live(visit: Visit) 
     expect(page).not_to_have_url(re.compile("t="))
 
 
+@pytest.mark.controls
 def test_recordings_are_saved_downloaded_uploaded_played_and_deleted(visit: Visit, tmp_path: Path) -> None:
     page = visit().open_live_page("/recordings/")
     page.locator("[data-row]").filter(has_text="recording now").get_by_role("button", name="Save").click()

@@ -96,6 +96,7 @@ def test_play_runs_on_by_itself_and_a_click_on_a_node_pauses_it(visit: Visit) ->
     expect(page.get_by_role("menuitem").first).to_have_text("Kill n1")
 
 
+@pytest.mark.controls
 def test_five_scenes_of_every_lecture_take_a_few_clicks_each(visit: Visit) -> None:
     page = opened(visit)
 
@@ -150,6 +151,7 @@ def test_the_link_has_every_branch_and_the_keyboard_reaches_the_moves(visit: Vis
     expect(page.locator("[data-node='1'][data-lead]")).to_be_visible()
 
 
+@pytest.mark.controls
 def test_an_open_branch_plays_from_its_fork_and_keeps_its_row_in_the_link(visit: Visit) -> None:
     page = opened(visit, "#bank=1x3&moves=pay+1+1-2+5")
     play_to_the_end(page)
@@ -238,6 +240,7 @@ def test_a_link_that_cannot_be_played_says_why(visit: Visit) -> None:
     expect(page.locator("[data-caption]")).to_contain_text("1 to 5 clusters")
 
 
+@pytest.mark.controls
 def test_learn_draws_its_cards_asks_questions_and_remembers_what_was_seen(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/lab/")
     assert draw_every_card(page) == len(one_value_stories()) + len(stories()) + len(graph_stories())

@@ -59,6 +59,7 @@ def use_stage_controls(page: Page, folder: Path) -> None:
     assert first_caption in save(page, folder).read_text(encoding="utf-8")
 
 
+@pytest.mark.controls
 def test_steps_play_in_beats_and_the_answer_comes_with_the_last(
     visit: Visit, axe: str, tmp_path: Path
 ) -> None:

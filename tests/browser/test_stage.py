@@ -99,6 +99,7 @@ def test_one_click_plays_two_phase_commit_and_its_paxos_rounds(visit: Visit, axe
     expect(page).not_to_have_url(re.compile("follow="))
 
 
+@pytest.mark.controls
 def test_beats_play_pause_and_step_and_are_saved_as_a_file(visit: Visit, axe: str, tmp_path: Path) -> None:
     page = visit(reduced_motion="no-preference").open_live_page()
     start_transfer(page, "851", "852")

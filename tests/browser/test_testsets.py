@@ -205,6 +205,7 @@ def test_one_click_on_the_list_ends_in_a_verdict(visit: Visit, title: str, sets:
     expect(verdict.get_by_role("link")).to_contain_text(["passed"] * sets, timeout=120_000)
 
 
+@pytest.mark.controls
 def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/testsets/")
     page.get_by_text("Sets for banks of other sizes").click()
@@ -246,6 +247,7 @@ def test_file_runs_whole_and_ends_in_one_verdict(visit: Visit, axe: str) -> None
     expect(glance).to_be_visible()
 
 
+@pytest.mark.controls
 def test_after_a_whole_run_only_the_chosen_set_is_listed(visit: Visit) -> None:
     page = visit().open_live_page("/testsets/")
     content = b'Set Number,Transactions,Live Nodes\n1,"(1, 2, 3)",[n1]\n2,"(4, 5, 6)",[n1]\n'

@@ -20,6 +20,7 @@ RUN_TIMEOUT_MS = 60_000
 
 
 @pytest.mark.timeout(240)
+@pytest.mark.controls
 def test_benchmark_is_started_watched_downloaded_and_cancelled(visit: Visit, axe: str) -> None:
     visitor = visit(width=390, theme="dark")
     page = visitor.page

@@ -103,6 +103,7 @@ def test_stage_plays_the_transaction_even_if_only_its_steps_are_left(
     assert save(page, tmp_path).exists()
 
 
+@pytest.mark.controls
 def test_waterfall_of_an_abort_shows_the_no_vote_and_its_reason(visit: Visit) -> None:
     page = send_and_open_details(visit().open_live_page(), "804", "3804", "999999")
     expect(page.locator(".wf-mark.wf-no").first).to_be_attached()

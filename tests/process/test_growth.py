@@ -61,6 +61,7 @@ def errors_of_site(data_dir: Path) -> list[str]:
     return re.findall(r".* (?:ERROR|CRITICAL) .*", DataFolder(data_dir).log_path("site").read_text())
 
 
+@pytest.mark.deep
 def test_a_cluster_is_added_under_load_and_is_there_after_a_restart(tmp_path: Path) -> None:
     data_dir = tmp_path / "bank"
     with runbank(data_dir, *SIZES) as bank:

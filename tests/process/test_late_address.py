@@ -31,7 +31,10 @@ SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
 """
 
 
-@pytest.mark.parametrize(("host", "is_proxied"), [(ADDRESS, False), ("bank.test", False), (ADDRESS, True)])
+@pytest.mark.parametrize(
+    ("host", "is_proxied"),
+    [pytest.param(ADDRESS, False, marks=pytest.mark.deep), ("bank.test", False), (ADDRESS, True)],
+)
 def test_site_adds_a_late_address_unless_it_trusts_a_proxy(tmp_path, host, is_proxied):
     port, node_port = free_ports(2)
     topology = generate_hosts(["127.0.0.1"], clusters=1, nodes=1, sites=[f"http://{host}:{port}"], tls="")

@@ -16,6 +16,8 @@ from contextlib import ExitStack
 from http.cookiejar import CookieJar
 from pathlib import Path
 
+import pytest
+
 from consensus.client.formation import form
 from consensus.net.secret import shared_secret
 from consensus.net.tls import client_context
@@ -65,6 +67,7 @@ def test_websocket_frames_and_large_responses_arrive_over_tls(tmp_path: Path) ->
             site.kill()
 
 
+@pytest.mark.deep
 def test_benchmark_runs_on_the_live_bank_of_separate_nodes(tmp_path: Path) -> None:
     port, node_port = ports.free_ports(2)
     url = f"https://{HOST}:{port}"

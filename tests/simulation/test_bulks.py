@@ -145,6 +145,7 @@ def test_loop_and_arrays_find_a_packed_bulk_malformed(fields: dict) -> None:
 
 
 @pytest.mark.parametrize("batch_bytes", [2_048, Limits().batch_bytes])
+@pytest.mark.long
 def test_a_packed_bulk_is_cut_so_that_its_decision_fits_a_slot(batch_bytes: int) -> None:
     size = batch_bytes // 24
     cluster = opened(Limits(batch_bytes=batch_bytes), clusters=3, accounts=size, balance=2**48)
@@ -223,6 +224,7 @@ def test_a_missing_vote_holds_up_the_queue_only_for_its_cluster_and_not_for_long
     assert (2, [0]) in statuses(cluster)
 
 
+@pytest.mark.long
 def test_the_largest_bulks_fit_slots_and_frames() -> None:
     size = 1_361
     cluster = opened(clusters=2, accounts=size, balance=AMOUNT_MAX)

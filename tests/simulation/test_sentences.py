@@ -42,7 +42,7 @@ def test_the_beats_of_a_story_are_told_truly(story):
 
 @pytest.mark.parametrize(
     "seeds",
-    [pytest.param(range(12), marks=pytest.mark.long), pytest.param(range(12, 150), marks=pytest.mark.deep)],
+    [pytest.param(range(4), marks=pytest.mark.long), pytest.param(range(4, 150), marks=pytest.mark.deep)],
     ids=str,
 )
 @pytest.mark.parametrize("rule", RULES)

@@ -87,14 +87,14 @@ def odd_requests(path: str) -> Iterator[Request]:
     yield "GET", path, {"HX-Request": "true", "range": "bytes=9-1", "if-modified-since": "x"}, None
 
 
-@pytest.mark.parametrize("stride", [pytest.param(1, marks=pytest.mark.deep), 10], ids=["each", "some"])
+@pytest.mark.parametrize("stride", [pytest.param(1, marks=pytest.mark.deep), 3], ids=["each", "some"])
 @pytest.mark.long
 async def test_no_odd_request_causes_a_server_error(
     site: Site, workers: dict[int, FakeWorker], stride: int
 ) -> None:
     """``make deep`` sends every odd request to every URL.
 
-    CI sends only a tenth of them to each URL, and which tenth varies from URL to URL.
+    CI sends only a third of them to each URL, and which third varies from URL to URL.
     """
     example_arguments = (await populate(site, workers)).examples
     await site.sign_in()

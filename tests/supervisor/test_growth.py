@@ -149,7 +149,11 @@ async def test_requests_at_one_time_and_repeated_keys_add_one_cluster(tmp_path: 
         assert [await begin(supervisor, key) for key in "abc"] == [2, 2, 3]
         assert await begin(supervisor, "a") == 2
         assert await failure_at_end(supervisor) == ""
-        statuses = await supervisor.bank.statuses()
+        async with asyncio.timeout(WAIT_S):  # a new node may lead before it has learnt the bank's identity
+            statuses = await supervisor.bank.statuses()
+            while not all(status["bank"] for status in statuses.values()):
+                await asyncio.sleep(0.05)
+                statuses = await supervisor.bank.statuses()
         assert {(status["clusters"], status["role"]) for status in statuses.values()} == {(3, "leader")}
         assert len({status["bank"] for status in statuses.values()}) == 1
 

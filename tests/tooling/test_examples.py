@@ -52,6 +52,7 @@ def copy_project(target):
 
 
 @pytest.mark.process
+@pytest.mark.deep
 def test_the_examples_work(tmp_path, monkeypatch):
     # Importing the site sets this variable. It would make the examples' pytest load the settings too early.
     monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)

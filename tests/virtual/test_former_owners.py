@@ -92,6 +92,7 @@ async def read_a_statement(client):
 @ENDS
 @pytest.mark.parametrize("is_client_new", [True, False])
 @on_virtual_bank(SETUP)
+@pytest.mark.long
 async def test_a_client_that_has_missed_the_moves_is_served(bank, end, is_client_new):
     uses = [read_at_each_level, read_with_another_cluster, read_one_and_then_both, read_a_statement, resolve]
     uses += [pay, pay_under_a_stored_id, pay_in_bulk, pay_in_bulk_with_saves, pay_in_bulk_in_a_hurry]
@@ -218,6 +219,7 @@ async def test_a_coordinator_that_has_restarted_needs_no_former_owner(bank, end)
 
 @ENDS
 @on_virtual_bank(SETUP)
+@pytest.mark.long
 async def test_a_coordinator_that_did_not_get_the_news_learns_it_while_the_former_owner_is_down(bank, end):
     await asyncio.sleep((START_ROUNDS + 2) * ROUND_S)
     bank.network.cut([1, 2, 3], [7, 8, 9], 1)

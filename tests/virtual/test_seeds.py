@@ -20,9 +20,7 @@ from tests.virtual.world import run_seed
 SEEDS_MAX = 300
 
 
-@pytest.mark.parametrize(
-    "seed", [*range(1, 6), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 16))]
-)
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 16))])
 def test_the_answers_explain_the_bank(seed):
     assert run_seed(seed).counters["transactions_committed"]
 

@@ -44,6 +44,7 @@ def test_this_projects_bank_gets_full_marks(tmp_path: Path) -> None:
 
 
 @pytest.mark.process
+@pytest.mark.deep
 def test_the_guides_bank_loses_the_mark_that_the_guide_shows(tmp_path: Path) -> None:
     (tmp_path / "bank.py").write_text(BANK_SOURCE, encoding="utf-8")
     shutil.copy(ROOT / "consensus" / "course" / "judge" / "wrappers" / "wrapper.py", tmp_path)

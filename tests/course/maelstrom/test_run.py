@@ -21,6 +21,7 @@ from consensus.course.maelstrom.recording import Recording
 from consensus.course.maelstrom.run import WORKLOADS, Plan, Result, run_plan
 from consensus.course.maelstrom.workloads.list_order import MODELS
 from consensus.trace.checking import validate_recording
+from tests.sweeps import sweep
 
 NODE_SCRIPT = Path(__file__).parent / "nodes" / "node.py"
 MISTAKES = [
@@ -79,7 +80,7 @@ def read_events(recording: Recording | None, folder: Path) -> list[dict[str, Any
 
 
 @pytest.mark.process
-@pytest.mark.parametrize("workload", WORKLOADS)
+@pytest.mark.parametrize("workload", sweep(WORKLOADS, list(WORKLOADS)[::4]))
 async def test_correct_node_passes(workload: str, tmp_path: Path) -> None:
     conditions = Conditions(latency_ms=2, distribution="exponential", loss=0.1)
     result, _ = await run_briefly(
@@ -99,7 +100,9 @@ async def test_correct_node_passes(workload: str, tmp_path: Path) -> None:
 
 @pytest.mark.process
 @pytest.mark.usefixtures("never_too_slow")
-@pytest.mark.parametrize(("workload", "mistake", "anomaly_kind"), MISTAKES)
+@pytest.mark.parametrize(
+    ("workload", "mistake", "anomaly_kind"), sweep(MISTAKES, MISTAKES[::4], unpacks=True)
+)
 async def test_node_with_a_mistake_causes_an_anomaly(
     workload: str, mistake: str, anomaly_kind: str, tmp_path: Path
 ) -> None:

@@ -25,10 +25,9 @@ SIZE_BY_FILE = {
 
 
 @pytest.mark.process
-@pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=[pytest.mark.deep] if "five" in name else []) for name in SIZE_BY_FILE]
-)
+@pytest.mark.parametrize("name", SIZE_BY_FILE)
 @pytest.mark.usefixtures("small_journals")
+@pytest.mark.deep
 async def test_shipped_sets_match_the_oracle_on_their_bank_size(name: str) -> None:
     clusters, nodes_per_cluster, accounts = SIZE_BY_FILE[name]
     topology = topology_of(clusters, nodes_per_cluster, accounts, balance=10)

@@ -164,6 +164,7 @@ def test_with_every_rule_on_the_facts_are_true_and_at_most_one_value_is_chosen(r
 
 
 @pytest.mark.parametrize("runs", [120, pytest.param(4_000, marks=pytest.mark.deep)])
+@pytest.mark.long
 def test_with_any_rules_off_the_facts_are_true_and_every_kind_occurs(runs, monkeypatch):
     witness, seen = Witness(monkeypatch), set()
     for seed in range(runs):

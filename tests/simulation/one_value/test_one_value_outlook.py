@@ -109,6 +109,7 @@ def rivalry(rng, size):
     ("size", "runs"),
     [(3, 50), *(pytest.param(*each, marks=pytest.mark.deep) for each in [(3, 1_000), (4, 100), (5, 40)])],
 )
+@pytest.mark.long
 def test_a_search_finds_the_same_values(size, runs):
     counts = set()
     for seed in range(runs):
