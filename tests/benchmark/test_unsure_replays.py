@@ -179,6 +179,7 @@ def test_milliseconds_are_no_zone(replay, header, form, mark):
         (["% friends", "% directed", "ann bob", "% more", "bob cy", "cy ann"], "from=1,to=2"),
         (["% name, toy", "% kind, directed", "ann,bob", "bob,cy", "cy,ann"], "from=1,to=2"),
         (["%% name, toy", "ann,bob", "%% part, two", "bob,cy", "cy,ann"], "from=1,to=2"),
+        (["% exported today, by bank", "payer,payee", "ann,bob", "bob,cy", "cy,ann"], "from=1,to=2"),
         (["% from,to", "1,2", "%7,8", "2,3", "3,1"], "from=1,to=2"),
     ],
 )
@@ -206,6 +207,7 @@ def test_rows_may_begin_like_comments(replay, lines, columns):
     [
         (["#,a,b,c,hour", "1,1,2,5,1", "2,2,3,6,2", "3,3,1,7,3"], "from=2,to=3,amount=4,time=5", 2),
         (["# a,b,c,day", "1,2,5,1", "2,3,6,2", "3,1,7,3"], "from=1,to=2,amount=3,time=4", 48),
+        (["# my toy data set", "src dst amt day", "1 2 5 1", "2 3 6 3"], "from=1,to=2,amount=3,time=4", 48),
         (["# a b c day", "1 2 5 1", "2 3 6 2", "3 1 7 3"], "from=1,to=2,amount=3,time=4", 48),
     ],
 )

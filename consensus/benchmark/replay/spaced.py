@@ -53,6 +53,8 @@ class Spaced(NamedTuple):
         width = len(lines[first].split())
         top = [line.strip().lstrip("%#").split() for line in lines[:first]]
         headers = [words for words in top if _is_header(words, width, user_mapping)]
+        if len(find_columns(lines[first].split(), {})) >= 2:  # the first row is a better one than a remark
+            headers = [words for words in headers if len(find_columns(words, {})) >= 2]
         header = max(headers, key=lambda words: len(find_columns(words, user_mapping)), default=None)
         return [
             *(f"{' '.join(words) if words is header else ''}\n" for words in top),

@@ -298,9 +298,11 @@ def mark_stands_alone(cell: str) -> bool:
 
 
 def _may_belong_to_table(table: Table, lines: Sequence[str]) -> bool:
-    """Whether the supposed header has known names of columns, or is as wide as a row below it."""
-    widths = set(map(len, _data_rows(table, lines)))
-    return len(find_columns(table.names, {})) >= 2 or not widths or len(table.names) in widths
+    """Whether the supposed header has known names of columns, or fits rows that have no better one."""
+    rows = _data_rows(table, lines)
+    if len(find_columns(table.names, {})) >= 2 or not rows:
+        return True
+    return len(table.names) in map(len, rows) and len(find_columns(rows[0], {})) < 2
 
 
 def _is_value(cell: str) -> bool:
