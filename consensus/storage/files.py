@@ -161,10 +161,13 @@ class Files:
         missing = [each for each in (path, *path.parents) if not each.exists()]
         path.mkdir(mode, parents=True, exist_ok=True)
         for each in missing:
-            try:
-                self.sync_folder(each.parent)
-            except PermissionError:  # it may be written, but not read
-                os.sync()
+            self.sync_name(each)
+
+    def sync_name(self, path: Path) -> None:
+        try:
+            self.sync_folder(path.parent)
+        except PermissionError:  # the parent may be used, but not listed
+            os.sync()
 
     def close(self, fd: int) -> None:
         os.close(fd)

@@ -132,9 +132,7 @@ class NodeFolder:
         """
         try:
             incarnations = self._incarnation_numbers()
-            # A process that was killed may have left new names that a power cut would still take back.
-            for folder in (self.path, *self.path.glob("incarnation-*/journal")):
-                self.files.sync_folder(folder)
+            self._sync_names(incarnations)
             self.label = label.read(self.files, self.path)
             if shape is not None:
                 self._record_shape(shape, has_data=any(incarnations))
@@ -156,6 +154,14 @@ class NodeFolder:
         lives = {self._node: life} if life else {}
         placeholder = self.begin(UNKNOWN_INCARNATION, learner=True, lives=lives)
         return placeholder._replace(loss="the node's folder is missing")
+
+    def _sync_names(self, incarnations: list[int]) -> None:
+        """A process that was killed may have left new names that a power cut would still take back."""
+        if not incarnations:
+            self.files.sync_name(self.path)
+        active = self._incarnation_folder(max(incarnations, default=UNKNOWN_INCARNATION))
+        for folder in filter(Path.is_dir, (self.path, active, active / "journal")):
+            self.files.sync_folder(folder)
 
     def _record_shape(self, shape: dict[str, str], has_data: bool) -> None:
         changed = label.difference(self.label.shape, shape)

@@ -155,7 +155,7 @@ class HistoryFiles:
                 self._set_aside(file, checkpoint)
             if marks.written is not None:  # the marks were put back too, and know nothing of later files
                 self._remove([file for file in self.aside if file.span.last > marks.written])
-            if doubted:
+            if self._folder.is_dir():  # also for what a killed process has renamed
                 self._files.sync_folder(self._folder)
         self.write([], {}, times)
 

@@ -165,6 +165,8 @@ class Bank:
                 dying = current_process.get()
                 dying.pauses = math.inf
                 self.network.reset(dying.name)
+                if dying.name in self.nodes:
+                    self.nodes[dying.name].folder.files.interrupt_write()
                 self.loop.call_soon(
                     die, dying, self.platter.remains(folder), context=self.loop.kernel.context
                 )
@@ -181,10 +183,14 @@ class Bank:
 
         process.before_sync = count_down
 
-    async def stop(self, node):
+    async def stop(self, node, cuts_power=False):
+        """Afterwards its machine shuts down properly, or loses power."""
         process = self.processes[node]
         self.loop.call_soon(lambda: process.signal_handlers[signal.SIGTERM](), context=process.context)
         await until(lambda: process.is_dead)
+        self._still_powered.discard(node)
+        if cuts_power:
+            self.platter.cut_power(self.folder_of(node))
 
     def wipe(self, node):
         shutil.rmtree(self.folder_of(node))
@@ -205,8 +211,7 @@ class Bank:
     def _on_exit(self, node, task):
         if not task.cancelled():
             assert task.result() == runtime.EXIT_STOPPED, f"node {node} exited with {task.result()}"
-            self.platter.sync_tree(self.folder_of(node))
-            self.kill(node)
+            self.kill(node, cuts_power=False)
 
     def _new_node(self, *arguments, **options):
         node = runtime.Node(*arguments, **options)

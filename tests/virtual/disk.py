@@ -97,10 +97,13 @@ class Disk(Files):
         else:
             self._process.pause(span_s)
 
-    def _end(self):
+    def interrupt_write(self):
         if self._loop.now < self._synced_at_s:
             fd, offset, size = self._last_write
             self._platter.write(fd, bytes(size), offset)
+
+    def _end(self):
+        self.interrupt_write()
         while self._open_files:
             os.close(self._open_files.pop())
 

@@ -96,7 +96,7 @@ class Faults:
     async def stop(self, node, span_s):
         if node not in self._down:
             self._down.add(node)
-            await self._bank.stop(node)
+            await self._bank.stop(node, cuts_power=True)
             await self._start_later(node, span_s)
 
     async def wipe(self, node, span_s):

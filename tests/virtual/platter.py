@@ -24,6 +24,11 @@ def _names_in(folder):
         return {entry.name: Inode(entry.inode(), entry.is_dir()) for entry in entries}
 
 
+def _is_named_by_sqlite(name):
+    """The package itself renames and removes a standby checkpoint."""
+    return ".sqlite3" in name and not name.endswith(".standby.sqlite3")
+
+
 def _walk(path):
     return [path, *path.rglob("*")] if path.exists() else []
 
@@ -89,8 +94,8 @@ class Platter:
                     add(path / name, child)
             elif ".sqlite3" not in path.name:
                 remains[path] = self._surviving_content(inode.number, present)
-            elif present:
-                remains[path] = present.read_bytes()
+            elif present or not _is_named_by_sqlite(path.name):
+                remains[path] = present.read_bytes() if present else b"an earlier checkpoint"
 
         if inode := self._surviving_names(root.parent.stat().st_ino, root.parent).get(root.name):
             add(root, inode)
@@ -107,7 +112,7 @@ class Platter:
                 inodes = {old.get(name), new.get(name)} - {None}
                 together += [other for other in changed if inodes & {old.get(other), new.get(other)}]
                 changed = [other for other in changed if other not in together]
-            is_by_sqlite = len(together) == 1 and ".sqlite3" in together[0]
+            is_by_sqlite = len(together) == 1 and _is_named_by_sqlite(together[0])
             if not is_by_sqlite and self._random.random() < 0.5:
                 names |= {name: old.get(name) for name in together}
         return {name: inode for name, inode in names.items() if inode}

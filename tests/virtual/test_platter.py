@@ -2,6 +2,7 @@
 
 import os
 import tempfile
+from contextlib import closing
 from pathlib import Path
 from random import Random
 
@@ -9,7 +10,7 @@ import pytest
 
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.types import Ballot
-from consensus.storage import files, label
+from consensus.storage import database, files, label
 from consensus.storage.files import Files
 from consensus.storage.folder import NodeFolder
 from consensus.supervisor.folder import DataFolder, write_durably
@@ -76,9 +77,24 @@ def test_a_new_data_folder_keeps_its_secret(disk):
     assert contents(folder.path / "secret", disk.now()) == {f"{secret}\n".encode()}
 
 
+def test_a_standby_checkpoint_comes_and_goes_durably(disk):
+    """Whenever it exists, it passes for the newest."""
+    path = disk.root / "checkpoint.sqlite3"
+    standby = database.standby(path)
+    with closing(database.connect(path)) as writer, closing(database.connect(path)) as reader:
+        reader.execute("BEGIN").execute("SELECT * FROM sqlite_master")
+        writer.execute("CREATE TABLE large AS SELECT zeroblob(20000)")
+        database.limit_wal_size(writer, path, lambda: False)
+    assert "missing" not in contents(standby, disk.now())
+    with closing(database.connect(standby)) as writer:
+        database.limit_wal_size(writer, path, lambda: False)
+    assert contents(standby, disk.now()) == {"missing"}
+
+
 @pytest.fixture
 def node(disk):
-    node = NodeFolder(disk.root / "data", 1, Ballot(1, 1), 0)
+    (disk.root / "node-1").mkdir()  # as by an operator, who syncs nothing
+    node = NodeFolder(disk.root, 1, Ballot(1, 1), 0)
     os.close(node.start(bootstrap=True).journal.current.fd)
     yield node
     node.close()
