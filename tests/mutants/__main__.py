@@ -4,7 +4,9 @@ import argparse
 import importlib
 import os
 import secrets
+import signal
 import sys
+import tempfile
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -13,6 +15,7 @@ import pytest
 
 from tests.mutants import trials
 from tests.mutants.drawing import draw
+from tests.virtual import bank
 
 ROOT = Path(__file__).resolve().parents[2]
 CODE = (
@@ -42,7 +45,14 @@ TESTS = (
     "tests/site/test_record.py",
     "tests/site/test_unstored.py",
 )
+UNFIT = "another_process or python_hash_seed or mutation or a_rule_taken_away"
+"""These compare with a process that lacks the mutant, or need certain seeds to find another fault."""
 SURVEY_PARTS = 24
+
+
+def _begin_worker():
+    trials.end_with_parent()
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # or it would go on with the next mutant
 
 
 class Campaign:
@@ -59,7 +69,7 @@ class Campaign:
         for mutant in self._mutants.values():
             importlib.import_module(".".join(mutant.path.relative_to(ROOT).with_suffix("").parts))
         trials.tests[:] = session.items
-        with ProcessPoolExecutor(self._jobs, trials.FORK) as pool:
+        with ProcessPoolExecutor(self._jobs, trials.FORK, _begin_worker) as pool:
             runs = self._survey(pool)
             reaching = ([run for run in runs if number in run.reached] for number in self._mutants)
             verdicts = pool.map(trials.judge, self._mutants.values(), reaching)
@@ -114,8 +124,9 @@ def main():
     print(f"{len(mutants)} mutants of seed {arguments.seed}", flush=True)
     campaign = Campaign(mutants, arguments.jobs)
     options = ["-qq", "--tb=line", "--capture=sys", "-p", "no:cacheprovider", "-m", "not (process or deep)"]
-    if status := pytest.main([*options, *map(str, arguments.tests)], [campaign]):
-        return status
+    with tempfile.TemporaryDirectory(prefix="mutants-", dir=bank.MEMORY_FOLDER) as bank.MEMORY_FOLDER:
+        if status := pytest.main([*options, "-k", f"not ({UNFIT})", *map(str, arguments.tests)], [campaign]):
+            return status
     killed = len(mutants) - len(campaign.survivors)
     print("survivors:", *campaign.survivors or ["none"])
     print(f"{killed} of {len(mutants)} mutants were killed: {killed / len(mutants):.0%}")

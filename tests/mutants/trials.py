@@ -16,6 +16,7 @@ import psutil
 from _pytest.runner import runtestprotocol
 from django.conf import settings
 
+from consensus.supervisor.process_lifetime import die_with_parent
 from tests.mutants.drawing import install, install_probes
 from tests.virtual import bank
 
@@ -41,15 +42,22 @@ class Verdict(NamedTuple):
     reason: str
 
 
+def end_with_parent():
+    die_with_parent(multiprocessing.parent_process().pid)
+
+
 def survey(mutants, indexes):
     """Run these tests on the true code, and note which mutants each one reaches."""
-    return list(_runs(partial(install_probes, mutants), indexes, lambda test: UNMUTATED_LIMIT_S))
+    runs = []
+    while len(runs) < len(indexes):
+        runs += _runs(partial(install_probes, mutants), indexes[len(runs) :], lambda test: UNMUTATED_LIMIT_S)
+    return runs
 
 
 def judge(mutant, reaching):
-    """A test kills a mutant if it fails or hangs with it, and then passes in the same time without it."""
+    """A test kills a mutant if it fails or hangs with it, does so again alone, and passes without it."""
     queue, passed, end_s = _cheapest_of_each_file_first(reaching), 0, time.monotonic() + LIMIT_S
-    patience_s = {run.test: 5 + 5 * run.span_s for run in reaching}
+    patience_s = {run.test: 3 + 4 * run.span_s for run in reaching}
     while queue and time.monotonic() < end_s:
         runs = _runs(
             partial(install, mutant), queue, lambda test: min(patience_s[test], end_s - time.monotonic())
@@ -61,8 +69,9 @@ def judge(mutant, reaching):
                     break
                 passed += 1
         if not run.has_passed and time.monotonic() < end_s:
+            (again,) = _runs(partial(install, mutant), [run.test], patience_s.get)
             (control,) = _runs(lambda: None, [run.test], patience_s.get)
-            if control.has_passed:
+            if control.has_passed and not again.has_passed:
                 return Verdict(True, f"killed by {tests[run.test].nodeid[:150]}")
     return Verdict(False, f"survived {passed} of the {len(reaching)} tests that reach it")
 
@@ -101,6 +110,8 @@ def _runs(prepare, indexes, limit_s):
 
 def _run_in_child(prepare, indexes, folder, writer):
     os.setpgid(0, 0)
+    end_with_parent()
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     resource.setrlimit(resource.RLIMIT_AS, (psutil.Process().memory_info().vms + MEMORY_BYTES,) * 2)
     _keep_files_in(folder)
     reached = prepare()
