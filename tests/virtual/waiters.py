@@ -33,7 +33,7 @@ class Waiters:
         self._findings = []
         self._places = Counter()
         self._places_in_step = 0
-        self._queued_us = {}
+        self._queued = {}
         self._departures = defaultdict(list)
         """The time and the place of each waiter that has left a queue, by leader and account."""
 
@@ -56,7 +56,9 @@ class Waiters:
             return outputs
 
         def enqueue_and_note(leader, request):
-            self._queued_us[request] = leader._ctx.now_us
+            # A receiver that moves here ends the wait for it, and is then no longer in another cluster.
+            claims_a_receiver = not all(account in leader._state().accounts for account in request.accounts)
+            self._queued[request] = leader._ctx.now_us, claims_a_receiver
             self._places[leader] += len(request.accounts)
             self._places_in_step += len(request.accounts)
             return enqueue(leader, request)
@@ -81,12 +83,11 @@ class Waiters:
             self._findings.append(f"a step reads waiters {reads} times, for {places} places in the queues")
 
     def _check_wait(self, leader, request, place):
-        ctx, since_us = leader._ctx, self._queued_us.pop(request)
+        ctx, (since_us, claims_a_receiver) = leader._ctx, self._queued.pop(request)
         if type(request) is TurnRequest or not ctx.has_convoys or ctx.cluster.id in self._struck:
             return
         bound_us = ctx.patience_us + 2 * leader._wait_us + TIMER_SLACK_US
         departures = [self._departures[leader, account] for account in request.accounts]
-        claims_a_receiver = not all(account in leader._state().accounts for account in request.accounts)
         if claims_a_receiver and ctx.now_us - since_us > bound_us:  # it may wait for those before it
             earlier = (left_us for each in departures for left_us, other in each if other < place)
             since_us = max([since_us, *earlier])
