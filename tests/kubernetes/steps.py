@@ -24,6 +24,13 @@ database.execute("BEGIN IMMEDIATE")
 print("locked", flush=True)
 time.sleep(40)
 """
+CROWD_THE_DISK = """
+import pathlib, shutil
+(own,) = pathlib.Path("/data").rglob("node-*")
+for number in range(shutil.disk_usage(own).free // (16 << 20)):
+    own.with_name(f"node-other-{number}").mkdir()
+"""
+"""The volumes share the machine's disk, which must not fill. A node keeps a reserve for each such folder."""
 
 
 def size_of(bank: Bank) -> int:
@@ -206,6 +213,8 @@ def provoke(bank: Bank) -> None:
 
 
 def alerts(bank: Bank) -> None:
+    bank.run(f"kubectl exec cluster-2-0 -- python -c {shlex.quote(CROWD_THE_DISK)}")
+    bank.wait_for_alerts("BankHistoryGivesWay")
     bank.wait_for_alerts("BankNodeDown", "BankNodeLags", "BankClusterOneFailureFromStopping")
     bank.run("kubectl scale deploy site --replicas 0")
     bank.wait_for_alerts("BankSiteDown", "BankUnobserved")
