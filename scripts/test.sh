@@ -92,7 +92,8 @@ every_kind() { # MORE_MARKERS PROCESS_WORKERS BROWSER_WORKERS
   py fast "not process and not browser and not deep $1" $((2 * cores)) $(ignoring $computing) tests
   wait
   # These fast tests never wait. At a low priority, they use the processor while the next phases wait.
-  niceness=15
+  # On a busy machine that priority would starve them, which the few tests of a short run do not repay.
+  [ "$mode" = short ] || niceness=10
   py_in_background computing "not deep $1" "$half" --timeout=900 $computing
   niceness=0
   py browser "not controls $1" "$3" tests/browser

@@ -46,7 +46,8 @@ EXCLUDED = (
     "site/",
     "trace/test_stage.py",
     "virtual/test_export_positions.py",
-    "virtual/test_history_",
+    "virtual/test_history_disks.py",
+    "virtual/test_history_periods.py",
     "virtual/test_restores.py",
 )
 """Tests that are left out although they have no slow mark, because they are slow in sum."""
