@@ -110,6 +110,19 @@ async def test_resolve_in_an_expired_session_stays_unknown(bank: FakeBank, conne
     assert sum(isinstance(message, ResolveRequest) for message in bank.nodes[1].heard) == 1
 
 
+async def test_resolve_opens_its_own_session_in_a_cluster_that_never_got_it(bank, connect) -> None:
+    def without_the_first_open(node: FakeNode, message: Any) -> list[Any] | None:
+        if isinstance(message, ResolveRequest):
+            if any(isinstance(each, Open) and each.in_doubt for each in node.heard):
+                return [node.commit(message, message.numbers, Status.COORDINATOR_TIMEOUT)]
+            return [Refused(message.session, message.numbers, Refusal.SESSION_EXPIRED)]
+        return [] if isinstance(message, Open) and not message.in_doubt else None
+
+    client = await connect(bank)
+    bank.nodes[1].script = without_the_first_open
+    assert (await client.resolve(client.new_tx_id(keep=True), payer=1, deadline_s=60)).outcome == "aborted"
+
+
 async def test_resolve_follows_a_redirect(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     bank.elect(2)

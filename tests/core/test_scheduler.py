@@ -481,3 +481,15 @@ def test_nobody_gives_way_to_a_stuck_holder_that_has_got_its_vote():
     leader.voted_on = "A"
     leader.stuck("A")
     assert leader.aborted == {}
+
+
+def test_a_prepare_waits_for_a_turn_and_asks_nobody_about_it(leader):
+    """A turn counts as the oldest, but needs no lock in another cluster."""
+    turn = TxId(ALICE, ord("T"))
+    leader.scheduler.take_turn(turn, 11, Turn(lambda: None))
+    leader.scheduler.dispatch()
+    leader.prepare("A", 11)
+    assert (leader.started, leader.aborted, leader.asked) == ("", {}, "")
+    leader.scheduler.end_turn(turn)
+    leader.scheduler.dispatch()
+    assert leader.started == "A"

@@ -1,6 +1,7 @@
 """The mover's batches are large exactly while every leader is idle and can take them."""
 
 import itertools
+from types import SimpleNamespace
 
 import pytest
 
@@ -96,3 +97,23 @@ async def test_a_stored_large_batch_is_resumed_at_an_older_leader(monkeypatch):
 async def test_batches_that_are_not_copied_in_time_get_smaller():
     rounds = await Leaders(clusters=2, copies_max=300).move(1_024)
     assert rounds[:2] == [[512] * 2, [256] * 2]
+
+
+async def test_the_estimate_follows_the_pace_of_all_recent_batches(monkeypatch):
+    """The first two batches take 0.1 s each, and the later ones 0.5 s."""
+    clock, estimates, leaders = SimpleNamespace(now=0.0), [], Leaders(clusters=2)
+    monkeypatch.setattr(
+        "consensus.redistribution.mover.time",
+        SimpleNamespace(monotonic=lambda: clock.now, time=lambda: clock.now),
+    )
+
+    async def save(batch):
+        if not batch.phase:
+            estimates.append(mover.eta_s)
+            clock.now += 0.1 if batch.number < 2 else 0.5
+
+    moves = [AccountMove(account, 1, 2) for account in range(1, 5 * 512 + 1)]
+    mover = Mover(leaders.topology, "ab" * 16, moves, leaders.ask, save)
+    await mover.run()
+    assert estimates[0] is None and estimates[2] == 0.3 and 0.3 <= estimates[4] <= 0.5
+    assert mover.eta_s is None

@@ -10,6 +10,7 @@ from collections.abc import Callable
 import pytest
 
 from consensus.core.migration.source import CHUNKS_PER_BATCH_MAX
+from consensus.core.replica import inspect
 from consensus.core.step_io import Move, Receive
 from consensus.protocol.messages.client import Open, Outcome, Refusal, Refused, Replies, Status, Submit
 from consensus.protocol.messages.entries import Item
@@ -492,3 +493,36 @@ def test_replica_that_lost_its_disk_learns_where_accounts_moved() -> None:
     clusters.run(100)
     settle_and_check(clusters)
     assert clusters.replica(2).machine.state.moves.forwards.keys() == {1, 2}
+
+
+def test_a_restarted_destination_knows_its_accounts_and_asks_about_its_open_batch() -> None:
+    clusters, asked = create_three_clusters(), []
+    start_move(clusters, 1)
+    clusters.run(100)
+    assert 1 in clusters.replica(SOURCE).source.unavailable_ms
+
+    def without_decisions(flight: Flight) -> bool:
+        asked.extend(flight.message.numbers if isinstance(flight.message, MoveResolve) else ())
+        return not isinstance(flight.message, MoveFlip | MoveRollback | MapNews)
+
+    clusters.intercept = without_decisions
+    start_move(clusters, 2, part=1)
+    clusters.run(20)
+    for node in (4, 5, 6):
+        clusters.crash(node)
+        clusters.restart(node)
+    asked.clear()
+    clusters.run(2_000)
+    (leader,) = (replica for replica in map(clusters.replica, (4, 5, 6)) if replica.established)
+    assert set(asked) == {2} and leader.shards.owner(1) == 2
+
+
+def test_a_batch_that_its_destination_has_dropped_is_rolled_back_at_once() -> None:
+    clusters = create_three_clusters()
+    clusters.intercept = lambda flight: not isinstance(flight.message, MigrationMessage)
+    start_move(clusters, 1)
+    clusters.run(5)
+    reply = MoveReply(destination=2, source=1, number=1, step=Step.DROPPED)
+    clusters.step(SOURCE, Receive(DESTINATION, [reply]))
+    clusters.run(5)
+    assert inspect.part(clusters.replica(SOURCE), PLAN, 0)["phase"] == "rolled_back"

@@ -268,3 +268,13 @@ async def test_the_first_call_of_a_client_belongs_to_the_first_bank_that_it_meet
         await resetting
         assert (result.reason, result.statuses) == ("reset", ["not_run"] * 2)
         assert await client.balances([2, 12]) == {2: 100, 12: 100}
+
+
+@on_virtual_bank(SMALL)
+async def test_unknown_accounts_fail_alone_and_a_progress_fits_only_its_own_transfers(bank) -> None:
+    async with bank.client() as client:
+        paid = await client.transfer_many([1, 61, 2, 3], [30, 2, 99, 4], [5] * 4)
+        assert list(paid.statuses) == ["committed", "unknown_account", "unknown_account", "committed"]
+        with pytest.raises(ValueError, match="other transfers"):
+            await client.transfer_many([1, 61, 2, 3], [30, 2, 99, 4], [6] * 4, resume=paid.progress)
+        assert await client.balances([1, 2, 3]) == {1: 995, 2: 1_000, 3: 995}

@@ -133,3 +133,11 @@ def test_an_upload_that_a_reset_has_discarded_does_not_return(disk, node):
     os.close(node.begin(2, learner=False).journal.current.fd)
     after_the_reset = [each for each in disk.meanwhile + disk.now() if node.path / "incarnation-2" in each]
     assert contents(node.path / "restored-3", after_the_reset) == {"missing"}
+
+
+def test_uploads_and_resets_get_over_a_half_written_upload_and_leak_no_descriptor(node):
+    descriptors = os.listdir("/dev/fd")
+    (node.path / "restored.new").mkdir()
+    node.restore(3, [Row("meta", "slot", (7,))])
+    os.close(node.begin(3, learner=False).journal.current.fd)
+    assert not list(node.path.glob("restored*")) and len(os.listdir("/dev/fd")) <= len(descriptors)

@@ -251,3 +251,16 @@ def test_pairs_read_like_a_tuple_but_do_not_decode_as_one():
     assert [pairs[index] for index in indexes] == [flat[index] for index in indexes]
     with pytest.raises(msgspec.ValidationError):
         msgspec.msgpack.decode(msgspec.msgpack.encode(pairs), type=tuple[int, ...])
+
+
+@pytest.mark.parametrize(
+    ("transfers", "statuses"),
+    [
+        ([(99, 1, 1), (1, 99, 1), (1, 2, 1)], [Status.UNKNOWN_ACCOUNT, Status.UNKNOWN_ACCOUNT, 0]),
+        ([(11, 21, 1), (12, 11, 1)], [NOT_RUN, NOT_RUN]),
+    ],
+    ids=["an unknown account on either side", "no account of this cluster"],
+)
+def test_a_transfer_that_cannot_run_here_says_whether_it_can_elsewhere(both, transfers, statuses):
+    (outcome,) = apply_single_entry(make_machine(), entry(transfers)).outcomes
+    assert list(outcome.statuses) == statuses

@@ -6,6 +6,7 @@ The node under test is usually node 2. A ballot is ``Ballot(round, node)``.
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from consensus.core.paxos.paxos import Paxos, Phase
 from consensus.core.step_io import Append, Send
@@ -92,6 +93,16 @@ def test_pre_vote_is_refused_shortly_after_a_message_from_the_leader() -> None:
     paxos.ctx.now_us += 1
     paxos.on_prevote(3, PreVote(Ballot(2, 3), 0))
     assert take_messages(paxos) == [PreVoteReply(Ballot(2, 3), True, B1)]
+
+
+def test_a_candidate_does_not_promise_its_own_ballot_while_a_lease_relies_on_it() -> None:
+    paxos = make_member(2, replace(generate(1, 3), lease=True), B1, 0, False)
+    paxos.acceptor.defer_promises()
+    for waited_us, promised in ((paxos.ctx.election_min_us - 1, B1), (1, B2)):
+        paxos.ctx.now_us += waited_us
+        paxos.campaign()
+        paxos.on_prevote_reply(3, PreVoteReply(B2, True, B1))
+        assert paxos.acceptor.promised == promised
 
 
 def test_late_heartbeats_extend_the_election_timeout() -> None:
