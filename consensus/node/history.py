@@ -131,7 +131,9 @@ class History:
 
     def on_checkpoint_done(self, slot: Slot) -> None:
         self._memory = [block for block in self._memory if block.span.last > slot]
-        self._notes.stamps = [stamp for stamp in self._notes.stamps if stamp[0] >= slot]
+        # A block that reaches beyond the checkpoint stays, and borders on a gap once its file is dropped.
+        oldest_edge = min([slot, *(block.span.first - 1 for block in self._memory)])
+        self._notes.stamps = [stamp for stamp in self._notes.stamps if stamp[0] >= oldest_edge]
         self.may_have_gaps.set()
 
     async def check(self) -> None:

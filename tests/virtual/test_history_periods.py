@@ -4,6 +4,7 @@ import asyncio
 from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -15,7 +16,7 @@ from consensus.history.times import Times
 from consensus.node.history import History
 from consensus.supervisor import backup
 from tests.virtual.bank import Setup, on_virtual_bank, until
-from tests.virtual.periods import now
+from tests.virtual.periods import drop_oldest, now
 from tests.virtual.statements import filled
 from tests.virtual.test_history import ALONE, OFTEN, PAIR, files_of, gaps_of, lines_of, pay, restart
 
@@ -308,3 +309,20 @@ def test_a_short_period_long_ago_reads_at_most_twice_what_a_quiet_account_does(
             assert await bytes_read(bank, client.statement(1, since=ends[0], until=ends[1])) <= 2 * quiet
 
     compare()
+
+
+@on_virtual_bank(Setup(clusters=1, nodes=1, balance=START))
+async def test_a_block_that_outlasts_its_file_still_tells_when_the_gap_before_it_ends(bank):
+    """A node may apply further slots in the step that begins a checkpoint. Their block stays in memory."""
+    node = bank.nodes[1]
+    async with bank.client() as client:
+        await pay(client, 3)
+        node.engine.history.prepare_write()()
+        await pay(client, 3, 5, 6)
+        moment = await a_moment(bank)
+        await pay(client, 3, 5, 6)
+        node.engine.history.prepare_write()()
+        node.engine.history.on_checkpoint_done(node.replica.applied - 1)
+        drop_oldest(bank, SimpleNamespace(choice=min))
+        assert not (await client.statement(1)).complete
+        assert (await client.statement(1, since=moment)).complete
