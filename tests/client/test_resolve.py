@@ -22,6 +22,12 @@ from tests.client.fake_node import FakeBank, FakeNode, start_fake_bank
 from tests.waiting import until
 
 
+@pytest.fixture
+def no_resends(monkeypatch: pytest.MonkeyPatch) -> None:
+    """For tests that count requests. On a busy machine, an answer may take longer than the timer."""
+    monkeypatch.setattr("consensus.client.resolves.RESEND_S", 60.0)
+
+
 async def send_unanswered_transfer(bank: FakeBank, client: BankClient) -> TxResult:
     """Send a transfer that the leader receives but never answers, and return its "unknown" result."""
     bank.nodes[1].script = lambda node, message: [] if isinstance(message, Submit) else None
@@ -66,6 +72,7 @@ async def test_resolve_retries_while_the_transaction_is_in_doubt(bank: FakeBank,
     assert len(resolve_requests) == 3
 
 
+@pytest.mark.usefixtures("no_resends")
 async def test_concurrent_resolves_send_one_request(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     lost_transfer = await send_unanswered_transfer(bank, client)
@@ -97,6 +104,7 @@ async def test_resolve_without_an_answer_stays_unknown(bank: FakeBank, connect: 
     assert (result.outcome, result.final) == ("unknown", False)
 
 
+@pytest.mark.usefixtures("no_resends")
 async def test_resolve_in_an_expired_session_stays_unknown(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
     foreign_tx_id = TxId(bytes(16), 7)

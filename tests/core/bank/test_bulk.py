@@ -264,3 +264,10 @@ def test_pairs_read_like_a_tuple_but_do_not_decode_as_one():
 def test_a_transfer_that_cannot_run_here_says_whether_it_can_elsewhere(both, transfers, statuses):
     (outcome,) = apply_single_entry(make_machine(), entry(transfers)).outcomes
     assert list(outcome.statuses) == statuses
+
+
+@pytest.mark.parametrize("obstacle", OBSTACLES)
+def test_a_checkpoint_restores_the_same_hash_also_when_all_accounts_are_gone(obstacle):
+    cluster, entries = OBSTACLES[obstacle]
+    apply(machine := make_machine(cluster), *entries)
+    assert copy_of(machine).state.digest() == machine.state.digest()
