@@ -198,8 +198,11 @@ def test_bank_does_without_a_drained_cluster_and_a_restore_ends_the_drain(tmp_pa
         command("restore", tmp_path / "drained.zip", "--data-dir", data_dir)
         until(lambda: clusters.states()[0].state == "active", "the drain has ended")
         wait_until_ready(bank, 3)
-        assert clusters.wait(clusters.fill(1)).status == "done"
-        assert [cluster.accounts for cluster in clusters.states()] == [30, 30, 30]
+        filled = clusters.wait(clusters.fill(1))
+        counts = [cluster.accounts for cluster in clusters.states()]
+        assert (filled.status, counts[0], sum(counts)) == ("done", len(filled.moves), accounts)
+        # The ambient traffic is random. Its groups, of up to half a share, move whole.
+        assert counts == pytest.approx([30, 30, 30], abs=15 / 2)
         audit = bank.rest("GET", "audit/")[1]
         assert audit["total"] == audit["expected"] == accounts * BALANCE
 
