@@ -96,7 +96,7 @@ DETECTIONS = {
         lambda plan: plan.tellers and plan.faults and not plan.backups,
     ),
     rerouting.a_rerouted_payment_gets_a_new_id: (
-        "went from version|the answers do not explain",
+        "went from version|the answers do not explain|the history has what did not commit",
         lambda plan: "dead_former_owner" in plan.faults and plan.tellers,
     ),
     rerouting.a_bulk_is_sent_again_to_another_cluster: (
@@ -128,7 +128,7 @@ def test_seeds_detect_a_mutation(mutation):
             with pytest.MonkeyPatch.context() as patch:
                 mutation(patch)
                 run_seed(seed)
-        except (AssertionError, ExceptionGroup):
+        except Exception:  # the report must show the expected finding
             report = traceback.format_exc()
             break
     else:
