@@ -26,3 +26,10 @@ def test_latency_that_the_slowest_pace_does_not_lower_stops_holding_the_moves_ba
 def test_latency_that_large_batches_cause_keeps_them_small():
     seen = paces(lambda throttle: 400.0 if throttle.size > 8 else 25.0, 200)
     assert max(size for size, _ in seen) <= 12
+
+
+def test_the_first_latency_is_the_baseline_and_a_round_without_transfers_changes_nothing():
+    throttle = Throttle(iter([None, 10, None, 21, 21, 20]).__next__)
+    for expected in [(16, 1), (16, 1), (8, 2), (4, 4), (8, 2)]:
+        throttle.adjust()
+        assert (throttle.size, throttle.pause_s / PAUSE_MIN_S) == expected

@@ -285,3 +285,20 @@ async def test_unknown_outcome_that_cannot_be_stored_is_resolved_before_the_answ
     answer = await (site.post(f"{URL}batch/", [TRANSFER]) if is_batch else site.post(URL, TRANSFER))
     assert (answer.json["results"][0] if is_batch else answer.json)["outcome"] == "committed"
     assert bank.balances[1] == 7
+
+
+@pytest.mark.parametrize("closed", [set(), {1}])
+@pytest.mark.parametrize(("url", "body"), [(URL, TRANSFER), (f"{URL}batch/", [TRANSFER])])
+async def test_repeat_gets_an_answer_that_the_database_has_not_stored(
+    site, bank, database, url, body, closed
+):
+    bank.gate = asyncio.Event()
+    request = asyncio.create_task(site.post(url, body, headers={"Idempotency-Key": "k1"}))
+    await until(lambda: bank.submitted)
+    database.fail("full", 1)
+    bank.gate.set()
+    first = await request
+    bank.closed = closed
+    repeat = await site.post(url, body, headers={"Idempotency-Key": "k1"})
+    database.heal()
+    assert (repeat.status, repeat.body, bank.balances[1]) == (200, first.body, 7)
