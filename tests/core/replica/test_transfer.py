@@ -264,3 +264,18 @@ def test_source_limits_concurrent_transfers_and_drops_idle_ones(copies: WeakSet)
     assert source.serve_chunk(5, StateRequest(0, 0), bank.state).slot == bank.state.slot
     assert len(copies) == OUTGOING_TRANSFERS_MAX, "node 2 was idle for too long, node 3 was not"
     assert source.serve_chunk(2, StateRequest(bank.state.slot, 1), bank.state).slot == 0
+
+
+@pytest.mark.parametrize("bad_slot", [0, 6])
+def test_refusal_or_chunk_of_another_state_restarts_the_transfer_at_once_only_the_first_time(bad_slot):
+    receiver = Endpoint(2)
+    receiver.transfer.begin(1)
+    for source, next_source in [(1, 3), (3, 4)]:
+        for restarts in (True, False):
+            receiver.transfer.on_chunk(source, StateChunk(5, 0, False, b"x"))
+            receiver.take_sent()
+            receiver.transfer.on_chunk(source, StateChunk(bad_slot, 1, False, b""))
+            assert receiver.take_sent() == [((source,), StateRequest(0, 0))] * restarts
+            assert receiver.transfer.retry_us > receiver.ctx.now_us
+        receiver.transfer.on_timer()
+        assert receiver.take_sent() == [((next_source,), StateRequest(0, 0))]

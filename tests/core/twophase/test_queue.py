@@ -11,8 +11,10 @@ import pytest
 
 from consensus.core import proposal_queue as queue_module
 from consensus.core.proposal_queue import Group, ProposalQueue
+from consensus.protocol.codec import encode
 from consensus.protocol.messages.entries import (
     Audit,
+    Convoy,
     CrossItem,
     CrossPrepare,
     Decide,
@@ -20,12 +22,16 @@ from consensus.protocol.messages.entries import (
     Entry,
     Finish,
     Item,
+    Member,
+    MoveInstall,
+    MovePrepare,
     OpenSession,
     PartDecide,
     PartPrepare,
     Resolve,
     Transact,
 )
+from consensus.protocol.messages.migration import MovedAccount, MovedSession
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, TxRow
 from consensus.protocol.topology import Limits
 
@@ -279,3 +285,46 @@ def test_no_kind_starves_while_every_kind_could_fill_each_batch(rows: int) -> No
         kinds = set().union(*batches[start : start + 12])
         assert kinds == {PartDecide, Transact, CrossPrepare, PartPrepare, OpenSession}
     assert batches.count({PartDecide}) >= 30
+
+
+BIG = 1 << 62
+WIDE = (BIG,) * 24
+CONVOY = Convoy(BOB, 0, [CrossItem(BIG, BIG, WIDE, (1, 2) * 6)], (Member(ALICE, BIG, BIG, BIG),) * 6)
+
+
+def add_convoy(queue, number):
+    queue.add_cross(ALICE, 0, cross_item(number), 1)
+    queue.replace_by_convoy((ALICE, 0, cross_item(number)), CONVOY)
+
+
+@pytest.mark.parametrize(
+    "add",
+    [
+        add_convoy,
+        lambda queue, n: queue.add_transactions(Group(ALICE, 0, [Item(n, WIDE, WIDE)], 1)),
+        lambda queue, n: queue.add_cross(ALICE, 0, CrossItem(n, BIG, WIDE, (1, 2) * 6, WIDE), 1),
+        lambda queue, n: queue.add_part(2, PrepareRow(BOB, n, BIG, BIG, WIDE, WIDE), 1),
+        lambda queue, n: queue.add_decide(DecideRow(BOB, n, 0, WIDE, WIDE), 1),
+        lambda queue, n: queue.add_part_decide(2, DecisionRow(BOB, n, BIG, True), 1),
+        lambda queue, n: queue.add_finish(TxRow(BOB, n, BIG)),
+        lambda queue, n: queue.add_control(Resolve(BOB, [n] * 24, WIDE)),
+        lambda queue, n: queue.add_control(MovePrepare(BOB, n, 2, WIDE)),
+        lambda queue, n: queue.add_control(MoveInstall(2, n, [MovedAccount(*WIDE[:4])] * 9, [])),
+        lambda queue, n: queue.add_control(MoveInstall(2, n, [], [MovedSession(BOB, BIG, bytes(400))])),
+    ],
+)
+def test_widest_rows_of_each_kind_keep_a_batch_within_its_bytes_and_are_cleared_without_a_trace(add):
+    limits = Limits(batch_bytes=4096)
+    queue = ProposalQueue(limits)
+    queue.request_audit(1)
+    for number in range(150):
+        add(queue, BIG + number)
+    assert limits.batch_bytes // 3 < sum(map(len, map(encode, take_batch(queue)))) <= limits.batch_bytes
+    queue.clear()
+    assert vars(queue) == vars(ProposalQueue(limits))
+
+
+def test_clear_returns_the_members_of_a_convoy():
+    queue = ProposalQueue(Limits())
+    add_convoy(queue, 0)
+    assert queue.clear() == [(ALICE, [BIG])] * 6
