@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,7 @@ import pytest
 from consensus.protocol.messages.records import LearnerMark, SegmentHead
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.types import BALLOT_NONE, Ballot
-from consensus.storage.errors import FolderInUse, StorageError
+from consensus.storage.errors import FolderInUse, FolderOutdated, StorageError
 from consensus.storage.folder import UNKNOWN_INCARNATION, NodeFolder, OpenedIncarnation
 from consensus.storage.segments import SEGMENT_BYTES_MIN
 from tests.storage.faulty import FaultyFiles, flip_bit
@@ -206,3 +207,23 @@ def test_an_empty_node_that_joins_keeps_its_upload_unless_a_reset_would_use_it(t
     folder.files.close(folder.begin(joined, learner=True).journal.current.fd)
     folder.close()
     assert folder.has_restored(7) is is_kept
+
+
+def test_a_replacement_never_bootstraps_and_refuses_the_folder_of_an_earlier_life(tmp_path):
+    with closing(open_folder(tmp_path)) as folder:
+        for _ in range(2):
+            opened = folder.start(bootstrap=True, life=1)
+            folder.files.close(opened.journal.current.fd)
+            assert opened.recovered.learner and opened.life_of(NODE) == 1
+        with pytest.raises(FolderOutdated):
+            folder.start(bootstrap=True, life=2)
+
+
+def test_the_mark_of_a_node_that_never_voted_is_void_beside_a_real_incarnation(tmp_path):
+    start_and_close(tmp_path)
+    with closing(open_folder(tmp_path)) as folder:
+        assert not folder.may_begin()
+        folder.allow_begin()
+        assert folder.may_begin()
+        (folder.path / "incarnation-1").mkdir()
+        assert not folder.may_begin()

@@ -1,8 +1,13 @@
 """How much of a history goes when it must make room."""
 
+import errno
+from unittest.mock import Mock
+
+import pytest
 from msgspec.structs import replace
 
 from consensus.history.blocks import Sealed
+from consensus.history.holdings import Span
 from consensus.history.times import Times
 from consensus.node.notes import Notes
 from consensus.protocol.topology import Limits
@@ -10,6 +15,7 @@ from consensus.protocol.topology_file import generate
 from consensus.protocol.types import TxId
 from consensus.storage.files import Files
 from consensus.storage.history import HistoryFiles
+from consensus.storage.history_room import SPARE_BYTES, Room
 from tests.core.bank.test_bulk import entry
 
 
@@ -60,3 +66,91 @@ def test_the_marks_do_not_take_the_room_of_the_checkpoint(tmp_path):
         disk.capacity += lack
     history.write_before_checkpoint([], {}, Times(), [(TxId(bytes(16), 1), entry([(1, 11, 1)] * 100))])
     assert not history.room.lack(0)
+
+
+def test_a_start_keeps_the_slots_up_to_its_checkpoint_and_can_take_back_the_intact_others(tmp_path):
+    history, six = history_in(tmp_path, Disk(), 600_000), list(blocks(6))
+    for first in (0, 2, 4):
+        history.write(six[first : first + 2], {})
+    history = history_in(tmp_path, Disk(), 600_000)
+    history.begin(1, Times())
+    assert history.spans == [(1, 1)]
+    history.aside[1].path.write_bytes(b"damaged")
+    assert history.take_back([Span(5, 5)]) and history.spans == [(1, 1), (5, 5)]
+    assert not history.take_back([Span(2, 6)]) and history.spans == [(1, 2), (5, 6)]
+    assert not list(tmp_path.rglob("*.aside"))
+    assert history.size == sum(path.stat().st_size for path in tmp_path.rglob("*.blocks"))
+
+
+def test_a_failed_write_keeps_the_only_copy_and_leaves_no_half_written_file(tmp_path):
+    history = history_in(tmp_path, disk := Disk(), 600_000)
+    history.write(list(blocks(1)), {})
+    history.begin(0, Times())
+    disk.write = Mock(side_effect=OSError(errno.ENOSPC, "no room"))
+    assert not history.take_back([Span(1, 1)]) and history.trouble.endswith("failed: no room")
+    assert not list(tmp_path.rglob("*.new"))
+    del disk.write
+    assert history.take_back([Span(1, 1)]) and not history.trouble
+    (leftover := history.stored[0].path.with_suffix(".new")).touch()
+    assert history_in(tmp_path, disk, 600_000).spans == [(1, 1)] and not leftover.exists()
+
+
+def test_dropped_slots_are_stored_again_only_if_they_were_undone(tmp_path):
+    history, twelve = history_in(tmp_path, Disk(), 20_000), list(blocks(12))
+    history.write(twelve, {})
+    history = history_in(tmp_path, Disk(), 600_000)
+    history.write(twelve, {})
+    assert history.spans == [(history.marks.excuses["retention"] + 1, 12)]
+    history.begin(1, Times())
+    assert history.marks.excuses == {"retention": 1} and not history.marks.times.stamp_after(2)
+    history.write(twelve[:2], {})
+    assert history.spans == [(2, 2)]
+
+
+def test_a_closed_history_writes_nothing(tmp_path):
+    history = history_in(tmp_path, Disk(), 600_000)
+    history.is_closed = True
+    history.write(list(blocks(1)), {})
+    assert not list(tmp_path.rglob("history*"))
+
+
+def test_the_times_around_each_gap_come_from_the_outermost_commits(tmp_path):
+    history, seven = history_in(tmp_path, Disk(), 600_000), list(blocks(7))
+    history.file_bytes = len(seven[0].data) * 3 // 2
+    history.write(seven[:4] + seven[5:], {})
+    assert history.marks.times.stamps == [(0, 1), (4, 4), (5, 6), (7, 7)]
+
+
+@pytest.mark.parametrize("nodes", [1, 2])
+@pytest.mark.parametrize("restarts", [False, True])
+def test_the_history_gives_way_by_one_reserve_until_that_and_another_have_returned(tmp_path, nodes, restarts):
+    for node in range(nodes):
+        (folder := tmp_path / f"node-{node}" / "incarnation-1").mkdir(parents=True)
+    (tmp_path / "node-1.log").touch()
+    (folder / "checkpoint.sqlite3").write_bytes(bytes(100))
+    limits, disk = Limits(), Files()
+    reserve = limits.checkpoint_bytes + 2 * limits.segment_bytes + 100 + SPARE_BYTES
+    room, size, file = Room(disk, folder, limits), 4 * reserve, reserve // 4
+
+    def bound(size, beyond_reserves, incoming=0):
+        disk.free_bytes = lambda _: nodes * reserve + beyond_reserves
+        return room.bound(size, incoming)
+
+    assert bound(size, 10, incoming=10) == limits.history_bytes and not room.gives_way
+    assert bound(size, 9, incoming=10) == size + 9 and room.gives_way
+    assert bound(size - 5, -1) == size
+    assert room.give_up(size, file, [file] * 16) == 1 and bound(size - file, -1) == size - file
+    assert room.give_up(size - file, size, [file] * 15) == 3
+    room, size = Room(disk, folder, limits) if restarts else room, size - reserve
+    assert room.give_up(size, size, [file] * 12) == 0 and room.gives_way
+    room = Room(disk, folder, limits) if restarts else room
+    assert bound(size, 2 * reserve - 1) < limits.history_bytes
+    assert bound(size, 2 * reserve) == limits.history_bytes and not room.gives_way
+    assert room.give_up(file, reserve, [file]) == 1
+
+
+def test_a_file_beyond_the_bound_is_not_even_written(tmp_path):
+    history = history_in(tmp_path, disk := Disk(), 1_000)
+    disk.replace_file = Mock(wraps=disk.replace_file)
+    assert history.write(list(blocks(1)), {}) and history.marks.dropped == 1
+    assert [call.args[0].name for call in disk.replace_file.mock_calls] == ["history.marks"]

@@ -6,6 +6,7 @@ import asyncio
 import errno
 import random
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -21,7 +22,7 @@ from consensus.protocol.messages.records import (
 from consensus.protocol.types import Ballot
 from consensus.storage import segments
 from consensus.storage.errors import StorageError
-from consensus.storage.format import HEADER_BYTES, SECTOR_BYTES, Verdict, scan_segment
+from consensus.storage.format import COMMIT_BYTES_MAX, HEADER_BYTES, SECTOR_BYTES, Verdict, scan_segment
 from consensus.storage.journal import Journal
 from consensus.storage.segments import RecoveredJournal, SegmentHeadState, segment_path
 from tests.storage.faulty import FaultyFiles, flip_bit, zero_range
@@ -423,3 +424,33 @@ async def test_leftovers_of_a_crash_are_removed(shelf: JournalHarness) -> None:
     shelf.files.close(recovered.current.fd)
     assert recovered.loss == ""
     assert shelf.names() == ["00000002.segment", "00000003.segment", "first"]
+
+
+async def test_no_write_is_so_long_that_its_torn_rest_would_pass_for_damage(shelf, monkeypatch):
+    recovered = shelf.recover()
+    monkeypatch.setitem(globals(), "TEST_SEGMENT_BYTES", 4 * COMMIT_BYTES_MAX)
+    journal = shelf.open(recovered)
+    shelf.files.gate.clear()
+    for slot in range(1, 25):
+        journal.append(accepted_value(slot, COMMIT_BYTES_MAX // 20), slot)
+    shelf.files.gate.set()
+    assert journal.close(60) and max(len(data) for _, data in shelf.files.writes) <= COMMIT_BYTES_MAX
+
+
+async def test_a_closed_journal_has_closed_each_file_that_it_opened(shelf):
+    files = shelf.files
+    files.open, files.close = Mock(wraps=files.open), Mock(wraps=files.close)
+    shelf.create()
+    await shelf.write(*(accepted_value(slot, LARGE_VALUE_BYTES) for slot in range(1, 14)))
+    files.zero = Mock(side_effect=OSError(errno.ENOSPC, "full"))
+    with pytest.raises(OSError, match="full"):
+        shelf.recover()
+    assert len(files.close.mock_calls) == len(files.open.mock_calls)
+
+
+async def test_a_failure_to_drop_segments_is_reported(shelf):
+    await shelf.write(*(accepted_value(slot, LARGE_VALUE_BYTES) for slot in range(1, 10)))
+    journal = shelf.open()
+    shelf.files.error_on_open = errno.EIO
+    journal.drop_below(9)
+    assert "dropping" in str(await until(lambda: shelf.failures))

@@ -12,6 +12,7 @@ import shutil
 import threading
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -200,3 +201,19 @@ async def test_checkpoint_reports_a_clear_error_when_no_thread_can_be_started(
         await checkpoints.write(FakeCapture(slot=1, rows=[]))
     assert "no thread for a checkpoint can be started; raise the limit" in str(checkpoints.failures[0])
     assert checkpoints.writer.stop(1)
+
+
+@pytest.mark.parametrize("method", ["sync", "sync_data"])
+def test_a_full_sync_falls_back_for_good_if_refused_but_not_after_a_disk_error(monkeypatch, method):
+    full, plain = Mock(side_effect=[0, OSError(errno.EIO, "broken"), OSError(errno.ENOTSUP, "")]), Mock()
+    monkeypatch.setattr(Files, "_can_full_sync", True)
+    monkeypatch.setattr(files_module, "fcntl", Mock(fcntl=full))
+    monkeypatch.setattr(files_module, "os", Mock(fsync=plain))
+    monkeypatch.setattr(files_module, "_fdatasync", plain)
+    sync = getattr(Files(), method)
+    sync(-1)
+    with pytest.raises(OSError, match="broken"):
+        sync(-1)
+    sync(-1)
+    sync(-1)
+    assert (full.call_count, plain.call_count) == (3, 2)

@@ -1,10 +1,25 @@
 """The rules of convoys that a correct leader rarely needs."""
 
+from itertools import product
+
+import pytest
+
 from consensus.core.bank import convoy
-from consensus.protocol.messages.entries import PartPrepare
+from consensus.protocol.messages.client import Refusal, Status
+from consensus.protocol.messages.entries import Convoy, Decide, DecideRow, EvictSessions, Member, PartPrepare
 from consensus.protocol.messages.txn import PrepareRow
 from consensus.protocol.types import CONVOY_SUFFIX
-from tests.core.bank.batches import ALICE, apply, make_machine, pay, transact
+from tests.core.bank.batches import (
+    ALICE,
+    BOB,
+    apply,
+    balances,
+    cross_prepare_entry,
+    make_machine,
+    pay,
+    transact,
+)
+from tests.core.bank.test_bulk import entry
 
 
 def test_a_transfer_whose_outcome_was_deleted_cannot_run_again_as_a_member():
@@ -25,3 +40,57 @@ def test_each_member_and_each_other_transfer_takes_one_position_at_the_participa
     machine = make_machine(2)
     apply(machine, PartPrepare(1, 0, rows))
     assert [each.index for each in machine.state.cross.prepared.values()] == [0, 1, 3]
+
+
+CONVOY = bytes(10) + CONVOY_SUFFIX
+
+
+def convoy_of(*payers_and_numbers, id=0):
+    legs = sum((pay(payer, 11, 1) for payer, _ in payers_and_numbers), ())
+    members = tuple(Member(ALICE, number, 0, 1) for _, number in payers_and_numbers)
+    return Convoy(CONVOY, 0, cross_prepare_entry(id, legs).items, members)
+
+
+def ways_to_use_number_0(payer):
+    yield from (transact(0, pay(payer, 10, 1)), cross_prepare_entry(0, pay(payer, 11, 1)))
+    yield from (entry([(payer, 10, 1)]), entry([(payer, 11, 1)]), convoy_of((payer, 0), id=payer))
+
+
+def test_a_number_pays_once_in_whichever_two_ways_it_is_sent():
+    for first, second in product(ways_to_use_number_0(1), ways_to_use_number_0(2)):
+        machine = make_machine()
+        apply(machine, first, second)
+        assert balances(machine)[:2] == [99, 100], (first, second)
+
+
+def test_a_number_that_is_settled_or_still_being_cancelled_starts_nothing():
+    settled = transact(1, pay(3, 4, 1), below=1)
+    cancelled = cross_prepare_entry(0, pay(21, 11, 1), homes=(1, 2))
+    for first, second in product((settled, cancelled), list(ways_to_use_number_0(1))[1:]):
+        machine = make_machine()
+        apply(machine, first, second)
+        assert balances(machine)[0] == 100, (first, second)
+
+
+@pytest.mark.parametrize("second", [(2, 0), (21, 1), (3, 1)], ids=["twice", "elsewhere", "locked"])
+def test_one_member_that_cannot_pay_disbands_the_convoy(second):
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, pay(3, 11, 1), session=BOB))
+    before = balances(machine)
+    (rest,) = apply(machine, convoy_of((1, 0), second))
+    assert [(item.legs[0], item.number) for _, item in rest.transfers] == [(1, 0), second]
+    assert balances(machine) == before
+
+
+def test_an_aborted_member_without_a_session_is_refused_once():
+    machine = make_machine()
+    apply(machine, convoy_of((1, 0)), convoy_of((2, 1), id=1), EvictSessions([ALICE]))
+    abort = Decide([DecideRow(CONVOY, 0, Status.PARTICIPANT_UNAVAILABLE)])
+    refusals = [each.refused for each in apply(machine, abort, abort) if hasattr(each, "refused")]
+    assert refusals == [[(0, Refusal.SESSION_EXPIRED)]] and balances(machine)[:2] == [100, 99]
+
+
+def test_a_participant_cannot_decide():
+    machine = make_machine(2)
+    apply(machine, PartPrepare(1, 0, [PrepareRow(ALICE, 0, 2, 1, (11, 1))]), Decide([DecideRow(ALICE, 0, 0)]))
+    assert 11 in machine.state.cross.locks

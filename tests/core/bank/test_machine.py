@@ -14,6 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from consensus.core.bank import machine as machine_module
+from consensus.core.bank import rules
 from consensus.core.bank.machine import NO_NUMBER, Machine
 from consensus.protocol.messages.client import Refusal, Status
 from consensus.protocol.messages.entries import (
@@ -454,3 +455,27 @@ def test_the_fast_path_for_transfers_agrees_with_the_general_path(
     assert fast_result == general_result
     assert balances(machines[0]) == balances(machines[1])
     assert machines[0].state.digest() == machines[1].state.digest()
+
+
+@pytest.mark.parametrize(("excess", "status"), [(0, Status.COMMITTED), (1, Status.INVALID)])
+def test_a_transaction_of_several_legs_may_reach_each_limit_but_not_exceed_it(excess, status):
+    most = AMOUNT_MAX + excess
+    for legs, conditions in [
+        ((1, -most, 2, most - 1, 3, 1), ()),
+        ((1, 1 - most, 2, most, 3, -1), ()),
+        ((1, -2, 2, 1, 3, 1 + excess), ()),
+        ((1, -2, 2, 1, 3 - excess, 1), ()),
+        ((1, -1, 2, -1 - excess, 4, 2 + excess), ()),
+        (pay(1, 2, 1), (1, Condition.VERSION_EQUALS, 0) * (LEGS_MAX + excess)),
+    ]:
+        machine = make_machine()
+        set_balance(machine, 1, most)
+        set_balance(machine, 4, BALANCE_MAX - 2)
+        assert run_transaction(machine, 0, legs, conditions).status == status, legs
+    assert rules.is_within_size_limit(Item(0, (1, 0) * LEGS_MAX, conditions)) == (not excess)
+    assert rules.well_formed(pay(1, 11, most), ()) == rules.well_formed(pay(1, 11, -most), ()) == (not excess)
+
+
+def test_the_cluster_of_the_first_debit_coordinates_or_else_that_of_the_first_leg():
+    for deltas, cluster in {(-1, 1): 1, (1, -1): 2, (0, 0): 1, (0, 1, -1): 3, (0, 0, 0): 1}.items():
+        assert rules.coordinator_of(sum(enumerate(deltas, 1), ()), (1, 2, 3)[: len(deltas)]) == cluster

@@ -650,3 +650,13 @@ def test_a_transaction_with_malformed_homes_is_invalid_rather_than_moved() -> No
     entry = cross_prepare_entry(0, pay(1, 11, 5))
     (answer, _, _) = apply(machine, type(entry)(ALICE, 0, [item]))
     assert isinstance(answer, Applied) and answer.outcomes[0].status == Status.INVALID
+
+
+def test_entries_that_come_too_early_or_too_late_leave_a_batch_alone():
+    source, destination = source_and_destination()
+    number = migrate(source, destination, [1])
+    assert_has_no_effect(source, MoveFlip(number))
+    assert_has_no_effect(source, MoveRollback(number))
+    assert_has_no_effect(destination, MoveDrop(1, number, number))
+    apply(source, prepare_entry([2], part=1))
+    assert_has_no_effect(source, MoveFinish([number + 1]))
