@@ -396,12 +396,14 @@ class BankClient:
         self.submit_nowait(
             flat_legs, partial(complete_future, future), flat_conditions, deadline_s, tx_id, age_us
         )
-        try:
+        if tx_id is None or not self._raises:
             result = await future
-        except asyncio.CancelledError:
-            if tx_id is not None and self._raises:
+        else:
+            try:
+                result = await asyncio.shield(future)  # keeps an answer that follows a cancellation at once
+            except asyncio.CancelledError:
                 self._record_as_unknown(tx_id, future)
-            raise
+                raise
         return checks.require_committed(result) if self._raises else result
 
     def _record_as_unknown(self, tx_id: TxId, future: asyncio.Future[TxResult]) -> None:
@@ -413,7 +415,7 @@ class BankClient:
         if pending is not None:
             pending.done = True
             session.hold_unknown(tx_id.number, Unsettled(pending.clusters, pending.item.legs))
-        elif not future.cancelled():  # the answer came in the same loop iteration as the cancellation
+        elif future.done():  # the answer came before the cancelled task woke
             result = future.result()
             unsettled = Unsettled(result.clusters, result.legs, result.stored, result.epoch)
             session.hold_unknown(tx_id.number, unsettled)

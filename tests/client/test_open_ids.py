@@ -31,15 +31,17 @@ async def test_an_id_that_may_have_run_is_not_used_again_and_puts_its_session_in
     assert min(bank.pauses_s(Open, 4)[1:]) > 0.1
 
 
-@pytest.mark.parametrize("is_answered", [False, True])
+@pytest.mark.parametrize("answer", [None, "just before", "just after"])
 @on_scripted_bank
-async def test_a_cancelled_transfer_is_not_sent_again_and_can_be_resolved(bank, other_client, is_answered):
-    bank.answers = {Submit: refuse(Refusal.MIGRATING), ResolveRequest: ignore if is_answered else commit}
+async def test_a_cancelled_transfer_is_not_sent_again_and_can_be_resolved(bank, other_client, answer):
+    bank.answers = {Submit: refuse(Refusal.MIGRATING), ResolveRequest: ignore if answer else commit}
     async with BankClient(bank.topology, SECRET, raises=True) as client:
         tx = client.new_tx_id()
         paying = asyncio.create_task(client.transfer(1, 2, 1, tx_id=tx))
         await asyncio.sleep(0.01)
-        if is_answered:
+        if answer == "just after":
+            paying.cancel()
+        if answer:
             bank.connections[1].say(bank.nodes[1].commit(tx, [tx.number]))
         paying.cancel()
         await asyncio.sleep(0.5)
