@@ -19,6 +19,8 @@ else
 fi
 # The tests start thousands of Python processes, which must not compile the same modules again and again.
 unset PYTHONDONTWRITEBYTECODE
+# Nor must each import of NumPy start threads, which spin for a tenth of a second.
+export OPENBLAS_NUM_THREADS=1
 started=$(date +%s)
 broken=
 
@@ -62,17 +64,23 @@ wait_for_background() {
 ignoring() { printf ' --ignore=%s' tests/browser tests/process "$@"; }
 
 compile_partitioner() { # once, instead of in every site that a test starts
-  .venv/bin/python -c 'from consensus.redistribution.partitioner import cache; raise SystemExit(cache.is_warm())' &&
-    .venv/bin/python -m consensus.redistribution.partitioner.planning --warm
+  # Unlike "planning --warm", this keeps its priority, so it also ends on a busy machine.
+  .venv/bin/python -c 'from consensus.redistribution.partitioner import cache
+if not cache.is_warm():
+    from consensus.redistribution.partitioner.planning import warm
+    warm()
+    cache.mark_warm()'
 }
 
-fast_in_parts() { # four processes, each of which imports only its own tests
-  local markers="not process and not browser and not long and not deep"
+fast_in_parts() { # MORE_MARKERS WORKERS FOLDERS_TO_LEAVE_OUT...
+  # Many tests wait for timers and disks, so there are two processes for each core. Each imports only its part.
+  local markers="not process and not browser and not deep $1" workers="$2"
   local nodes="tests/client tests/net tests/node" tools="tests/benchmark tests/course tests/supervisor"
-  py_in_background site "$markers" 1 tests/site
-  py_in_background nodes "$markers" 1 $nodes
-  py_in_background tools "$markers" 1 $tools
-  py others "$markers" 1 $(ignoring tests/site $nodes $tools) tests
+  shift 2
+  py_in_background site "$markers" "$workers" tests/site
+  py_in_background nodes "$markers" "$workers" $nodes
+  py_in_background tools "$markers" "$workers" $tools
+  py others "$markers" "$workers" $(ignoring tests/site $nodes $tools "$@") tests
 }
 
 javascript() {
@@ -84,25 +92,25 @@ javascript() {
 }
 
 every_kind() { # MORE_MARKERS PROCESS_WORKERS BROWSER_WORKERS
-  local computing="tests/core tests/simulation tests/topology tests/transcripts tests/virtual" process
-  # Each worker needs three seconds to import all tests, so the later phases name their own files.
+  local computing="tests/core tests/redistribution tests/simulation tests/topology tests/transcripts tests/virtual"
+  local process compiler
   process=$(grep -rl --include='*.py' 'mark\.process' tests | sed 's|/conftest\.py$||' | sort)
   compile_partitioner &
-  # Many tests wait for timers and disks, so it takes two workers to keep a core busy.
-  py fast "not process and not browser and not deep $1" $((2 * cores)) $(ignoring $computing) tests
-  wait
+  compiler=$!
+  fast_in_parts "$1" "$half" $computing
+  [ "$mode" = long ] || javascript
+  wait "$compiler" || broken="$broken partitioner"
   # These fast tests never wait. At a low priority, they use the processor while the next phases wait.
   # On a busy machine that priority would starve them, which the few tests of a short run do not repay.
   [ "$mode" = short ] || niceness=10
-  py_in_background computing "not deep $1" "$half" --timeout=900 $computing
+  py_in_background computing "not process and not deep $1" "$half" --timeout=900 $computing
   niceness=0
   py browser "not controls $1" "$3" tests/browser
   py process "process and not deep $1" "$2" $process
-  [ "$mode" = long ] || javascript
 }
 
 case $mode in
-  fast) fast_in_parts ;;
+  fast) fast_in_parts "and not long" 1 ;;
   short) every_kind "and short" "$half" "$half" ;; # each worker starts a bank, which few tests do not repay
   long) every_kind "and not short" $((cores + half)) "$cores" ;;
   all) every_kind "" $((cores + half)) "$cores" ;;

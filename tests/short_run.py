@@ -14,8 +14,6 @@ INCLUDED = (
     "core/bank/test_stateful.py",
     # The simulators
     "simulation/test_seeds.py",
-    "virtual/test_seeds.py::test_the_answers_explain_the_bank[6]",  # backups and restores
-    "virtual/test_seeds.py::test_the_answers_explain_the_bank[7]",  # a long queue
     # The site over a fake bank
     "site/test_accounts_api.py",
     "site/test_gate.py",

@@ -75,7 +75,9 @@ def site(data_folder: Path) -> Iterator[str]:
 @pytest.fixture(scope="session")
 def browser() -> Iterator[Browser]:
     # V8's optimizing compilers are off: a test's page closes too soon for the compile time to pay off.
-    with chromium("--js-flags=--no-turbofan --no-maglev --single-threaded-gc") as browser:
+    # A larger heap saves collections, and keeps the bytecode for the next page.
+    heap = "--single-threaded-gc --min-semi-space-size=64 --initial-old-space-size=512 --no-flush-bytecode"
+    with chromium(f"--js-flags=--no-turbofan --no-maglev {heap}") as browser:
         yield browser
 
 
@@ -99,10 +101,15 @@ class Visitor:
         self.origin = f"{url_parts.scheme}://{url_parts.netloc}"
         # Script errors, console errors and warnings, and requests to other origins.
         self.page_problems: list[str] = []
+        # Each tab gets these by itself, so that more visitors can share a context.
+        viewport, theme = options.pop("viewport", None), options.pop("color_scheme", None)
         self._context_key = repr((self.origin, sorted(options.items())))
         idle_contexts = _idle_contexts_by_key.setdefault(self._context_key, [])
         self.context = idle_contexts.pop() if idle_contexts else self._new_context(browser, options)
         self.page = self.context.new_page()
+        if viewport:
+            self.page.set_viewport_size(viewport)
+        self.page.emulate_media(color_scheme=theme)
         self._clear_cookies_and_storage()
         self._record_page_problems(self.page)
 
@@ -131,11 +138,12 @@ class Visitor:
                 else None
             ),
         )
-        page.on("request", lambda request: self._check_origin(request.url))
+        # The pages' content security policy makes any other request to another origin an error in the console.
+        page.on("framenavigated", lambda frame: self._check_origin(frame.url))
         page.on("websocket", lambda socket: self._check_origin(socket.url.replace("ws", "http", 1)))
 
     def _check_origin(self, url: str) -> None:
-        if not url.startswith((self.origin + "/", "data:", "blob:")):
+        if not url.startswith((self.origin + "/", "about:", "data:", "blob:")):
             self.page_problems.append(f"off-origin request: {url}")
 
     def sign_in(self) -> Page:

@@ -111,7 +111,10 @@ def play_to_the_end(page: Page) -> list[str]:
     captions = []
     forward = page.get_by_role("button", name="One beat forward")
     while not forward.is_disabled():
-        forward.click()
+        if captions:
+            page.keyboard.press(".")  # costs a third of a click
+        else:
+            forward.click()
         captions.append(page.locator("[data-caption]").inner_text())
     return captions
 

@@ -15,7 +15,7 @@ from tests.course.mark.test_marking import ALONE, marks_of
 def copied_answer(page):
     page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     page.evaluate("navigator.clipboard.writeText('')")
-    page.get_by_role("button", name="Copy my answer").click()
+    page.get_by_role("button", name="Copy my answer").press("Enter")  # a click waits for the last toast to go
     expect(page.locator("[data-toast]").last).to_contain_text("clipboard")
     return page.evaluate("navigator.clipboard.readText()")
 

@@ -95,7 +95,7 @@ def page(browser, served):
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("stride", sweep([1, 10], [10], pytest.mark.controls))
-def test_the_browsers_engine_answers_exactly_as_native_python(page, stride):
+def test_the_browsers_engine_and_planner_answer_exactly_as_native_python(page, stride):
     requests = [{"bank": story.bank, "moves": story.moves, "variant": story.variant} for story in stories()]
     requests += [
         {"one": story.one, "rule": story.rule, "moves": story.moves} for story in one_value_stories()
@@ -113,8 +113,13 @@ def test_the_browsers_engine_answers_exactly_as_native_python(page, stride):
         {"moves": ["kill 99"]},
     ]
     texts = [json.dumps(request) for request in requests]
+    graphs = [random_graph(seed, sizes=(4, 7, 12, 30)) for seed in range(0, 12, stride)]
+    graphs.append({"nets": f"A-Bx{2**40},B-C-Dx{2**33},E-F,G-Hx5000", "sides": "01010101"})
     page.goto(".")
-    answers = page.evaluate(ASK_WORKER_JS, texts)
+    answers = page.evaluate(ASK_WORKER_JS, texts + [{"toStep": json.dumps(graph)} for graph in graphs])
+    answers, stepped = answers[: len(texts)], answers[len(texts) :]
+    expected = step([graph_of(**graph) for graph in graphs])
+    assert [answer.encode() for answer in stepped] == [msgspec.json.encode(steps) for steps in expected]
     assert [
         text for text, answer in zip(texts, answers, strict=True) if answer.encode() != play_json(text)
     ] == []
@@ -188,16 +193,6 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     assert any(url.endswith(".wasm.packed") for url in requested), "the worker's requests are seen too"
     assert [url for url in requested if not url.startswith((base, "data:", "blob:"))] == []
     assert problems == []
-
-
-@pytest.mark.timeout(300)
-def test_the_browsers_planner_steps_exactly_as_the_native_one(page):
-    graphs = [random_graph(seed, sizes=(4, 7, 12, 30)) for seed in range(12)]
-    graphs.append({"nets": f"A-Bx{2**40},B-C-Dx{2**33},E-F,G-Hx5000", "sides": "01010101"})
-    page.goto(".")
-    answers = page.evaluate(ASK_WORKER_JS, [{"toStep": json.dumps(graph)} for graph in graphs])
-    expected = step([graph_of(**graph) for graph in graphs])
-    assert [answer.encode() for answer in answers] == [msgspec.json.encode(steps) for steps in expected]
 
 
 @pytest.mark.timeout(300)

@@ -42,9 +42,12 @@ TESTS = (
     "tests/site/test_redistributions.py",
     "tests/site/test_batches_api.py",
     "tests/site/test_*key*.py",
+    "tests/site/test_ledger_clock.py",
+    "tests/site/test_other_bank.py",
     "tests/site/test_record.py",
     "tests/site/test_unstored.py",
 )
+MARKS = "not process and (swept or not deep)"
 UNFIT = "another_process or python_hash_seed or mutation or a_rule_taken_away"
 """These compare with a process that lacks the mutant, or need certain seeds to find another fault."""
 SURVEY_PARTS = 24
@@ -123,7 +126,7 @@ def main():
         parser.error("these files have no such mutants")
     print(f"{len(mutants)} mutants of seed {arguments.seed}", flush=True)
     campaign = Campaign(mutants, arguments.jobs)
-    options = ["-qq", "--tb=line", "--capture=sys", "-p", "no:cacheprovider", "-m", "not (process or deep)"]
+    options = ["-qq", "--tb=line", "--capture=sys", "-p", "no:cacheprovider", "-m", MARKS]
     with tempfile.TemporaryDirectory(prefix="mutants-", dir=bank.MEMORY_FOLDER) as bank.MEMORY_FOLDER:
         if status := pytest.main([*options, "-k", f"not ({UNFIT})", *map(str, arguments.tests)], [campaign]):
             return status

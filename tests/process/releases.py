@@ -29,6 +29,8 @@ def unpack_release(commit, parent):
     if archive.returncode:
         pytest.skip(f"this checkout lacks the commit {commit}")
     subprocess.run(["tar", "x"], cwd=folder, input=archive.stdout, check=True)
+    # Or else all nodes would compile the same modules at once.
+    subprocess.run([sys.executable, "-c", "import consensus.node.__main__"], cwd=folder, check=True)
     return folder
 
 

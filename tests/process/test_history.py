@@ -45,7 +45,7 @@ class Books:
                 self.told[sender][receiver, -amount] += status == "committed"
                 self.told[receiver][sender, amount] += status == "committed"
             self.count += 1
-            await asyncio.sleep(size / 1_000)
+            await asyncio.sleep(0.01 + size / 1_000)
 
     async def _pay(self, rows):
         if len(rows) == 1:

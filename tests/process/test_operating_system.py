@@ -76,21 +76,17 @@ def ignored_by(pid):
     return {number for number in STOP_SIGNALS if int(fields["SigIgn"], 16) >> (number - 1) & 1}
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 @pytest.mark.parametrize("name", ["runbank", "node", "site"])
-def test_an_ignored_hang_up_or_sigterm_stays_ignored(tmp_path, name):
+def test_an_ignored_hang_up_or_sigterm_stays_ignored_but_a_script_can_interrupt(tmp_path, name):
     with started(name, tmp_path, ignoring=STOP_SIGNALS) as process:
-        assert ignored_by(process.pid) >= {signal.SIGHUP, signal.SIGTERM}
-        if name == "runbank":  # it must still be able to stop its children
-            children = RunningBank(process.pid, DataFolder(tmp_path / "var")).children()
-            assert children and not any(signal.SIGTERM in ignored_by(child) for child in children)
-
-
-@pytest.mark.parametrize("name", ["runbank", "node"])
-def test_a_script_interrupts_the_server_that_it_started_in_the_background(tmp_path, name):
-    with started(name, tmp_path, ignoring=[signal.SIGINT]) as process:
-        process.send_signal(signal.SIGINT)
-        assert process.wait(WAIT_S) == 0
+        if sys.platform == "linux":
+            assert ignored_by(process.pid) >= {signal.SIGHUP, signal.SIGTERM}
+            if name == "runbank":  # it must still be able to stop its children
+                children = RunningBank(process.pid, DataFolder(tmp_path / "var")).children()
+                assert children and not any(signal.SIGTERM in ignored_by(child) for child in children)
+        if name != "site":
+            process.send_signal(signal.SIGINT)
+            assert process.wait(WAIT_S) == 0
 
 
 @pytest.mark.parametrize("name", ["runbank", "node", "site"])

@@ -267,15 +267,15 @@ def test_the_log_shows_the_transfers_of_a_bulk() -> None:
 
 
 @pytest.mark.long
-def test_invariants_hold_with_bulks() -> None:
-    for seed in SEEDS[:3]:
-        run = run_seed(seed, 3_000)
-        assert run.failure is None, run.failure
-        assert run.seen["committed_in_bulks"]
+@pytest.mark.parametrize("seed", sweep(SEEDS[:3], SEEDS[:1]))
+def test_invariants_hold_with_bulks(seed: int) -> None:
+    run = run_seed(seed, 3_000)
+    assert run.failure is None, run.failure
+    assert run.seen["committed_in_bulks"]
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("mutation", sweep(MUTATIONS, MUTATIONS[:1]), ids=lambda mutation: mutation.__name__)
 def test_random_runs_detect_mutation(mutation: Mutation, monkeypatch: pytest.MonkeyPatch) -> None:
     mutation(monkeypatch)
-    assert any(run_seed(seed, small=False).failure for seed in SEEDS), mutation.__doc__
+    assert any(run_seed(seed, small=False).failure for seed in reversed(SEEDS)), mutation.__doc__

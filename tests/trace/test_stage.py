@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+from collections.abc import Sequence
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -111,7 +112,7 @@ class Witness(Tracer):
             self.messages[source, to, number]["arrived"] = self.q
 
 
-def compare(seeds: range, folder: Path) -> dict[str, Any]:
+def compare(seeds: Sequence[int], folder: Path) -> dict[str, Any]:
     require_nodejs()
     for seed in seeds:
         config = config_of(seed)
@@ -131,20 +132,14 @@ def compare(seeds: range, folder: Path) -> dict[str, Any]:
 
 @pytest.mark.parametrize(
     "seeds",
-    [range(8), pytest.param(range(200), marks=[pytest.mark.deep, pytest.mark.timeout(1_800)])],
-    ids=["8", "200"],
+    [(1, 37), pytest.param(range(200), marks=[pytest.mark.deep, pytest.mark.timeout(1_800)])],
+    ids=["sample", "200"],
 )
-def test_every_beat_shows_what_the_simulator_holds(seeds: range, tmp_path: Path) -> None:
+def test_every_beat_shows_what_the_simulator_holds(seeds: Sequence[int], tmp_path: Path) -> None:
     report = compare(seeds, tmp_path)
     assert report["wrong"] == []
     assert report["unknown"] < report["compared"]["cell"] / 20, "too many cells are drawn as unknown"
     assert min(report["compared"].values()) > len(seeds), report["compared"]
     assert {"fault", "elected", "vote", "caught up", "applied"} <= set(report["kinds"])
     assert {"frozen", "copied", "flipped", "active", "rolled back"} <= set(report["batchStates"])
-
-
-@pytest.mark.long
-def test_a_member_is_replayed_with_the_steps_of_its_convoy(tmp_path: Path) -> None:
-    report = compare(range(32, 38), tmp_path)
-    assert report["wrong"] == []
-    assert report["convoys"] > 0
+    assert report["convoys"] > 0, "a member is replayed with the steps of its convoy"

@@ -9,6 +9,7 @@ from consensus.client.informant import Informant
 from consensus.client.rerouting import ASK_AGAIN_S
 from consensus.node.missed_moves import ROUND_S, START_ROUNDS
 from consensus.protocol.messages.client import Level
+from tests.sweeps import sweep
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.former_owners import move
 
@@ -41,7 +42,9 @@ def pause(bank):
         bank.processes[node].pause(60)
 
 
-ENDS = pytest.mark.parametrize("end", [kill, kill_a_majority, kill_the_followers, fail, pause])
+ENDS = pytest.mark.parametrize(
+    "end", sweep([kill, kill_a_majority, kill_the_followers, fail, pause], [kill_a_majority, pause])
+)
 
 
 async def read_at_each_level(client):

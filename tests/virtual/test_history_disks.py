@@ -13,6 +13,7 @@ from consensus.client.history import check_files
 from consensus.history.blocks import Sealed
 from consensus.node.history_filling import CHECK_S
 from consensus.storage.history import HistoryFiles
+from tests.sweeps import sweep
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.disk import Disk
 from tests.virtual.statements import check_replicas_agree, exported, filled
@@ -83,7 +84,7 @@ def set_limits(bank, **limits):
 # --- a full disk -----------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("nodes", sweep([1, 3], [1]))
 def test_the_history_stops_growing_on_a_small_disk_and_grows_again_when_space_returns(nodes, monkeypatch):
     @on_virtual_bank(replace(SMALL, nodes=nodes))
     async def pay_on(bank):

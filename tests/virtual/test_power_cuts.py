@@ -9,6 +9,7 @@ import pytest
 
 from consensus.client.errors import OperatorError
 from consensus.supervisor import backup
+from tests.sweeps import sweep
 from tests.virtual.bank import Setup, run, until
 from tests.virtual.recoveries import checking_recoveries
 
@@ -88,7 +89,9 @@ async def dies_during(change, count, cuts_power, bank):
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(1, 10))])
-@pytest.mark.parametrize("cuts_power", [True, False], ids=["power cut", "kill, and a later power cut"])
+@pytest.mark.parametrize(
+    "cuts_power", sweep([True, False], [True]), ids=["power cut", "kill, and a later power cut"]
+)
 @pytest.mark.parametrize("change", [pay, restart, reset, restore])
 def test_a_death_at_any_sync_loses_nothing(change, cuts_power, seed):
     for count in itertools.count(1):

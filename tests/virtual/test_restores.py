@@ -3,11 +3,13 @@
 import asyncio
 import shutil
 from contextlib import asynccontextmanager
+from itertools import product
 
 import pytest
 
 from consensus.client.admin_client import AdminClient
 from consensus.supervisor import backup
+from tests.sweeps import sweep
 from tests.virtual.bank import Setup, on_virtual_bank, until
 
 THREE = Setup(clusters=1, nodes=3, accounts=10)
@@ -67,9 +69,10 @@ async def nobody_votes_with_initial_balances(bank):
         watching.cancel()
 
 
-@pytest.mark.parametrize("loser", [1, 3])
-@pytest.mark.parametrize("told_first", ["all", "itself", "a peer"])
-@pytest.mark.parametrize("loss", ["disk", "disk, with --bootstrap", "upload"])
+LOSSES = list(product([1, 3], ["all", "itself", "a peer"], ["disk", "disk, with --bootstrap", "upload"]))
+
+
+@pytest.mark.parametrize(("loser", "told_first", "loss"), sweep(LOSSES, LOSSES[::4], unpacks=True))
 @on_virtual_bank(THREE)
 async def test_a_node_without_its_upload_takes_the_state_from_its_cluster(bank, loser, told_first, loss):
     async def lose(admin, incarnation):

@@ -1,5 +1,6 @@
 """Seeds pass, repeat exactly, and detect each mutation."""
 
+import itertools
 import os
 import re
 import subprocess
@@ -12,6 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from tests.mutations import disks, history, rerouting, restarts, scheduler, users
+from tests.sweeps import sweep
 from tests.virtual.bank import Setup
 from tests.virtual.books import Books
 from tests.virtual.plan import draw_plan
@@ -20,7 +22,7 @@ from tests.virtual.world import run_seed
 SEEDS_MAX = 300
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 16))])
+@pytest.mark.parametrize("seed", sweep(range(1, 16), [1, 6, 7]))  # 6 has restores, and 7 a long queue
 def test_the_answers_explain_the_bank(seed):
     assert run_seed(seed).counters["transactions_committed"]
 
@@ -43,9 +45,10 @@ def seeds_with(is_wanted):
 @pytest.mark.long
 def test_a_seed_gives_the_same_history_in_another_process():
     seed = next(
-        seeds_with(
-            lambda plan: len(plan.faults) > 3 and all((plan.tellers, plan.payers, plan.moves, plan.backups))
-        )
+        seed
+        for seed in itertools.count(1_556)  # the earlier ones of this kind take up to four times as long
+        if len((plan := draw_plan(seed)).faults) > 3
+        and all((plan.tellers, plan.payers, plan.moves, plan.backups))
     )
     output = subprocess.check_output(
         [sys.executable, "-m", "tests.virtual", "--seeds", str(seed), "--digests"],

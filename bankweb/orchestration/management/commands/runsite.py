@@ -6,6 +6,7 @@ folder of certificates.
 
 from __future__ import annotations
 
+import gc
 import os
 from io import StringIO
 from pathlib import Path
@@ -65,6 +66,7 @@ class Command(LightCommand):
         )
 
     def handle(self, **options: Any) -> None:
+        gc.set_threshold(50_000)  # the imports leave little garbage, and looking for it slows them by an eighth
         django.setup()
         descriptors.raise_limit()  # every page that is open in a browser needs a file descriptor
         if settings.CHECK_DEPLOYMENT:
