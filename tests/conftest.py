@@ -80,8 +80,9 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(pytest.mark.short)
 
 
-def pytest_collection_finish() -> None:
-    """Exclude all objects loaded so far from garbage collection, since they live until pytest exits."""
+@pytest.fixture(scope="module", autouse=True)
+def _freeze_survivors() -> None:
+    """Exclude what earlier files have loaded or cached from garbage collection, since it stays to the end."""
     gc.collect()
     gc.freeze()
 

@@ -138,7 +138,7 @@ class Visitor:
                 else None
             ),
         )
-        # The pages' content security policy makes any other request to another origin an error in the console.
+        # The content security policy makes any other request to another origin an error in the console.
         page.on("framenavigated", lambda frame: self._check_origin(frame.url))
         page.on("websocket", lambda socket: self._check_origin(socket.url.replace("ws", "http", 1)))
 
