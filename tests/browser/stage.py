@@ -108,7 +108,7 @@ def choose(page: Page, thing: str, offer: str) -> None:
 
 def play_to_the_end(page: Page) -> list[str]:
     """Step through the sandbox's remaining beats, and return their captions."""
-    captions = []
+    captions: list[str] = []
     forward = page.get_by_role("button", name="One beat forward")
     while not forward.is_disabled():
         if captions:

@@ -66,7 +66,8 @@ class Command(LightCommand):
         )
 
     def handle(self, **options: Any) -> None:
-        gc.set_threshold(50_000)  # the imports leave little garbage, and looking for it slows them by an eighth
+        # The imports leave little garbage, and looking for it slows them by an eighth.
+        gc.set_threshold(50_000)
         django.setup()
         descriptors.raise_limit()  # every page that is open in a browser needs a file descriptor
         if settings.CHECK_DEPLOYMENT:
