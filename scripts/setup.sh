@@ -89,7 +89,10 @@ install_venv() {
   PATH=$PWD/.venv/bin:$PATH
   if have_uv || own_uv; then
     # Compiled once, as pip does it: else each start compiles the site's packages where Python may write no bytecode.
-    uv pip install --quiet --compile-bytecode --python .venv/bin/python --require-hashes -r "$requirements" && return
+    # Of a developer's packages, few modules are ever imported, so Python compiles those if it may.
+    local compile=--compile-bytecode
+    [ "$requirements" != requirements-dev.txt ] || [ -n "${PYTHONDONTWRITEBYTECODE:-}" ] || compile=--no-compile-bytecode
+    uv pip install --quiet "$compile" --python .venv/bin/python --require-hashes -r "$requirements" && return
     say "uv could not install it (see above); trying pip"
   fi
   with_pip "$requirements" ||

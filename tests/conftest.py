@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.short_run import is_short
+from tests.short_run import is_short, may_have_short_tests
 
 # `make test` is deterministic: Hypothesis draws the same examples each time, and has no time limits.
 settings.register_profile(
@@ -70,6 +70,14 @@ def pytest_configure(config: pytest.Config) -> None:
     assert _DATA_FOLDER.resolve() == django_settings.BANK_DATA
     # A pytest-xdist worker would inherit this variable, and would then load the settings too early.
     del os.environ["DJANGO_SETTINGS_MODULE"]
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """``make test`` need not import the files of which it runs nothing."""
+    is_spared = config.option.markexpr.endswith("and short") and collection_path.match("test_*.py")
+    if is_spared and not may_have_short_tests(collection_path.relative_to(config.rootpath).as_posix()):
+        return True
+    return None
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

@@ -54,3 +54,9 @@ EXCLUDED = (
 def is_short(test_id: str, marks: Iterable[str]) -> bool:
     name = test_id.removeprefix("tests/")
     return name.startswith(INCLUDED) or (SLOW_MARKS.isdisjoint(marks) and not name.startswith(EXCLUDED))
+
+
+def may_have_short_tests(file: str) -> bool:
+    name = file.removeprefix("tests/")
+    is_named = any(entry.startswith(name) or name.startswith(entry) for entry in INCLUDED)
+    return is_named or not name.startswith((*EXCLUDED, "browser/", "process/"))

@@ -16,6 +16,7 @@ from openpyxl.styles.numbers import NumberFormat
 
 from consensus.text_files import workbooks
 from consensus.text_files.transfer_table import TableError, read
+from tests.sweeps import sweep
 from tests.test_workbooks import edited, workbook
 
 HEADER = ["from", "to", "amount"]
@@ -338,14 +339,15 @@ def ordinary_file(rng):
 
 
 @pytest.mark.long
-def test_at_most_one_of_ten_thousand_ordinary_files_is_refused():
+@pytest.mark.parametrize("count", sweep([1_000, 10_000], [1_000]))
+def test_at_most_one_of_ten_thousand_ordinary_files_is_refused(count):
     rng, refused = random.Random(1), []
-    for text in (ordinary_file(rng) for _ in range(10_000)):
+    for text in (ordinary_file(rng) for _ in range(count)):
         try:
             transfers(text)
         except TableError:
             refused.append(text)
-    assert len(refused) <= 1
+    assert len(refused) <= count // 10_000
 
 
 @pytest.mark.parametrize(

@@ -77,7 +77,9 @@ def browser() -> Iterator[Browser]:
     # V8's optimizing compilers are off: a test's page closes too soon for the compile time to pay off.
     # A larger heap saves collections, and keeps the bytecode for the next page.
     heap = "--single-threaded-gc --min-semi-space-size=64 --initial-old-space-size=512 --no-flush-bytecode"
-    with chromium(f"--js-flags=--no-turbofan --no-maglev {heap}") as browser:
+    # A page loads a hundred modules, and each would pass through one more process.
+    fewer_processes = "--enable-features=NetworkServiceInProcess2", "--in-process-gpu"
+    with chromium(f"--js-flags=--no-turbofan --no-maglev {heap}", *fewer_processes) as browser:
         yield browser
 
 

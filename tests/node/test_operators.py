@@ -30,6 +30,7 @@ from consensus.supervisor.consistent_cut import CutError, take_cut
 from tests.node import cluster
 from tests.node.cluster import SECRET, Bank
 from tests.node.test_rollout import service_manager
+from tests.sweeps import sweep
 from tests.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
@@ -289,13 +290,14 @@ async def overlap_at(world, first, step, second):
     return True
 
 
+@pytest.mark.parametrize("first_step", sweep(range(3), [1]))
 @pytest.mark.parametrize("command", COMMANDS)
-async def test_repeated_and_killed_at_each_step(world, command):
+async def test_repeated_and_killed_at_every_third_step(world, command, first_step):
     await world.prepare()
     for _ in range(1 if command == "rollout" else 2):  # a rollout is repeated after each kill
         assert await world.start(command)[1] == DONE
         await world.check()
-    for step in range(4) if command == "rollout" else itertools.count():
+    for step in range(first_step, 4, 3) if command == "rollout" else itertools.count(first_step, 3):
         if not await kill_at(world, command, step):
             break
 

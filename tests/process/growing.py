@@ -89,7 +89,7 @@ class Load:
         while not self.must_stop.is_set():
             await step(random)
             self.has_begun.set()
-            await asyncio.sleep(0.03)
+            await asyncio.sleep(0.06)
 
     def _note(self, outcome: str, reason: str) -> None:
         if outcome not in ("committed", "aborted"):

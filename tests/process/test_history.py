@@ -37,6 +37,7 @@ class Books:
 
     def __init__(self, client):
         self.client, self.told, self.count, self.is_open = client, defaultdict(Counter), 0, True
+        self._goal = 0
 
     async def trade(self, random, size):
         while self.is_open:
@@ -45,7 +46,8 @@ class Books:
                 self.told[sender][receiver, -amount] += status == "committed"
                 self.told[receiver][sender, amount] += status == "committed"
             self.count += 1
-            await asyncio.sleep(0.01 + size / 1_000)
+            # While nodes start, a trickle is enough, and leaves them the processor.
+            await asyncio.sleep((0.01 + size / 1_000) * (1 if self.count < self._goal + 20 else 8))
 
     async def _pay(self, rows):
         if len(rows) == 1:
@@ -58,9 +60,9 @@ class Books:
         return result.statuses
 
     async def pay_more(self, count):
-        goal = self.count + count
+        self._goal = self.count + count
         async with asyncio.timeout(SETTLE_S):
-            while self.count < goal:
+            while self.count < self._goal:
                 await self.client.balance(1, deadline_s=SETTLE_S)
                 await asyncio.sleep(0.02)
 

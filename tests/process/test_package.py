@@ -75,6 +75,8 @@ def manual_page(url, name):
         return response.read().decode()
 
 
+SKIP_COMPILING_PROGRAM = "from consensus.redistribution.partitioner import cache; cache.mark_warm()"
+"""This bank makes no plan, so its site need not compile the partitioner meanwhile."""
 BALANCE_PROGRAM = """
 from consensus.client import connect
 with connect() as bank:
@@ -104,6 +106,8 @@ def check_first_transfer(executable, work_dir):
     environment = {
         name: value for name, value in os.environ.items() if not name.startswith(("PAXOS", "PYTHON"))
     }
+    python = executable.with_name("python")
+    subprocess.run([python, "-c", SKIP_COMPILING_PROGRAM], cwd=work_dir, env=environment, check=True)
     port = str(ports.free_ports(1)[0])
     with work_dir.with_suffix(".log").open("w") as output:
         bank = subprocess.Popen(
@@ -118,7 +122,6 @@ def check_first_transfer(executable, work_dir):
         assert "transfer_many" in manual_page(url_path.read_text(), "reference")
         for source in ("CHANGELOG", "CONTRIBUTING", "consensus/client/bank.py"):
             assert manual_page(url_path.read_text(), f"source/{source}")
-        python = executable.with_name("python")
         assert (
             subprocess.check_output([python, "-c", BALANCE_PROGRAM], cwd=work_dir, env=environment) == b"8\n"
         )

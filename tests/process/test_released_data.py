@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sqlite3
 import subprocess
 import sys
@@ -11,6 +12,9 @@ import tarfile
 from contextlib import closing
 from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
+from urllib.parse import urlencode
+from urllib.request import HTTPCookieProcessor, build_opener
 
 import pytest
 
@@ -86,6 +90,19 @@ def check_statements(data_dir: Path, accounts: list[dict[str, Any]], cause: str)
     return sum(len(statement.results) for statement in statements)
 
 
+def signs_in(site: str, password: str) -> bool:
+    browser, url = build_opener(HTTPCookieProcessor), f"{site}/sign-in/"
+    with browser.open(url) as page:
+        csrf_token = re.findall(r'name="csrfmiddlewaretoken" value="(\w+)"', page.read().decode())[0]
+    form = {"csrfmiddlewaretoken": csrf_token, "username": "teacher", "password": password}
+    try:
+        with browser.open(url, urlencode(form | {"next": "/api/nodes/"}).encode()) as page:
+            return page.url.endswith("/api/nodes/")
+    except HTTPError as refusal:
+        assert b"no such name with this password" in refusal.read()  # noqa: PT017
+        return False
+
+
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("release", ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6", "0.7"])
 def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> None:
@@ -126,6 +143,7 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
             check_statements(data_dir, before["accounts"], "restore")
         if "many" in before:
             assert transfer_many(data_dir, before["many"]["progress"]) == before["many"]
+        assert [signs_in(bank.base, password) for password in (PASSWORD, "another")] == [True, False]
     for name in before.keys() & {"accounts", *STORED_COLLECTIONS}:
         key = "name" if name == "scenarios" else "id"
         rows = {row[key]: row for row in after[name]}
@@ -141,14 +159,3 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
             plan["remarks"] = [each.replace("have paid after", "pay off after") for each in plan["remarks"]]
     before["shard-map"].pop("heat", None)  # recent traffic, which nodes keep in memory only
     assert find_losses(before, after) == []
-    assert _try_passwords(data_dir, "teacher", [PASSWORD, "another"]) == [True, False]
-
-
-def _try_passwords(data_dir: Path, username: str, passwords: list[str]) -> list[bool]:
-    code = "from django.contrib.auth import authenticate"
-    for password in passwords:
-        code += f"; print(authenticate(username={username!r}, password={password!r}))"
-    command = [sys.executable, "manage.py", "shell", "--no-imports", "-c", code]
-    environment = os.environ | {"PAXOS_BANK_DATA": str(data_dir)}
-    process = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=True)
-    return [line == username for line in process.stdout.splitlines()]

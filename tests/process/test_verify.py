@@ -16,9 +16,11 @@ from typing import Any
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from consensus.cli import verify_command
 from consensus.cli.verify_command import build_verdict_document
+from consensus.protocol.topology import Timings
 from consensus.verification.checker.history import AccountState, Event
 from consensus.verification.nemesis import payers, run, schedule
 from consensus.verification.nemesis.faults import NODE_KINDS, Injector
@@ -65,7 +67,9 @@ def test_bank_survives_short_faults(
     monkeypatch.setattr(schedule, "SITE_PAUSE_RANGE_S", (1.2, 1.4))
     monkeypatch.setattr(run, "AUDIT_INTERVAL_S", 1.0)
     monkeypatch.setattr(payers, "PAUSE_S", 0.15)
-    monkeypatch.setattr(verify_command, "topology_of", small_topology)
+    monkeypatch.setattr(
+        verify_command, "topology_of", lambda *sizes: replace(small_topology(*sizes), timings=Timings())
+    )
     path = tmp_path / "history.jsonl"
     parser = argparse.ArgumentParser()
     verify_command.add_arguments(parser)

@@ -21,6 +21,7 @@ from consensus.simulation.sandbox.exercises.files import built_in
 from consensus.simulation.sandbox.one_value.world import World
 from consensus.simulation.sandbox.play import play
 from tests.simulation import synod
+from tests.sweeps import sweep
 
 NAME = "majority-is-not-chosen"
 EXERCISE = built_in()[NAME]
@@ -66,9 +67,14 @@ def run(capsys):
 
 
 @pytest.mark.long
-def test_a_thousand_answers_get_the_verdict_of_lamports_definition():
-    answers = synod.answers(1_000)
-    assert Counter(answers.values()) == {"right": 400, "near miss": 400, "random": 200}
+@pytest.mark.parametrize("count", sweep([100, 1_000], [100]))
+def test_random_answers_get_the_verdict_of_lamports_definition(count):
+    answers = synod.answers(count)
+    assert Counter(answers.values()) == {
+        "right": 0.4 * count,
+        "near miss": 0.4 * count,
+        "random": 0.2 * count,
+    }
     marks = marks_of(*(f"{SANDBOX}#one=5&moves={quote(moves)}&at=end" for moves in answers))
     for moves, marked in zip(answers, marks, strict=True):
         reached = synod.conditions_reached(moves.split(","))
