@@ -27,6 +27,7 @@ from consensus.net.tls import CA_FILE
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import ALL_INTERFACES, generate_hosts
+from consensus.storage.files import Files
 from consensus.supervisor import certificates
 from consensus.supervisor.certificates import AUTHORITY, CLIENT, TOPOLOGY_FILE
 from consensus.supervisor.folder import write_durably
@@ -152,7 +153,7 @@ def _dedicate(folder: Path, namespace: str, *, is_deployed: bool, may_reuse: boo
                 f"both share their secret and keys; {remedy}\n"
             )
     if is_new:
-        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        Files().make_folder(path.parent, 0o700)
         write_durably(path, "".join(f"{each}\n" for each in [*known, destination]))
 
 

@@ -26,6 +26,7 @@ from consensus.net.secret import SECRET_FILE
 from consensus.net.tls import CA_FILE, CERTIFICATE_FILE, KEY_FILE
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import TLS_FOLDER
+from consensus.storage.files import Files
 from consensus.supervisor.folder import write_durably
 
 AUTHORITY: Final = "authority"
@@ -76,7 +77,7 @@ def make(
                 f"the folder name {host!r} is reserved; give that host's full name or its address"
             )
     authority_folder = output / AUTHORITY
-    authority_folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    Files().make_folder(authority_folder, 0o700)
     write_durably(authority_folder / ".gitignore", "*\n")
     ca_key, ca_certificate = _load_or_create_authority(authority_folder)
     secret_path = authority_folder / SECRET_FILE
@@ -85,7 +86,7 @@ def make(
     folders = []
     for host in (*hosts, CLIENT):
         folder = output / host
-        (folder / TLS_FOLDER).mkdir(mode=0o700, parents=True, exist_ok=True)
+        Files().make_folder(folder / TLS_FOLDER, 0o700)
         write_durably(folder / ".gitignore", "*\n")
         write_durably(folder / TOPOLOGY_FILE, topology)
         write_durably(folder / SECRET_FILE, secret_path.read_text("utf-8"), mode=0o600)

@@ -13,6 +13,7 @@ from consensus.protocol.types import Ballot
 from consensus.storage import database, files, label
 from consensus.storage.files import Files
 from consensus.storage.folder import NodeFolder
+from consensus.supervisor import certificates
 from consensus.supervisor.folder import DataFolder, write_durably
 from tests.virtual.bank import MEMORY_FOLDER
 from tests.virtual.platter import Platter
@@ -75,6 +76,12 @@ def test_a_new_data_folder_keeps_its_secret(disk):
     folder.make()
     secret = folder.secret()
     assert contents(folder.path / "secret", disk.now()) == {f"{secret}\n".encode()}
+
+
+def test_new_certificates_keep_their_folders(disk, monkeypatch):
+    monkeypatch.setattr(os, "fsync", disk.platter.sync)
+    certificates.make(["a"], "", disk.root / "hosts")
+    assert all(set(disk.root.rglob("*")) <= set(remains) for remains in disk.now())
 
 
 def test_a_standby_checkpoint_comes_and_goes_durably(disk):
