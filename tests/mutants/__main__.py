@@ -48,7 +48,7 @@ TESTS = (
     "tests/site/test_unstored.py",
 )
 MARKS = "not process and (swept or not deep)"
-UNFIT = "another_process or python_hash_seed or mutation or a_rule_taken_away"
+UNFIT = "another_process or parallel_jobs or python_hash_seed or mutation or a_rule_taken_away"
 """These compare with a process that lacks the mutant, or need certain seeds to find another fault."""
 SURVEY_PARTS = 24
 

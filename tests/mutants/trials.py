@@ -21,6 +21,8 @@ from tests.mutants.drawing import install, install_probes
 from tests.virtual import bank
 
 LIMIT_S = 60
+HANG_S = 10
+"""A repeat gets this much longer than its control, so that a slow mutant does not pass for one that hangs."""
 MEMORY_BYTES = 4 << 30
 """The address space that a trial may add."""
 UNMUTATED_LIMIT_S = 300
@@ -34,6 +36,7 @@ class Run(NamedTuple):
     test: int
     has_passed: bool
     span_s: float
+    """0 if the test did not end."""
     reached: frozenset = frozenset()
 
 
@@ -69,10 +72,11 @@ def judge(mutant, reaching):
                     break
                 passed += 1
         if not run.has_passed and time.monotonic() < end_s:
-            (again,) = _runs(partial(install, mutant), [run.test], patience_s.get)
+            (again,) = _runs(partial(install, mutant), [run.test], lambda test: HANG_S + patience_s[test])
             (control,) = _runs(lambda: None, [run.test], patience_s.get)
             if control.has_passed and not again.has_passed:
-                return Verdict(True, f"killed by {tests[run.test].nodeid[:150]}")
+                how = "killed by" if again.span_s else "hangs or crashes in"
+                return Verdict(True, f"{how} {tests[run.test].nodeid[:150]}")
     return Verdict(False, f"survived {passed} of the {len(reaching)} tests that reach it")
 
 
