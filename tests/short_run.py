@@ -14,6 +14,7 @@ INCLUDED = (
     "core/bank/test_stateful.py",
     # The simulators
     "simulation/test_seeds.py",
+    "virtual/test_seeds.py::test_the_answers_explain_the_bank",
     # The site over a fake bank
     "site/test_accounts_api.py",
     "site/test_gate.py",

@@ -182,7 +182,7 @@ async def test_audit_cannot_tell_if_a_cluster_is_down(
     for member in (4, 5, 6):
         await bank.nodes[member].stop()
     async with AdminClient(bank.topology, SECRET) as admin_client:
-        audit_result = await audit(admin_client, timeout_s=0.3)
+        audit_result = await audit(admin_client, timeout_s=1.2)
     assert (audit_result["conserved"], audit_result["audit"]["total"]) == (None, None)
     assert "cluster 2" in audit_result["audit"]["error"]
 

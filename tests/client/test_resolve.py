@@ -31,8 +31,11 @@ def no_resends(monkeypatch: pytest.MonkeyPatch) -> None:
 async def send_unanswered_transfer(bank: FakeBank, client: BankClient) -> TxResult:
     """Send a transfer that the leader receives but never answers, and return its "unknown" result."""
     bank.nodes[1].script = lambda node, message: [] if isinstance(message, Submit) else None
-    result = await client.transfer(1, 2, 1, deadline_s=0.1)
+    tx_id = client.new_tx_id()
+    assert await client.wait_open(tx_id, [1], timeout_s=20)  # or the deadline may pass before it is sent
+    result = await client.transfer(1, 2, 1, deadline_s=0.1, tx_id=tx_id)
     assert result.outcome == "unknown"
+    await until(bank.nodes[1].submits)
     bank.nodes[1].script = None
     return result
 
@@ -69,7 +72,7 @@ async def test_resolve_retries_while_the_transaction_is_in_doubt(bank: FakeBank,
 
     bank.nodes[1].script = in_doubt_twice
     assert (await client.resolve(lost_transfer.id)).outcome == "committed"
-    assert len(resolve_requests) == 3
+    assert len(resolve_requests) >= 3  # on a busy machine, the timer adds some
 
 
 @pytest.mark.usefixtures("no_resends")

@@ -78,6 +78,8 @@ def ignored_by(pid):
 
 @pytest.mark.parametrize("name", ["runbank", "node", "site"])
 def test_an_ignored_hang_up_or_sigterm_stays_ignored_but_a_script_can_interrupt(tmp_path, name):
+    if name == "site" and sys.platform != "linux":
+        pytest.skip("reads /proc")
     with started(name, tmp_path, ignoring=STOP_SIGNALS) as process:
         if sys.platform == "linux":
             assert ignored_by(process.pid) >= {signal.SIGHUP, signal.SIGTERM}

@@ -22,6 +22,7 @@ from tests.virtual.world import run_seed
 SEEDS_MAX = 300
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", sweep(range(1, 16), [1, 6, 7]))  # 6 has restores, and 7 a long queue
 def test_the_answers_explain_the_bank(seed):
     assert run_seed(seed).counters["transactions_committed"]
