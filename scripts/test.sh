@@ -92,19 +92,20 @@ javascript() {
 }
 
 every_kind() { # MORE_MARKERS PROCESS_WORKERS BROWSER_WORKERS
-  local computing="tests/core tests/redistribution tests/simulation tests/topology tests/transcripts tests/virtual"
+  local simulated="tests/core tests/simulation tests/topology tests/transcripts" virtual="tests/redistribution tests/virtual"
   local process compiler
   process=$(grep -rl --include='*.py' 'mark\.process' tests | sed 's|/conftest\.py$||' | sort)
   compile_partitioner &
   compiler=$!
-  fast_in_parts "$1" "$half" $computing
-  [ "$mode" = long ] || javascript
+  fast_in_parts "$1" "$half" $simulated $virtual
   wait "$compiler" || broken="$broken partitioner"
   # These fast tests never wait. At a low priority, they use the processor while the next phases wait.
   # On a busy machine that priority would starve them, which the few tests of a short run do not repay.
   [ "$mode" = short ] || niceness=10
-  py_in_background computing "not process and not deep $1" "$half" --timeout=900 $computing
+  py_in_background simulated "not process and not deep $1" "$half" --timeout=900 $simulated
+  py_in_background virtual "not process and not deep $1" "$half" --timeout=900 $virtual
   niceness=0
+  [ "$mode" = long ] || javascript
   py browser "not controls $1" "$3" tests/browser
   py process "process and not deep $1" "$2" $process
 }

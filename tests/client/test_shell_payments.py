@@ -105,6 +105,7 @@ async def test_an_interrupted_load_says_how_far_it_came(tmp_path):
     assert "1 not_run: line 2" in session.output.getvalue()
 
 
+@pytest.mark.long
 def test_a_real_bank_pays_two_lists_and_runs_a_third_as_a_set(tmp_path):
     files = {"a.csv": "from,to,amount\n1,2,5\n1,2,50\n", "b.txt": "(1,7,1)\n", "c.txt": "(1,7,2)\n(7)\n"}
     for name, text in files.items():

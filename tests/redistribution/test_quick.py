@@ -61,6 +61,7 @@ def test_a_new_cluster_gets_whole_groups(is_quick: bool) -> None:
     assert later["cross_shard_pct"] < 10 and later["load_imbalance_pct"] < 8
 
 
+@pytest.mark.long
 def test_each_move_saves_what_a_recount_finds() -> None:
     sample = draw(Traffic("multi", ACCOUNTS, seed=2))
     blocks = RANGES.copy()

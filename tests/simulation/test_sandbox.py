@@ -283,6 +283,7 @@ def opening_of(rule):
 
 
 @pytest.mark.parametrize("rule", RULES)
+@pytest.mark.long
 def test_hints_solve_each_puzzle_and_its_rule_stops_the_solution(rule):
     bank, *moves = opening_of(rule)
     task = {"start": tuple(moves), "goal": ("safety is broken",), "solution": tuple(SOLUTIONS[rule])}

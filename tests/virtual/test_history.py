@@ -189,6 +189,7 @@ async def test_a_statement_waits_for_the_leader_that_applies_what_the_last_one_a
         assert (await client.statement(1)).complete
 
 
+@pytest.mark.long
 @on_virtual_bank(Setup(clusters=1, accounts=200, balance=10**9, limits={"history_bytes": 1 << 20} | OFTEN))
 async def test_the_oldest_history_makes_room_and_is_not_fetched_again(bank):
     async with bank.client() as client:

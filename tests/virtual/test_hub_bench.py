@@ -2,6 +2,8 @@
 
 from random import Random
 
+import pytest
+
 from consensus.benchmark.options import BenchOptions
 from consensus.cli import hub_bench
 from consensus.cli.harness import Report, standard_topology
@@ -18,6 +20,7 @@ def test_every_transfer_crosses_and_the_hub_is_on_its_side():
     assert sides == {"uniform": {None}, "a hub pays": {0}, "a hub receives": {1}, "a hub does both": {0, 1}}
 
 
+@pytest.mark.long
 @on_virtual_bank(Setup(nodes=1, far_s=0.01, balance=5))
 async def test_a_hub_that_runs_out_of_money_misses_the_target_for_failures(bank):
     async def on_this_bank(measurement):
