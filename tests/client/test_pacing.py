@@ -176,8 +176,16 @@ async def test_a_cluster_without_bulks_gets_together_only_transfers_that_share_n
     bank.connections[1].drop()  # closing has outcomes to release, and no leader
 
 
+@pytest.mark.parametrize("was_closed", [False, True])
 @on_scripted_bank
-async def test_requests_leave_a_silent_cluster_as_soon_as_another_claims_their_payer(bank, client):
+async def test_requests_leave_a_silent_cluster_as_soon_as_another_claims_their_payer(
+    bank, client, was_closed
+):
+    if was_closed:
+        await client.close()
+        await client.start()
+        assert await client.ready()
+
     async def claims(informant, accounts, nodes):
         assert (sorted(accounts), nodes[0]) == ([1, 2, 3], informant.cluster.first_leader)
         await asyncio.sleep(0.01)

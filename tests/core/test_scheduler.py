@@ -114,6 +114,13 @@ def test_only_the_claimant_can_release_an_account(leader):
     assert not leader.scheduler.is_free([11])
 
 
+def test_a_bulk_cannot_count_on_free_accounts_while_a_claim_is_on_its_way_to_the_log(leader):
+    leader.cross("A", 11)
+    assert not leader.scheduler.is_log_clear()
+    leader.end("A")
+    assert leader.scheduler.is_log_clear()
+
+
 def test_a_waiter_times_out_behind_a_holder_and_the_one_behind_it_runs(leader):
     leader.cross("A", 11), leader.cross("B", 11, 12)
     leader.wait(1)

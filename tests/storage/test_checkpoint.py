@@ -146,7 +146,7 @@ async def test_stopping_during_a_write_keeps_the_previous_checkpoint(recorder: R
     await recorder.write(FakeCapture(10, [account(1, 5)], replace=True))
     recorder.writer.begin(FakeCapture(20, [account(account_id, 1) for account_id in range(1, 100_000)]))
     await asyncio.sleep(0)
-    assert recorder.writer.stop(10)
+    assert recorder.writer.stop(10) and not recorder.writer.busy
     assert load(recorder.path) == [*sorted(meta_rows(10), key=lambda row: row.key), account(1, 5)]
     assert recorder.completed_slots == [10]
 

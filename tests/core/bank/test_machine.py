@@ -326,8 +326,10 @@ def test_abort_and_resolve_refuse_settled_numbers_and_unknown_sessions() -> None
     apply_single_entry(machine, Transact(ALICE, 5, []))  # settles the numbers below 5
     for entry in (Abort(ALICE, 4, Status.LOCK_TIMEOUT), Resolve(ALICE, [4])):
         assert apply_single_entry(machine, entry).refused == [(4, Refusal.SESSION_EXPIRED)]
-    for entry in (Abort(NOBODY, 0, Status.LOCK_TIMEOUT), Resolve(NOBODY, [0])):
-        assert apply_single_entry(machine, entry).refused == [(0, Refusal.SESSION_EXPIRED)]
+    transfer = Transact(NOBODY, 0, [Item(0, pay(1, 2, 1))])
+    for entry in (Abort(NOBODY, 0, Status.LOCK_TIMEOUT), Resolve(NOBODY, [0]), transfer):
+        applied = apply_single_entry(machine, entry)
+        assert applied.refused == [(0, Refusal.SESSION_EXPIRED)] and not applied.opened
     assert not machine.state.sessions[ALICE].outcomes
 
 

@@ -187,6 +187,26 @@ def test_overtaken_read_pauses_prepares_for_one_lock_wait_at_most_and_leaves_not
     assert not leftovers(node.replica) & vars(node.replica.reads).keys()
 
 
+def test_each_overtaken_read_gets_its_own_pause():
+    node = LeaderHarness()
+    for first in (0, 3, 6):
+        node.receive_from(4, prepare(first, 1))
+        node.request(Read([ReadItem(first + 1, (1, 2))]))
+        node.receive_from(4, prepare(first + 1, 2), commit(first))
+        node.receive_from(4, prepare(first + 2, 1))
+        node.receive_from(4, commit(first + 1))
+        node.wait_ms(1)
+        assert len(node.take_replies(ReadReplies)) == 1
+        node.receive_from(4, commit(first + 2))
+        node.wait_ms(10)
+
+
+def test_a_prepare_from_the_coordinators_first_slot_takes_its_lock():
+    node = LeaderHarness()
+    node.receive_from(4, txn.TxPrepare(2, 0, [txn.PrepareRow(BOB, 0, 1, 1, (3, 1))]))
+    assert set(node.replica.machine.state.cross.locks) == {3}
+
+
 def run_bank(session, level, *inputs):
     """Two clusters of one node each. Returns the bank, and a function that selects fields of its events."""
     bank, notes = ManualCluster(topology=topology_of(1, 10, 100, clusters=2)), []
