@@ -20,6 +20,8 @@ from tests.mutations.cluster import Mutation
 
 FOLDER = Path(__file__).parent / "regressions"
 SEEDS_MAX = 2_000
+FAULTS_MAX = 100
+"""Shrinking gives up on a long run, whose schedule may then have thousands of faults."""
 STEP_COUNTS_TO_TRY = (500, 1_000, 1_500, 2_000, 3_000)
 MUTATIONS: dict[str, Mutation] = {
     mutation.__name__: mutation
@@ -45,7 +47,7 @@ def find_and_save_regression(name: str) -> Path:
         MUTATIONS[name](patch)
         for seed in range(1, SEEDS_MAX + 1):
             failure = run_seed(seed).failure
-            if failure is not None:
+            if failure is not None and len(failure.schedule) <= FAULTS_MAX:
                 steps = fewest_steps_to_reproduce(failure)
                 document = {
                     "finds": name,
