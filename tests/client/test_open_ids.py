@@ -31,6 +31,15 @@ async def test_an_id_that_may_have_run_is_not_used_again_and_puts_its_session_in
     assert min(bank.pauses_s(Open, 4)[1:]) > 0.1
 
 
+@on_scripted_bank
+async def test_resolve_retries_while_the_transaction_is_in_doubt(bank, client):
+    bank.answers = {Submit: ignore, ResolveRequest: in_turn(*[refuse(Refusal.IN_DOUBT)] * 2, commit)}
+    lost = await client.transfer(1, 2, 1, deadline_s=0.1)
+    assert (lost.outcome, (await client.resolve(lost.id)).outcome) == ("unknown", "committed")
+    await asyncio.sleep(1)
+    assert len(bank.heard(ResolveRequest)) == 3
+
+
 @pytest.mark.parametrize("answer", [None, "just before", "just after"])
 @on_scripted_bank
 async def test_a_cancelled_transfer_is_not_sent_again_and_can_be_resolved(bank, other_client, answer):

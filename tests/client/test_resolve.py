@@ -57,24 +57,6 @@ async def test_resolve_settles_the_number(bank: FakeBank, connect: Any) -> None:
     assert bank.nodes[1].submits()[-1].settled_below == 2
 
 
-async def test_resolve_retries_while_the_transaction_is_in_doubt(bank: FakeBank, connect: Any) -> None:
-    client = await connect(bank)
-    lost_transfer = await send_unanswered_transfer(bank, client)
-    resolve_requests: list[ResolveRequest] = []
-
-    def in_doubt_twice(node: FakeNode, message: Any) -> list[Any] | None:
-        if not isinstance(message, ResolveRequest):
-            return None
-        resolve_requests.append(message)
-        if len(resolve_requests) < 3:
-            return [Refused(message.session, message.numbers, Refusal.IN_DOUBT)]
-        return [node.commit(message, message.numbers)]
-
-    bank.nodes[1].script = in_doubt_twice
-    assert (await client.resolve(lost_transfer.id)).outcome == "committed"
-    assert len(resolve_requests) >= 3  # on a busy machine, the timer adds some
-
-
 @pytest.mark.usefixtures("no_resends")
 async def test_concurrent_resolves_send_one_request(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
