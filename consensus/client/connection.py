@@ -150,7 +150,8 @@ class NodeLink:
         wire = self._connection.wire
         if not self.up or wire is None:
             return False
-        wire.incarnation = self._owner.incarnation
+        if wire.incarnation != self._owner.incarnation:
+            wire.begin_incarnation(self._owner.incarnation)
         wire.send(message)
         return True
 

@@ -93,7 +93,7 @@ class Control:
 
     def set_incarnation(self, incarnation: int) -> None:
         if self._connection.wire is not None:
-            self._connection.wire.incarnation = incarnation
+            self._connection.wire.begin_incarnation(incarnation)
 
     def check_alive(self) -> None:
         if self._connection.wire is not None:

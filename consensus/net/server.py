@@ -219,7 +219,7 @@ class Server:
         welcome = self._encode_welcome()
         for wire in self._wires:
             if self._hello_was_answered(wire):
-                wire.incarnation = incarnation
+                wire.begin_incarnation(incarnation)
                 wire.send(welcome)
 
     def close_strangers(self) -> None:

@@ -207,6 +207,18 @@ class Wire(asyncio.Protocol):
         assert self._transport is not None
         self._transport.write(self._masker.frame(payload, first_byte))
 
+    def begin_incarnation(self, incarnation: int) -> None:
+        """Stamp later messages with ``incarnation``.
+
+        A frame has one stamp, so the messages that are queued leave first, under the old one. If the other
+        end reads too slowly, they wait in the transport's buffer.
+        """
+        if self.open:
+            self._queue[:0], self._urgent_queue = self._urgent_queue, []
+            while self._queue:
+                self._send_frame(self._next_frame(self._take_chunk()))
+        self.incarnation = incarnation
+
     def discard(self) -> None:
         self._queue = []
         self._urgent_queue = []

@@ -19,7 +19,15 @@ from consensus.net.dial import DialError, dial
 from consensus.net.wire import Wire
 from consensus.protocol import codec
 from consensus.protocol.messages.client import WhoLeads
-from consensus.protocol.messages.control import FEATURE_LEVEL, PROTOCOL_VERSION, Hello, Role, Welcome
+from consensus.protocol.messages.control import (
+    FEATURE_LEVEL,
+    PROTOCOL_VERSION,
+    Command,
+    CommandReply,
+    Hello,
+    Role,
+    Welcome,
+)
 from consensus.protocol.messages.paxos import Accept, Heartbeat, Nack
 from consensus.protocol.types import Ballot
 from tests.net.nodes import SECRET, StubNode, listening_node
@@ -172,6 +180,27 @@ async def test_discarded_messages_are_never_sent() -> None:
         wire.send(codec.encode(Nack(Ballot(2, 1))))
         frames = await node.owner.wait_for_events("peer frame")
         assert messages_of(frames[0]) == nacks(2)
+
+
+@pytest.mark.parametrize("is_buffer_full", [False, True])
+async def test_a_node_that_begins_an_incarnation_sends_earlier_replies_under_the_old_one(is_buffer_full):
+    async with listening_node() as node:
+        dialler = Dialler()
+        wire = await dialler.dial(node)
+        wire.send(codec.encode(Hello(PROTOCOL_VERSION, Role.OPERATOR, 0, 0, "operator")))
+        await until(lambda: dialler.frames)
+        wire.send(codec.encode(Command(1, "accounts")))
+        await node.owner.wait_for_events("operator frame")
+        answering = node.owner.wires["operator"]
+        if is_buffer_full:
+            answering.pause_writing()
+        answering.send(codec.encode(CommandReply(1, True, {})))
+        node.owner.incarnation = 4
+        node.server.set_incarnation(4)
+        answering.resume_writing()
+        await until(lambda: dialler.frames[-1][0] == 4)
+        stamps = [(stamp, type(each)) for stamp, messages in dialler.frames for each in messages]
+        assert stamps == [(3, Welcome), (3, CommandReply), (4, Welcome)]
 
 
 async def test_close_sends_the_queued_messages_first() -> None:

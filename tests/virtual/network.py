@@ -4,6 +4,7 @@ import asyncio
 import errno
 import math
 from collections import deque
+from contextlib import contextmanager
 from types import SimpleNamespace
 
 from tests.virtual.loop import current_process
@@ -26,6 +27,18 @@ class Network:
         """Hold back what is sent from now on, in this direction only."""
         for link in ((sender, receiver) for sender in senders for receiver in receivers):
             self._cut_until_s[link] = max(self._cut_until_s.get(link, 0), self.loop.now + span_s)
+
+    @contextmanager
+    def full_buffers(self, name):
+        """Meanwhile the open connections of a process take nothing, so its messages stay in their queues."""
+        ends = [end for end in self.ends if end.link[0] == name and end.protocol]
+        for end in ends:
+            end.protocol.pause_writing()
+        try:
+            yield
+        finally:
+            for end in ends:
+                self.loop.call_soon(end.protocol.resume_writing, context=end.context)
 
     def reset(self, name):
         """Break the connections of a process. What is under way in them is lost."""
@@ -116,4 +129,4 @@ class End(asyncio.Transport):
         return self not in self._network.ends
 
     def set_write_buffer_limits(self, high=None, low=None):
-        """The buffer never fills."""
+        """The buffer fills only by ``Network.full_buffers``."""

@@ -3,6 +3,7 @@
 import asyncio
 import shutil
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from itertools import product
 
 import pytest
@@ -11,6 +12,7 @@ from consensus.client.admin_client import AdminClient
 from consensus.supervisor import backup
 from tests.sweeps import sweep
 from tests.virtual.bank import Setup, on_virtual_bank, until
+from tests.virtual.loop import current_process
 
 THREE = Setup(clusters=1, nodes=3, accounts=10)
 TWO_SINGLES = Setup(clusters=2, nodes=1, accounts=10)
@@ -151,6 +153,46 @@ async def test_a_reset_may_have_the_number_of_a_restore(bank):
     async with bank.admin() as admin:
         await admin.reset(incarnation=2_000_000_000, hold_s=30)
     assert all(node.replica.paxos.timer.held for node in bank.nodes.values())
+    assert await balances(bank) == INITIAL
+
+
+@pytest.mark.parametrize("setup", [THREE, TWO_SINGLES])
+def test_what_a_client_has_queued_before_a_restore_does_not_run_after_it(setup):
+    async def main(bank):
+        async with bank.client() as client, bank.admin() as admin:
+            await client.transfer_many([3, 3], [4, 4], [1, 1])  # so that the backup has the sessions
+            await client.transfer(3, 4, 1)
+            await backup.save(admin, bank.folder / "backup", quiet)
+            with bank.network.full_buffers("main"):
+                single = asyncio.create_task(client.transfer(1, 2, 5))
+                bulk = asyncio.create_task(client.transfer_many([1, 1], [2, 2], [7, 7]))
+                await bank.process("restorer").spawn(restore(bank))
+                await client.wait_for_incarnation(2)
+            assert list((await bulk).statuses) == ["not_run"] * 2
+            assert (await single).outcome == "unknown"
+            assert (await client.resolve((await single).id, payer=1)).outcome == "aborted"
+        assert await balances(bank) == INITIAL
+
+    on_virtual_bank(setup)(main)()
+
+
+@on_virtual_bank(replace(TWO_SINGLES, far_s=0.2))
+async def test_a_bulk_that_a_slow_save_has_delayed_past_a_restore_deletes_no_outcome(bank):
+    def save_while_the_bank_is_restored(progress):
+        if not restores:
+            restores.append(bank.process("restorer").spawn(restore(bank)))
+            current_process.get().pause(5)
+
+    restores = []
+    async with bank.client() as client, bank.admin() as admin:
+        paying = asyncio.create_task(client.transfer_many([3, 3], [8, 9], [1, 1]))
+        await until(lambda: bank.nodes[1].replica.machine.state.cross.bulks)
+        await backup.save(admin, bank.folder / "backup", quiet)
+        undecided_in_backup = await paying
+        late = await client.transfer_many([1, 1], [2, 2], [7, 7], save=save_while_the_bank_is_restored)
+        await restores[0]
+        assert list(late.statuses) == ["not_run"] * 2
+        assert list((await client.resolve_many(undecided_in_backup.progress)).statuses) == ["committed"] * 2
     assert await balances(bank) == INITIAL
 
 
