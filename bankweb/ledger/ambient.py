@@ -1,7 +1,8 @@
 """Ambient traffic: background transfers that the site sends, so that its pages always show activity.
 
-The transfers use a few accounts near the end of each cluster's range. The richer of two accounts pays, so no
-account runs empty. The transaction ids start with ``types.AMBIENT_PREFIX``.
+The transfers use a few accounts near the end of each cluster's first range, and pair them by their present
+owners. The richer of two accounts pays, so no account runs empty. The transaction ids start with
+``types.AMBIENT_PREFIX``.
 
 The traffic pauses during experiments (such as benchmarks) and while there is a lot of other traffic. It skips
 clusters that do not answer, and accounts that somebody has just used by hand. Unless somebody has asked
@@ -14,7 +15,7 @@ import asyncio
 import logging
 import random
 import time
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
@@ -240,25 +241,29 @@ class Ambient(Listener):
             return WAITING, NOBODY_LOOKS
         if self.others_tps() > OTHER_TRAFFIC_MAX_TPS:
             return YIELDING, "there is much other traffic"
-        if not self._available_ranges():
+        if not self._available_accounts():
             return WAITING, "no cluster answers"
         return ON, ""
 
     def others_tps(self) -> float:
         return (self._all_traffic.total() - self._own_traffic.total()) / RATE_WINDOW_S
 
-    def _available_ranges(self) -> list[Range]:
-        now = time.monotonic()
-        return [accounts for accounts in ranges() if self._skipped_until.get(accounts.cluster, 0.0) <= now]
+    def _available_accounts(self) -> list[list[AccountId]]:
+        """The ambient accounts of each cluster that answers, by their present owners; none if only one."""
+        now, owned = time.monotonic(), defaultdict(list)
+        for accounts in ranges():
+            for account in range(accounts.first, accounts.last + 1):
+                owned[gateway().owner_of(account) or accounts.cluster].append(account)
+        available = [some for cluster, some in owned.items() if self._skipped_until.get(cluster, 0.0) <= now]
+        return available if sum(map(len, available)) > 1 else []
 
     def _pick_accounts(self) -> tuple[AccountId, AccountId]:
-        available_ranges, rng = self._available_ranges(), self._rng
-        if len(available_ranges) > 1 and rng.random() < CROSS_SHARE:
-            two_ranges = rng.sample(available_ranges, 2)
-            sender, receiver = (rng.randint(accounts.first, accounts.last) for accounts in two_ranges)
+        available, rng = self._available_accounts(), self._rng
+        with_partners = [accounts for accounts in available if len(accounts) > 1]
+        if len(available) > 1 and (rng.random() < CROSS_SHARE or not with_partners):
+            sender, receiver = map(rng.choice, rng.sample(available, 2))
         else:
-            cluster_range = rng.choice(available_ranges)
-            sender, receiver = rng.sample(range(cluster_range.first, cluster_range.last + 1), 2)
+            sender, receiver = rng.sample(rng.choice(with_partners), 2)
         balances = self._balances
         if balances.get(receiver, 0) > balances.get(sender, 0):
             sender, receiver = receiver, sender
@@ -280,7 +285,7 @@ class Ambient(Listener):
                 result = await gateway().resolve(result.id, legs)
         except Problem as problem:
             _log.info("ambient: %s", problem)
-            self._skipped_until = {accounts.cluster: time.monotonic() + BACKOFF_S for accounts in ranges()}
+            self._skipped_until = dict.fromkeys(topology().cluster_by_id, time.monotonic() + BACKOFF_S)
             return
         if result.outcome == REFUSED:
             self._back_off(result)

@@ -125,6 +125,10 @@ class Gateway:
         """The incarnation in which the client works; 0 before its first contact with a node."""
         return 0 if self._client is None else self._client.incarnation
 
+    def owner_of(self, account: AccountId) -> ClusterId | None:
+        """As far as the client knows: it learns of a move when it next uses the account."""
+        return None if self._client is None else self._client.owner_of(account)
+
     async def close(self) -> None:
         client, self._client = self._client, None
         if client is not None:

@@ -187,6 +187,8 @@ class FakeBank:
     def cluster_of(self, account: int) -> int:
         return self.moved.get(account, 1 if account <= len(self.balances) // 2 else 2)
 
+    owner_of = cluster_of
+
     def clusters_of(self, legs: tuple[int, ...]) -> tuple[int, ...]:
         """The clusters of a transaction. As in the real client, the payer's cluster comes first."""
         accounts = [payer_of(legs), *legs[::2]]

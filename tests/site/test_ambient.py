@@ -53,6 +53,18 @@ async def test_transfers_circulate_money_among_a_few_accounts(
     assert aborted_outcomes == []
 
 
+@pytest.mark.parametrize("moved_count", [5, 9, 10])
+async def test_partners_are_chosen_by_their_present_owners(site, bank, high_rate, moved_count):
+    first = ranges()[0].first
+    bank.moved |= dict.fromkeys(range(first, first + moved_count), 2)
+    if moved_count == 5:  # as after a plan, which scatters them
+        bank.moved |= dict.fromkeys(range(ranges()[1].first, ranges()[1].first + 5), 1)
+    await ambient().switch(on=True, actor="")
+    await until(lambda: len(bank.submitted) > 600, "600 transfers")
+    across = sum(len(bank.clusters_of(legs)) > 1 for _, legs in bank.submitted[1:601])
+    assert across == 0 if moved_count == 10 else 110 < across < 190
+
+
 async def test_accounts_used_by_hand_are_spared(site: Site, bank: FakeBank, high_rate: None) -> None:
     account = ranges()[0].first
     await site.post("/api/transactions/", {"sender": account, "receiver": 1, "amount": 1})
