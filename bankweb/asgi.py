@@ -49,6 +49,7 @@ from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.consumers import WorkerConsumer
 from bankweb.orchestration.node_connections import run_at_first_connection
 from bankweb.redistribution import owners
+from bankweb.redistribution.last_traffic import keeper
 from bankweb.redistribution.partitions import partitions
 from bankweb.redistribution.partitions import records as partition_records
 from bankweb.redistribution.service import redistributions
@@ -79,6 +80,7 @@ async def close() -> None:
     await lab().close()
     await trigger().close()
     await redistributions().close()
+    await keeper().close()
     await partitions().close()
     await owners.watch().close()
     await runs.close()
@@ -124,6 +126,7 @@ sys.setswitchinterval(0.001)
 live_feed()
 steps.steps()
 owners.watch()
+keeper()
 growth.before_restarts.append(lambda: gatherer().gather(fresh_s=0))  # the traffic, for the plan that fills
 
 redistributions().start()

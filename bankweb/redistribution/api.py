@@ -7,7 +7,7 @@ from drf_spectacular.types import OpenApiTypes
 
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.roles import is_admin
-from bankweb.redistribution import documents, exchange, pictures, records, schemas, steering
+from bankweb.redistribution import documents, exchange, map_now, pictures, records, schemas, steering
 from bankweb.redistribution.documents import CELLS_MAX
 from bankweb.redistribution.models import Trigger
 from bankweb.redistribution.reasons import explain_move
@@ -29,6 +29,10 @@ CELLS = Param(
 AFTER = Param("after", "int", "The number of the first batch.", default=0, least=0, most=2**31 - 1)
 NAME = Param("name", "str", "Name of the file.", "partition")
 PARTNERS = Param("limit", "int", "How many.", default=pictures.PARTNERS_MAX, least=1, most=100_000)
+LAST_TRAFFIC = Param(
+    "last_traffic", "bool", "Draw the `last_traffic` of `/api/map/now/`, if there is any.", default=False
+)
+SHARED = Param("shared", "bool", "Accept the answer that another caller got a moment ago.", default=False)
 VERTEX_WEIGHTS = Param("vertex_weights", "bool", "Weigh each account by its accesses.", default=True)
 
 
@@ -178,17 +182,17 @@ class RedistributionBatches(BankView):
 
 
 class Map(BankView):
-    @documented("The picture of the bank")
+    @documented("The picture of the bank", params=(LAST_TRAFFIC,))
     async def get(self, request: HttpRequest) -> schemas.Picture:
         """The accounts, their owners, and the groups found in the recent traffic."""
-        return await pictures.live()
+        return await pictures.live(**read_query(request, LAST_TRAFFIC))
 
 
 class MapNow(BankView):
-    @documented("The traffic of the last seconds")
+    @documented("The traffic of the last seconds", params=(SHARED,))
     async def get(self, request: HttpRequest) -> schemas.TrafficNow:
         """Cheap enough to poll."""
-        return await pictures.now()
+        return await map_now.answers().get(**read_query(request, SHARED))
 
 
 class MapAccount(BankView):

@@ -8,7 +8,7 @@ from typing import Any, Final, cast
 from msgspec.structs import asdict
 
 from bankweb.redistribution import records, schemas
-from bankweb.redistribution.execution import Execution, recent_measurements
+from bankweb.redistribution.execution import Execution, is_outlived, recent_measurements
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.planning import Planning
 from bankweb.redistribution.records import DONE, PLANNED, PLANNING
@@ -61,6 +61,8 @@ def summary(row: Redistribution) -> schemas.Redistribution:
         cause=row.cause or None,
         ours=figures.ours,
         remarks=remarks(row, figures),
+        last_traffic=figures.last_traffic,
+        outlived=is_outlived(row),
     )
 
 

@@ -6,6 +6,7 @@ import asyncio
 from functools import partial
 from typing import Any, Final
 
+import msgspec
 from django.urls import reverse
 
 from bankweb.decisions import write_until_stored
@@ -15,6 +16,7 @@ from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experi
 from bankweb.orchestration.node_connections import IDLE_HZ
 from bankweb.redistribution import records
 from bankweb.redistribution.conditions import conditions, measured_tps
+from bankweb.redistribution.last_traffic import keeper
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import current_load
@@ -46,6 +48,7 @@ TITLES: Final = {
     DRAIN: "Draining cluster {row.cluster}",
     FILL: "Filling cluster {row.cluster}",
 }
+UNDONE: Final = {PLAN: "a redistribution", MOVE: "a move by hand", DRAIN: "a drain", FILL: "a fill"}
 
 
 def is_outlived(row: Redistribution) -> bool:
@@ -56,7 +59,7 @@ def is_outlived(row: Redistribution) -> bool:
 
 
 def experiment(row: Redistribution) -> Experiment:
-    title = f"Taking back {row.undoes[:8]}" if row.undoes else TITLES[row.purpose].format(row=row)
+    title = f"The undo of {UNDONE[row.purpose]}" if row.undoes else TITLES[row.purpose].format(row=row)
     return Experiment(REDISTRIBUTION, title, reverse("redistribution", args=[row.key]))
 
 
@@ -71,7 +74,7 @@ class Execution:
         plan = records.unpacked(row.plan)
         self._transfers: list[list[int]] | None = plan.get("transfers")
         """The few transfers that the plan is for, if it is such a plan."""
-        moves = [AccountMove(*move[:3]) for move in plan["moves"]]
+        self._moves = moves = [AccountMove(*move[:3]) for move in plan["moves"]]
         self._clusters = {cluster for move in moves for cluster in (move.source, move.target)}
         self.mover = Mover(
             topology(), row.key, moves, ask, self._save, stored_batches, watch().p99_ms, row.incarnation or 0,
@@ -129,6 +132,7 @@ class Execution:
             measuring_task.cancel()
         await gatherer().gather(fresh_s=0.0)
         measured = self._measured(finished_ms) if is_measured or self._transfers is not None else {}
+        measured |= await self._effect_on_last_traffic()
         reason = ""
         if mover.given_up:
             examples = ", ".join(f"{account} ({why})" for account, why in list(mover.given_up.items())[:5])
@@ -141,6 +145,15 @@ class Execution:
             return self._transfers is None
         await gatherer().gather()
         return self.row.purpose != MOVE and gatherer().figures(FLOWING_S) is not None
+
+    async def _effect_on_last_traffic(self) -> dict[str, Any]:
+        """The row's field ``last_traffic``, for the moves that were made."""
+        last, placement = await keeper().stored(), gatherer().placement
+        if last is None or (self.row.purpose == PLAN and not self.row.undoes):
+            return {}
+        moved = self.mover.moved
+        back = [(move.account, move.target, move.source) for move in self._moves if move.account in moved]
+        return {"last_traffic": msgspec.to_builtins(last.effect(placement.after(back), placement.blocks))}
 
     async def _end(self, status: str, reason: str, **measured: Any) -> None:
         await self.load.stop()

@@ -61,6 +61,8 @@ class Redistribution(models.Model):
     own_traffic = models.BooleanField(default=False)
     ours = models.JSONField(null=True)
     """:class:`.schemas.Redistribution` describes these four."""
+    last_traffic = models.JSONField(null=True)
+    """A :class:`.schemas.EffectOnLastTraffic`."""
     series = models.JSONField(default=list)
     """Measurements over time, a row per second (see :class:`.schemas.RedistributionDetail`)."""
 
@@ -137,6 +139,21 @@ class Reset(models.Model):
 
     def __str__(self) -> str:
         return f"incarnation {self.incarnation} since {self.at:%F %T}"
+
+
+class LastTraffic(models.Model):
+    """What the map shows at rest; see :mod:`.last_traffic`. There is one row."""
+
+    incarnation = models.BigIntegerField(primary_key=True)
+    bank = models.TextField()
+    origin = models.CharField(max_length=8)
+    ended = models.DateTimeField()
+    transactions = models.BigIntegerField()
+    arrays = models.BinaryField()
+    """The sample, and each account's uses and group, in NumPy's format ``npz``."""
+
+    def __str__(self) -> str:
+        return f"{self.origin} until {self.ended:%F %T}"
 
 
 class Partition(Run):

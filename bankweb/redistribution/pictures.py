@@ -9,16 +9,13 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from bankweb.orchestration import growth, processes
 from bankweb.orchestration.schemas import ClusterState
-from bankweb.redistribution import clusters, documents, records, schemas
-from bankweb.redistribution.latency import watch
+from bankweb.redistribution import clusters, documents, map_now, records, schemas
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.names import names
-from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.records import PLANNING
 from bankweb.redistribution.service import redistributions
-from bankweb.redistribution.traffic import FEW_MAX, coverage_of, gatherer, loads, now_ms, without_ambient
+from bankweb.redistribution.traffic import coverage_of, gatherer, loads
 from bankweb.rest.problems import Problem
 from consensus.protocol.types import AccountId, ClusterId
 
@@ -30,10 +27,6 @@ REUSE_FACTOR: Final = 5
 """The live picture is reused this many times as long as it took, to spare the site of a large bank."""
 REUSE_PER_TRANSACTION_S: Final = 30e-6
 """A picture of many transactions is slow to change, and making it slows the load that it shows."""
-SPANS_S: Final = (2.0, 10.0)
-"""Traffic is measured over the first span that has ``SPAN_TRANSACTIONS_MIN``."""
-SPAN_TRANSACTIONS_MIN: Final = 200
-TIES_NOW_MAX: Final = 200
 PARTNERS_MAX: Final = 30
 BATCHES_MAX: Final = 2_000
 
@@ -56,7 +49,7 @@ class _LivePicture:
             subject = (
                 traffic,
                 traffic.incarnation,
-                _epoch(),
+                traffic.move_count,
                 few.count,
                 loads().began_ms,
                 placement.clusters,
@@ -84,12 +77,35 @@ def _live_picture() -> _LivePicture:
     return _LivePicture()
 
 
-def _epoch() -> int:
-    return sum(gatherer().placement.epochs.values())
+class _LastPicture:
+    """The picture of the last traffic changes only with its sample and with the owners."""
+
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+        self._document: PictureMembers | None = None
+        self._subject: object = None
+
+    async def document(self) -> PictureMembers | None:
+        traffic = gatherer()
+        async with self._lock:
+            if (last := (await map_now.subject()).last) is None:
+                return None
+            placement = traffic.placement
+            subject = (last, traffic.move_count, placement.clusters)
+            if subject != self._subject:
+                self._document = await asyncio.to_thread(lambda: last.picture(placement, names()).document())
+                self._subject = subject
+            return self._document
 
 
-async def live() -> schemas.Picture:
-    picture = msgspec.convert(await _live_picture().document(), schemas.Picture)
+@cache
+def _last_picture() -> _LastPicture:
+    return _LastPicture()
+
+
+async def live(*, last_traffic: bool = False) -> schemas.Picture:
+    document = await _last_picture().document() if last_traffic else None
+    picture = msgspec.convert(document or await _live_picture().document(), schemas.Picture)
     picture.states = await _states(picture.clusters)
     return picture
 
@@ -120,6 +136,8 @@ async def of(row: Redistribution) -> schemas.StoredPicture:
     placement = gatherer().placement
     moves = records.unpacked(row.plan)["moves"] if row.total and row.status != PLANNING else None
     blocks = placement.blocks.copy()
+    if moves and not {cluster for move in moves for cluster in move[1:3]} <= placement.block_of.keys():
+        moves = None  # those of a bank that this one has replaced
     for account, source, *_ in moves or ():
         blocks[account - 1] = placement.block_of[source]
     picture = Picture(Sample.of(placement.accounts, []), blocks, placement.clusters)
@@ -146,50 +164,6 @@ async def batches(row: Redistribution, after: int = 0) -> schemas.MoveBatches:
         ],
         next=next((part.number for part in parts if not part.phase and row.ended is None), following),
         redistribution=documents.summary(row),
-    )
-
-
-async def now() -> schemas.TrafficNow:
-    traffic, service = gatherer(), redistributions()
-    await traffic.gather()
-    await processes.refresh()
-    placement = traffic.placement
-    standings = await clusters.standings()
-    ended_ago_s = (now_ms() - loads().ended_ms) / 1_000
-    span_s, longer_span_s = SPANS_S
-    sample = newest = traffic.traffic.since(now_ms(), span_s)
-    if sample.count < SPAN_TRANSACTIONS_MIN and ended_ago_s > longer_span_s:  # an ended load is not "now"
-        span_s, sample = longer_span_s, traffic.traffic.since(now_ms(), longer_span_s)
-    user_count = 0
-    source: schemas.Source
-    stage = service.planning or service.resting or service.execution
-    if stage is not None and stage.load.is_running:
-        source = "own"
-    elif current_load() is not None:
-        source = "load"
-    elif ended_ago_s < span_s:
-        source = "own" if loads().is_own else "load"
-    else:
-        user_count = without_ambient(sample).count
-        source = "other" if user_count else "ambient" if sample.count else "none"
-    is_busy = source in ("own", "load") or (sample is newest and user_count > FEW_MAX)
-    few = None if is_busy else traffic.few_transfers()
-    crossing = 0 if few is None else int(few.crosses(placement.blocks).sum())
-    return schemas.TrafficNow(
-        ties=traffic.ties_of(newest, TIES_NOW_MAX),
-        cross_shard_pct=round(sample.cross_shard_pct(placement.blocks), 2) if sample.count else None,
-        transactions=sample.count,
-        span_s=span_s,
-        throughput_tps=watch().tps(span_s),
-        source=source,
-        own_window=loads().is_own,
-        clusters=list(standings),
-        adding=growth.progress(),
-        sizes=[standing.accounts for standing in standings.values()],
-        states=[standing.state for standing in standings.values()],
-        epoch=_epoch(),
-        few={"transfers": few.transactions(), "crossing": crossing} if few and crossing else None,
-        redistribution=documents.summary(service.active) if service.active else None,
     )
 
 

@@ -11,8 +11,8 @@ from django.db.models import Q
 
 from bankweb import store
 from bankweb.decisions import write_and_confirm
-from bankweb.redistribution.models import Part, Redistribution, Reset, Trigger
-from bankweb.redistribution.schemas import Figures, OurFigures, Prediction
+from bankweb.redistribution.models import LastTraffic, Part, Redistribution, Reset, Trigger
+from bankweb.redistribution.schemas import EffectOnLastTraffic, Figures, OurFigures, Prediction
 from bankweb.runs.records import FINISHED, Quota, Records
 from consensus.protocol.types import AccountId
 from consensus.redistribution import mover
@@ -76,6 +76,7 @@ class StoredFigures(msgspec.Struct, frozen=True):
     predicted: Prediction | None
     observed: Figures | None
     ours: OurFigures | None
+    last_traffic: EffectOnLastTraffic | None
 
 
 def figures(row: Redistribution) -> StoredFigures:
@@ -201,16 +202,21 @@ async def last_reset() -> Reset | None:
     return await store.read(Reset.objects.order_by("-incarnation").first)
 
 
-def save_reset(reset: Reset) -> None:
-    """Store the last reset in the background. The writer logs a failure."""
-    write_future = store.writer().put(_save_resets, reset)
+async def last_traffic() -> LastTraffic | None:
+    return await store.read(LastTraffic.objects.first)
+
+
+def save_only_row(row: Reset | LastTraffic) -> None:
+    """Replace the one row of its table, in the background. The writer logs a failure."""
+    write_future = store.writer().put(_save_only_rows, row)
     # Retrieve the exception, so that asyncio does not log it a second time.
     write_future.add_done_callback(lambda future: future.cancelled() or future.exception())
 
 
-def _save_resets(rows: list[Reset]) -> list[None]:
-    Reset.objects.all().delete()
-    rows[-1].save(force_insert=True)
+def _save_only_rows(rows: list[Reset | LastTraffic]) -> list[None]:
+    for row in rows:
+        type(row).objects.all().delete()
+        row.save(force_insert=True)
     return [None] * len(rows)
 
 

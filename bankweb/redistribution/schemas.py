@@ -17,6 +17,9 @@ State = Literal["traffic", "groups", "plan", "move", "result"]
 Step = Literal["observing", "searching", "waiting", "moving", "measuring", "over"]
 Purpose = Literal["plan", "move", "drain", "fill", "undo"]
 Source = Literal["own", "load", "ambient", "other", "none"]
+TrafficOrigin = Literal["trial", "load", "user"]
+Verdict = Literal["too_little", "few", "no_groups", "hubs", "together", "scattered"]
+Subject = Literal["flowing", "last_traffic", "few", "ambient", "none"]
 
 
 class PlanOptions(RequestBody):
@@ -152,6 +155,16 @@ class OurFigures(Figures, kw_only=True):
     method: Annotated[str, about("Empty if it would refuse to plan.")]
 
 
+class EffectOnLastTraffic(Body):
+    """The share across clusters of the `last_traffic` that `/api/map/now/` had at the time."""
+
+    origin: TrafficOrigin
+    before_pct: float
+    after_pct: Annotated[
+        float, about("With all planned moves; once it has ended, with those that were made.")
+    ]
+
+
 class Redistribution(Body):
     id: str
     plan: Annotated[str, about("Digest of the moves.")]
@@ -181,6 +194,8 @@ class Redistribution(Body):
     ]
     ours: Annotated[OurFigures | None, about("For an uploaded partition: to compare with `predicted`.")]
     remarks: Annotated[list[str], about("What the figures leave open, in sentences.")]
+    last_traffic: Annotated[EffectOnLastTraffic | None, about("Of a move, a drain, a fill or an undo.")]
+    outlived: Annotated[bool, about("The bank has been reset, restored or replaced since.")]
 
 
 class RedistributionDetail(Redistribution):
@@ -249,8 +264,7 @@ class Picture(Body, kw_only=True):
     transactions: int
     cross_shard_pct: float | None
     verdict: Annotated[
-        Literal["too_little", "few", "no_groups", "hubs", "together", "scattered"],
-        about("What the traffic is like. If its groups are `scattered`, a plan will help."),
+        Verdict, about("What the traffic is like. If its groups are `scattered`, a plan will help.")
     ]
 
 
@@ -285,6 +299,32 @@ class MoveBatches(Body):
     redistribution: Redistribution
 
 
+class LastTraffic(Body):
+    """A stored sample of the last traffic that was not ambient, judged against the present owners."""
+
+    origin: Annotated[TrafficOrigin, about("`load`: a benchmark, a scenario or a test set on this site.")]
+    ended: Annotated[IsoTime, about("The time of its newest transaction.")]
+    age_s: float
+    transactions: Annotated[int, about("Of the window that the sample was drawn from.")]
+    cross_shard_pct: float
+    verdict: Verdict
+    newer_ties: Annotated[list[list[int]], about("The few real transactions since then, like `ties`.")]
+
+
+class Headline(Body):
+    """The share across clusters that the map shows."""
+
+    of: Annotated[
+        Subject,
+        about(
+            "The first that there is of these: a load that is `flowing`, the `last_traffic`, a `few`"
+            " transfers of the last ten minutes, `ambient` traffic."
+        ),
+    ]
+    transactions: Annotated[int, about("Those that the share is counted on.")]
+    cross_shard_pct: float | None
+
+
 class TrafficNow(Body):
     ties: Annotated[list[list[int]], about("Random transactions: [account, account, cluster, cluster].")]
     cross_shard_pct: float | None
@@ -300,6 +340,10 @@ class TrafficNow(Body):
     epoch: Annotated[int, about("The number of moves since the last reset.")]
     few: Annotated[Document | None, about("The `transfers` since the last load, if few and some `crossing`.")]
     redistribution: Annotated[Redistribution | None, about("The one that is being planned or carried out.")]
+    headline: Headline
+    last_traffic: LastTraffic | None
+    ambient_ties: Annotated[list[list[int]], about("Like `ties`, of the ambient traffic alone.")]
+    needs_trial: Annotated[bool, about("A plan with the traffic `auto` would send trial transfers.")]
 
 
 class AccountPartners(Body):

@@ -7,10 +7,12 @@ import hashlib
 from collections.abc import Sequence
 from typing import Any, Final
 
+import msgspec
 import numpy as np
 
-from bankweb.redistribution import records
+from bankweb.redistribution import map_now, records
 from bankweb.redistribution.drains import drains
+from bankweb.redistribution.last_traffic import LastTraffic
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.names import names
 from bankweb.redistribution.records import DRAIN, FILL, MOVE
@@ -35,7 +37,16 @@ async def plan_into(row: Redistribution, ranges: Sequence[tuple[AccountId, Accou
     placement, closed = gatherer().placement.without(()), drains().closed
     sample = await gatherer().window()
     earlier = None if row.purpose == MOVE else await records.newest_planner_picture(row.incarnation)
-    return await asyncio.to_thread(_Planner(row, placement, closed, earlier).plan, sample, ranges)
+    moves = await asyncio.to_thread(_Planner(row, placement, closed, earlier).plan, sample, ranges)
+    if last := (await map_now.subject()).last:
+        row.last_traffic = msgspec.to_builtins(last.effect(placement.blocks, placement.after(moves)))
+        if sample.count <= FEW_MAX:  # as after a restart; the map would lose its groups while they move
+            row.picture = await asyncio.to_thread(_picture_of, last, placement, moves)
+    return moves
+
+
+def _picture_of(last: LastTraffic, placement: Placement, moves: list[list[int]]) -> bytes:
+    return records.packed({**last.picture(placement, names()).document(moves), "search": []})
 
 
 class _Planner:

@@ -28,6 +28,7 @@ from consensus.redistribution import plans
 from consensus.redistribution.plans import Placement
 
 if TYPE_CHECKING:
+    from consensus.redistribution.fill_drain import Mask
     from consensus.redistribution.partitioner.request import Coverage
     from consensus.redistribution.partitioner.traffic import Ints, Sample
 
@@ -125,6 +126,11 @@ class Gatherer(Listener):
     def incarnation(self) -> int:
         """The incarnation of the bank that the placement belongs to."""
         return self._incarnation
+
+    @property
+    def move_count(self) -> int:
+        """The moves of accounts since the last reset."""
+        return sum(self.placement.epochs.values())
 
     async def _read_placement(self, *, force: bool) -> None:
         """Read the moved accounts from a node of every cluster.
@@ -235,6 +241,19 @@ class Gatherer(Listener):
                 return sample.of(sample.vertices, [])
         return sample
 
+    def end_of_real_traffic(self, since_ms: float) -> float | None:
+        """The time of the newest transaction that is not ambient, if more than a few came after ``since_ms``.
+
+        The ambient accounts never count, since the nodes may hold the transfers of an earlier site.
+        """
+        is_real = _are_not_ambient_accounts(self.placement.accounts)
+        times = self.traffic.newest_times(since_ms, is_real, FEW_MAX + 1)
+        return float(times.max()) if len(times) > FEW_MAX else None
+
+    def needs_trial(self) -> bool:
+        """Whether a plan with the traffic ``auto`` would send trial transfers."""
+        return loads().is_own or self.end_of_real_traffic(loads().users_window_ms) is None
+
     async def recent_transactions(self) -> Sample:
         """All transactions of the last :data:`PARTNERS_SPAN_S` seconds, except those before the last reset.
 
@@ -327,6 +346,11 @@ class Loads(Listener):
         self._script_ended_ms = 0.0
         self._incarnation = 0
 
+    @property
+    def users_window_ms(self) -> float:
+        """When the window would begin after :meth:`forget_scripts`."""
+        return max(self.began_ms, self.reset_ms, self._script_ended_ms)
+
     def begin_own(self) -> None:
         self.flowing_ms = now_ms()
         if not self.is_own:
@@ -358,7 +382,7 @@ class Loads(Listener):
         if incarnation > self._incarnation:
             if self._incarnation:  # the first report after the site has started is not a reset
                 self.reset_at, self.reset_ms, self.is_own = records.now(), now_ms(), False
-                records.save_reset(Reset(incarnation=incarnation, at=self.reset_at))
+                records.save_only_row(Reset(incarnation=incarnation, at=self.reset_at))
             self._incarnation = incarnation
 
     async def load_last_reset(self) -> None:
@@ -386,14 +410,30 @@ def coverage_of(sample: Sample) -> Coverage:
 
 def without_ambient(sample: Sample) -> Sample:
     """Transfers among the ambient accounts would make an idle bank seem to have enough traffic."""
+    return sample.select(~are_ambient(sample)) if sample.count and _has_ambient() else sample
+
+
+def are_ambient(sample: Sample) -> Mask:
+    """For each transaction, whether it passes for ambient. The nodes record only its accounts."""
     import numpy as np
 
-    if not sample.count or not (ambient.ambient().switched_on or ambient.ambient().sent):
-        return sample
-    is_other = np.ones(sample.vertices, dtype=np.bool_)
+    if not sample.count or not _has_ambient():
+        return np.zeros(sample.count, dtype=np.bool_)
+    is_real = _are_not_ambient_accounts(sample.vertices)[sample.accounts]
+    return ~np.logical_or.reduceat(is_real, sample.start[:-1])
+
+
+def _has_ambient() -> bool:
+    return bool(ambient.ambient().switched_on or ambient.ambient().sent)
+
+
+def _are_not_ambient_accounts(account_count: int) -> Mask:
+    import numpy as np
+
+    is_other = np.ones(account_count, dtype=np.bool_)
     for accounts in ambient.ranges():
         is_other[accounts.first - 1 : accounts.last] = False
-    return sample.select(np.logical_or.reduceat(is_other[sample.accounts], sample.start[:-1]))
+    return is_other
 
 
 async def ask(node: NodeId, name: str, **arguments: Any) -> Any:

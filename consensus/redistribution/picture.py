@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, Literal, TypedDict
+from typing import Any, Final, Literal, NamedTuple, TypedDict
 
 import numpy as np
 
@@ -58,8 +58,53 @@ class PictureMembers(TypedDict):
     verdict: Verdict
 
 
+class Grouping(NamedTuple):
+    """What a window of traffic says about its accounts, whoever owns them."""
+
+    transactions: int
+    uses: Ints
+    groups: Ints
+    """The group of each account; -1 for none."""
+
+    @property
+    def is_enough(self) -> bool:
+        return coverage(self.transactions, self.uses).is_enough
+
+
+def grouping_of(window: Sample, *, is_few: bool = False) -> Grouping:
+    ungrouped = Grouping(window.count, window.uses(), np.full(window.vertices, -1, dtype=np.int64))
+    if is_few:
+        return ungrouped._replace(groups=connected_groups(window))
+    if not ungrouped.is_enough:
+        return ungrouped
+    newest = window.select(np.arange(window.count) >= window.count - GROUPED_MAX)
+    return ungrouped._replace(groups=find_groups(newest))
+
+
+def verdict_of(sample: Sample, blocks: Ids, grouping: Grouping) -> Verdict:
+    """``sample`` is the window that has ``grouping``, or a part of it."""
+    if not grouping.is_enough:
+        return TOO_LITTLE
+    if grouping.groups.max() < 0 and sample.cross_shard_pct(blocks) >= SETTLED_PCT:
+        busiest = np.sort(grouping.uses[grouping.uses > 0])[::-1]
+        has_hubs = busiest[: math.ceil(len(busiest) / 100)].mean() > HUB_FACTOR * busiest.mean()
+        return HUBS if has_hubs else NO_GROUPS
+    # A plan can save the transactions that cross clusters although they stay inside a group.
+    is_curable = sample.crosses(blocks) & _is_inside(sample, grouping.groups)
+    return SCATTERED if is_curable.mean() > 0.05 else TOGETHER
+
+
+def _is_inside(sample: Sample, groups: Ints) -> Any:
+    return ~sample.crosses(groups) & (groups[sample.accounts[sample.start[:-1]]] >= 0)
+
+
 class Picture:
-    """The picture of ``sample`` under the placement ``blocks``. ``is_few``: there is no other traffic."""
+    """The picture of ``sample`` under the placement ``blocks``.
+
+    Args:
+        is_few: there is no other traffic.
+        grouping: that of a window of which ``sample`` is only a part.
+    """
 
     def __init__(
         self,
@@ -69,32 +114,14 @@ class Picture:
         *,
         is_few: bool = False,
         names: Mapping[int, str] = {},
+        grouping: Grouping | None = None,
     ) -> None:
         self._names = names
         self._sample, self._blocks, self._clusters = sample, blocks.copy(), np.array(clusters)
-        self._uses = uses = sample.uses()
-        is_enough = coverage(sample.count, uses).is_enough
-        self.groups = np.full(sample.vertices, -1, dtype=np.int64)
-        if is_few:
-            self.groups = connected_groups(sample)
-        elif is_enough:
-            self.groups = find_groups(sample.select(np.arange(sample.count) >= sample.count - GROUPED_MAX))
-        self.verdict: Verdict = FEW if is_few else self._verdict() if is_enough else TOO_LITTLE
-        self._dots, self._per_dot, self._per_idle_dot = _choose_dots(uses, self.groups)
-
-    def _verdict(self) -> Verdict:
-        share_pct = self._sample.cross_shard_pct(self._blocks)
-        if self.groups.max() < 0 and share_pct >= SETTLED_PCT:
-            busiest = np.sort(self._uses[self._uses > 0])[::-1]
-            has_hubs = busiest[: math.ceil(len(busiest) / 100)].mean() > HUB_FACTOR * busiest.mean()
-            return HUBS if has_hubs else NO_GROUPS
-        # A plan can save the transactions that cross clusters although they stay inside a group.
-        is_curable = self._sample.crosses(self._blocks) & self._is_inside()
-        return SCATTERED if is_curable.mean() > 0.05 else TOGETHER
-
-    def _is_inside(self) -> Any:
-        sample = self._sample
-        return ~sample.crosses(self.groups) & (self.groups[sample.accounts[sample.start[:-1]]] >= 0)
+        grouping = grouping or grouping_of(sample, is_few=is_few)
+        self._transactions, self._uses, self.groups = grouping.transactions, grouping.uses, grouping.groups
+        self.verdict: Verdict = FEW if is_few else verdict_of(sample, self._blocks, grouping)
+        self._dots, self._per_dot, self._per_idle_dot = _choose_dots(self._uses, self.groups)
 
     def document(self, moves: Sequence[Sequence[int]] | None = None) -> PictureMembers:
         """Each of the ``moves`` begins with its account, source and target."""
@@ -119,8 +146,10 @@ class Picture:
             "loads": self._uses[dots].tolist(),
             "ties": self._ties(owners * (targets.max() + 1) + targets),
             "group_count": int(self.groups.max()) + 1,
-            "inside_pct": round(100 * float(self._is_inside().mean()), 1) if has_groups else None,
-            "transactions": sample.count,
+            "inside_pct": round(100 * float(_is_inside(sample, self.groups).mean()), 1)
+            if has_groups
+            else None,
+            "transactions": self._transactions,
             "cross_shard_pct": round(sample.cross_shard_pct(self._blocks), 2) if sample.count else None,
             "verdict": self.verdict,
         }

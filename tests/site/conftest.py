@@ -97,7 +97,7 @@ async def site(
     from bankweb.ledger import ambient, bulks, gateway, resolver, spared, steps, unstored
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
-    from bankweb.redistribution import drains, traffic
+    from bankweb.redistribution import drains, last_traffic, map_now, traffic
     from bankweb.redistribution.partitions import partitions
     from bankweb.testsets import runs
 
@@ -109,6 +109,8 @@ async def site(
     traffic.gatherer.cache_clear()
     traffic.loads.cache_clear()
     drains.drains.cache_clear()
+    last_traffic.keeper.cache_clear()
+    map_now.answers.cache_clear()
     live.forget()
     processes.forget()
     monkeypatch.setattr(gateway, "client_factory", lambda: bank)
@@ -123,7 +125,9 @@ async def site(
     monkeypatch.setattr(runs, "live_bank_factory", FakeBench.open)
     live.live_feed()
     steps.steps()
+    last_traffic.keeper()
     yield Site(asgi.application)
+    await last_traffic.keeper().close()
     await ambient.ambient().close()
     for queue in (benchmarks(), lab(), partitions()):
         await queue.close()

@@ -128,7 +128,7 @@ async def test_one_click_brings_traffic_moves_measures_and_is_taken_back(site: S
     nodes.flips = False
     back = (await site.post(f"{URL}{done['id']}/rollback/")).json
     await until(lambda: nodes.loads_running)
-    assert [holder.title for holder in experiments().holders] == [f"Taking back {done['id'][:8]}"]
+    assert [holder.title for holder in experiments().holders] == ["The undo of a redistribution"]
     assert (back["before"], back["predicted"]) == (done["observed"], done["before"])
     back_picture = (await site.get(f"{URL}{back['id']}/picture/")).json
     assert (back_picture["owners"], back_picture["targets"]) == (owners, [1] * 30 + [2] * 30)

@@ -340,6 +340,21 @@ class Traffic:
             self.accounts, np.concatenate(starts), all_accounts, np.zeros(self.accounts, dtype=np.int64)
         )
 
+    def newest_times(self, since_ms: float, is_wanted: npt.NDArray[np.bool_], enough: int) -> Times:
+        """The times of the transactions since ``since_ms`` that touch a wanted vertex, in no order.
+
+        It leaves out older chunks once it has ``enough``.
+        """
+        times = np.zeros(0)
+        for chunk in reversed(self._sets.chunks()):
+            is_selected = chunk.at_ms >= since_ms
+            if is_selected.any():
+                is_selected &= np.logical_or.reduceat(is_wanted[chunk.accounts], chunk.start[:-1])
+                times = np.r_[times, chunk.at_ms[is_selected]]
+            if len(times) >= enough:
+                break
+        return times
+
     def _add_entries(self, store: _RecentEntries, at_ms: Times, start: Ints, ids: npt.NDArray[Any]) -> None:
         """Store the entries whose accounts all exist. The account ``ids`` are converted to vertices."""
         accounts = ids.astype(np.int64)

@@ -1,0 +1,214 @@
+"""Keeps a sample of the last traffic that was not ambient, which the map judges against the present owners.
+
+It is only for showing: no plan and no trigger reads it. It outlasts a restart, but not a reset or a restore.
+More than a few newer transfers replace it, when a map is open or a redistribution ends.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import datetime
+import io
+from collections.abc import Mapping
+from dataclasses import dataclass
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from bankweb.ledger.gateway import identity
+from bankweb.ledger.undone import is_other_bank
+from bankweb.orchestration.experiments import REDISTRIBUTION
+from bankweb.orchestration.node_connections import Listener, connections
+from bankweb.redistribution import models, records
+from bankweb.redistribution.schemas import EffectOnLastTraffic, TrafficOrigin
+from bankweb.redistribution.traffic import (
+    FEW_MAX,
+    PARTNERS_SPAN_S,
+    STRAGGLERS_S,
+    gatherer,
+    loads,
+    now_ms,
+    without_ambient,
+)
+from bankweb.runs.jobs import Jobs
+from consensus.redistribution.plans import Placement
+
+if TYPE_CHECKING:
+    from consensus.redistribution.partitioner.traffic import Ids, Sample
+    from consensus.redistribution.picture import Grouping, Picture
+
+SAMPLED_MAX: Final = 10_000
+"""The share across of so many transactions is good to half a point."""
+REGROUP_SHARE: Final = 0.1
+"""A search for groups is costly and reseats every dot, so it waits until this much of a window is new."""
+
+
+@dataclass(frozen=True, eq=False)
+class LastTraffic:
+    incarnation: int
+    bank: str
+    origin: TrafficOrigin
+    ended_ms: float
+    """The time of its newest transaction, on the clock of :func:`now_ms`."""
+    sample: Sample
+    grouping: Grouping
+    """That of the whole window, since the sample is too thin to show groups."""
+
+    @property
+    def age_s(self) -> float:
+        return (now_ms() - self.ended_ms) / 1_000
+
+    @property
+    def ended(self) -> datetime.datetime:
+        return datetime.datetime.fromtimestamp(self.ended_ms / 1_000, datetime.UTC)
+
+    @property
+    def newer_from_ms(self) -> float:
+        """Transactions from this time on are not part of it."""
+        return self.ended_ms + (1.0 if self.origin == "user" else 1_000 * STRAGGLERS_S)
+
+    def newer(self) -> Sample:
+        """The real transactions of the last minutes that came after it."""
+        at_ms = now_ms()
+        span_s = min(PARTNERS_SPAN_S, (at_ms - self.newer_from_ms) / 1_000)
+        return without_ambient(gatherer().traffic.since(at_ms, span_s))
+
+    def share_pct(self, blocks: Ids) -> float:
+        return round(self.sample.cross_shard_pct(blocks), 2)
+
+    def effect(self, before: Ids, after: Ids) -> EffectOnLastTraffic:
+        return EffectOnLastTraffic(self.origin, self.share_pct(before), self.share_pct(after))
+
+    def picture(self, placement: Placement, names: Mapping[int, str]) -> Picture:
+        from consensus.redistribution.picture import Picture  # it needs NumPy
+
+        return Picture(self.sample, placement.blocks, placement.clusters, names=names, grouping=self.grouping)
+
+
+class Keeper(Listener):
+    def __init__(self) -> None:
+        self.jobs = Jobs("keeping the last traffic")
+        self._lock = asyncio.Lock()
+        self._kept: LastTraffic | None = None
+        self._has_read = False
+        self._grouped_until_ms = 0.0
+
+    async def stored(self) -> LastTraffic | None:
+        """The sample as it is, if it is of the bank and the incarnation whose placement is known."""
+        if not self._has_read:
+            row = await records.last_traffic()
+            self._kept, self._has_read = self._kept or (row and _from_row(row)), True
+        kept, traffic = self._kept, gatherer()
+        if kept is None or is_other_bank(kept.bank):
+            return None
+        is_of_this_bank = (kept.incarnation, kept.sample.vertices) == (
+            traffic.incarnation,
+            traffic.placement.accounts,
+        )
+        return kept if is_of_this_bank else None
+
+    async def renewed(self) -> LastTraffic | None:
+        """The sample, after replacing it if more than a few real transactions have been gathered since."""
+        async with self._lock:
+            kept = await self.stored()
+            since_ms = max(loads().began_ms, loads().reset_ms, kept.newer_from_ms if kept else 0.0)
+            if (ended_ms := gatherer().end_of_real_traffic(since_ms)) is not None:
+                await self._take(ended_ms, kept)
+            return await self.stored()
+
+    async def _take(self, ended_ms: float, earlier: LastTraffic | None) -> None:
+        from consensus.redistribution.picture import grouping_of  # it needs NumPy
+
+        traffic = gatherer()
+        incarnation, bank, origin = traffic.incarnation, identity(), _origin()
+        if origin != "user" and loads().ended_ms >= loads().flowing_ms:
+            ended_ms = min(ended_ms, loads().ended_ms)  # a few by hand may have followed the load
+        window = await traffic.window()
+        if window.count <= FEW_MAX:  # a reset or another load has just begun a new one
+            return
+        if earlier is not None and self._has_groups_of(window):
+            grouping = earlier.grouping._replace(transactions=window.count, uses=window.uses())
+        else:
+            grouping = await asyncio.to_thread(grouping_of, window)
+            self._grouped_until_ms = ended_ms
+        sample = await asyncio.to_thread(_sample_of, window, origin)
+        self._kept = LastTraffic(incarnation, bank, origin, ended_ms, sample, grouping)
+        records.save_only_row(await asyncio.to_thread(_to_row, self._kept))
+
+    def _has_groups_of(self, window: Sample) -> bool:
+        if self._grouped_until_ms <= max(loads().began_ms, loads().reset_ms):
+            return False
+        at_ms = now_ms()
+        ungrouped = gatherer().traffic.since(at_ms, (at_ms - self._grouped_until_ms - 1) / 1_000)
+        return without_ambient(ungrouped).count < REGROUP_SHARE * window.count
+
+    def on_event(self, event: dict[str, Any]) -> None:
+        # A restart of the bank forgets the traffic, and no map may be open before it.
+        if event["k"] == "experiment" and (event["what"], event["phase"]) == (REDISTRIBUTION, "end"):
+            self.jobs.start(self.renewed())
+
+    async def close(self) -> None:
+        await self.jobs.join()
+
+
+def _origin() -> TrafficOrigin:
+    last = loads()
+    if last.is_own:
+        return "trial"
+    is_over = last.ended_ms >= last.flowing_ms
+    is_followed = is_over and gatherer().end_of_real_traffic(last.ended_ms + 1_000 * STRAGGLERS_S) is not None
+    return "load" if last.flowing_ms > last.reset_ms and not is_followed else "user"
+
+
+def _sample_of(window: Sample, origin: TrafficOrigin) -> Sample:
+    """The newest trial transfers came after the plan, so they do not flatter it.
+
+    The newest of any others may be the end of a bulk, where those across clusters gather.
+    """
+    import numpy as np
+
+    places = np.arange(window.count)
+    ranks = places[::-1] if origin == "trial" else np.random.default_rng(0).permutation(places)
+    return window.select(ranks < SAMPLED_MAX)
+
+
+def _to_row(kept: LastTraffic) -> models.LastTraffic:
+    import numpy as np
+
+    file, sample, grouping = io.BytesIO(), kept.sample, kept.grouping
+    np.savez_compressed(
+        file, start=sample.start, accounts=sample.accounts, uses=grouping.uses, groups=grouping.groups
+    )
+    return models.LastTraffic(
+        incarnation=kept.incarnation,
+        bank=kept.bank,
+        origin=kept.origin,
+        ended=kept.ended,
+        transactions=grouping.transactions,
+        arrays=file.getvalue(),
+    )
+
+
+def _from_row(row: models.LastTraffic) -> LastTraffic:
+    import numpy as np
+
+    from consensus.redistribution.partitioner.traffic import Sample
+    from consensus.redistribution.picture import Grouping
+
+    arrays = dict(np.load(io.BytesIO(row.arrays)))
+    uses = arrays["uses"]
+    return LastTraffic(
+        row.incarnation,
+        row.bank,
+        cast("TrafficOrigin", row.origin),
+        min(1_000 * row.ended.timestamp(), now_ms()),  # the clock may have been set back
+        Sample(len(uses), arrays["start"], arrays["accounts"], np.zeros_like(uses)),
+        Grouping(row.transactions, uses, arrays["groups"]),
+    )
+
+
+@cache
+def keeper() -> Keeper:
+    """The process-wide :class:`Keeper`; it starts listening on first use."""
+    listener = Keeper()
+    connections().listeners.append(listener)
+    return listener

@@ -1,0 +1,158 @@
+"""The figures of the map of the present, and which traffic its headline is about."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from functools import cache
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from bankweb.orchestration import growth, processes
+from bankweb.redistribution import clusters, documents, schemas
+from bankweb.redistribution.last_traffic import LastTraffic, keeper
+from bankweb.redistribution.latency import watch
+from bankweb.redistribution.observing import current_load
+from bankweb.redistribution.service import redistributions
+from bankweb.redistribution.traffic import FEW_MAX, are_ambient, gatherer, loads, now_ms, without_ambient
+
+if TYPE_CHECKING:
+    from consensus.redistribution.partitioner.traffic import Sample
+
+SPANS_S: Final = (2.0, 10.0)
+"""Traffic is measured over the first span that has ``SPAN_TRANSACTIONS_MIN``."""
+SPAN_TRANSACTIONS_MIN: Final = 200
+TIES_NOW_MAX: Final = 200
+SHARED_S: Final = 0.4
+"""Open maps share an answer for so long. It is less than the pause between two polls of one map."""
+
+
+class Recent(NamedTuple):
+    """The transactions of the last ``span_s`` seconds. The ``newest`` are those of the first span."""
+
+    sample: Sample
+    newest: Sample
+    span_s: float
+    source: schemas.Source
+
+    @property
+    def is_busy(self) -> bool:
+        is_heavy = self.span_s == SPANS_S[0] and without_ambient(self.sample).count > FEW_MAX
+        return self.source in ("own", "load") or is_heavy
+
+
+class Subject(NamedTuple):
+    """The transactions that the headline is counted on."""
+
+    kind: schemas.Subject
+    sample: Sample
+    last: LastTraffic | None
+
+
+def _recent() -> Recent:
+    traffic, service = gatherer().traffic, redistributions()
+    ended_ago_s = (now_ms() - loads().ended_ms) / 1_000
+    span_s, longer_span_s = SPANS_S
+    sample = newest = traffic.since(now_ms(), span_s)
+    if sample.count < SPAN_TRANSACTIONS_MIN and ended_ago_s > longer_span_s:  # an ended load is not "now"
+        span_s, sample = longer_span_s, traffic.since(now_ms(), longer_span_s)
+    source: schemas.Source
+    stage = service.planning or service.resting or service.execution
+    if stage is not None and stage.load.is_running:
+        source = "own"
+    elif current_load() is not None:
+        source = "load"
+    elif ended_ago_s < span_s:
+        source = "own" if loads().is_own else "load"
+    else:
+        source = "other" if without_ambient(sample).count else "ambient" if sample.count else "none"
+    return Recent(sample, newest, span_s, source)
+
+
+async def _subject(recent: Recent) -> Subject:
+    real = without_ambient(recent.sample)
+    if recent.is_busy and real.count:
+        return Subject("flowing", real, await keeper().stored())
+    if last := await keeper().renewed():
+        return Subject("last_traffic", last.sample, last)
+    if (few := gatherer().few_transfers()).count:
+        return Subject("few", few, None)
+    ambient = recent.sample.select(are_ambient(recent.sample))
+    return Subject("ambient" if ambient.count else "none", ambient, None)
+
+
+async def subject() -> Subject:
+    await gatherer().gather()
+    return await _subject(_recent())
+
+
+def _last_traffic_row(last: LastTraffic, *, is_flowing: bool) -> schemas.LastTraffic:
+    from consensus.redistribution.picture import verdict_of  # it needs NumPy
+
+    blocks = gatherer().placement.blocks
+    return schemas.LastTraffic(
+        origin=last.origin,
+        ended=last.ended.isoformat(),
+        age_s=round(last.age_s, 1),
+        transactions=last.grouping.transactions,
+        cross_shard_pct=last.share_pct(blocks),
+        verdict=verdict_of(last.sample, blocks, last.grouping),
+        newer_ties=[] if is_flowing else sorted(gatherer().ties_of(last.newer(), TIES_NOW_MAX)),
+    )
+
+
+async def _answer() -> schemas.TrafficNow:
+    traffic, service = gatherer(), redistributions()
+    await traffic.gather()
+    await processes.refresh()
+    standings = await clusters.standings()
+    recent = _recent()
+    kind, judged, last = await _subject(recent)
+    blocks = traffic.placement.blocks
+    few = None if recent.is_busy else traffic.few_transfers()
+    crossing = 0 if few is None else int(few.crosses(blocks).sum())
+
+    def share_pct(sample: Sample) -> float | None:
+        return round(sample.cross_shard_pct(blocks), 2) if sample.count else None
+
+    return schemas.TrafficNow(
+        ties=traffic.ties_of(recent.newest, TIES_NOW_MAX),
+        cross_shard_pct=share_pct(recent.sample),
+        transactions=recent.sample.count,
+        span_s=recent.span_s,
+        throughput_tps=watch().tps(recent.span_s),
+        source=recent.source,
+        own_window=loads().is_own,
+        clusters=list(standings),
+        adding=growth.progress(),
+        sizes=[standing.accounts for standing in standings.values()],
+        states=[standing.state for standing in standings.values()],
+        epoch=traffic.move_count,
+        few={"transfers": few.transactions(), "crossing": crossing} if few and crossing else None,
+        redistribution=documents.summary(service.active) if service.active else None,
+        headline=schemas.Headline(kind, judged.count, share_pct(judged)),
+        last_traffic=last and _last_traffic_row(last, is_flowing=kind == "flowing"),
+        ambient_ties=traffic.ties_of(recent.newest.select(are_ambient(recent.newest)), TIES_NOW_MAX),
+        needs_trial=traffic.needs_trial(),
+    )
+
+
+class _Answers:
+    """They are made one at a time, so a shared answer is never older than one that was given before."""
+
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+        self._newest: schemas.TrafficNow | None = None
+        self._shared_until = 0.0
+
+    async def get(self, *, shared: bool) -> schemas.TrafficNow:
+        asked_at = time.monotonic()
+        async with self._lock:
+            if not shared or self._newest is None or asked_at > self._shared_until:
+                self._newest = await _answer()
+                self._shared_until = time.monotonic() + SHARED_S
+            return self._newest
+
+
+@cache
+def answers() -> _Answers:
+    return _Answers()

@@ -1,0 +1,187 @@
+"""The map at rest judges the last real traffic against the present owners."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+
+import pytest
+
+from bankweb.orchestration.experiments import BENCHMARK, Experiment, experiments
+from tests.site.restart import drain_store
+from tests.site.test_redistributions import traffic_report
+from tests.site.test_steering import ACCOUNTS, nodes, restart_site, topology_path  # noqa: F401
+
+pytestmark = pytest.mark.usefixtures("nodes")
+GROUPS = [range(first, first + 6) for first in range(1, ACCOUNTS, 6)]
+TOGETHER = [[a, b] for _ in range(3) for group in GROUPS for a in group for b in group if a < b]
+"""Thirty groups of six, each in one cluster."""
+TEARING = {"accounts": [group[0] for group in GROUPS[:10]], "to": 2}
+TORN_PCT = round(100 * (10 * 5) / (30 * 15), 2)
+
+
+@pytest.fixture(autouse=True)
+def nothing_fades(monkeypatch):
+    monkeypatch.setattr("bankweb.redistribution.traffic.HALF_LIVES_S", ())
+
+
+@pytest.fixture
+def bank_nodes(nodes):  # noqa: F811
+    return nodes
+
+
+@pytest.fixture
+def ambient_pair():
+    """Two ambient accounts of different clusters."""
+    from bankweb.ledger.ambient import ambient, ranges
+
+    ambient().sent = 1
+    return [accounts.first for accounts in ranges()[:2]]
+
+
+def record(transactions, ago_s):
+    from bankweb.redistribution import traffic
+
+    traffic.gatherer().traffic.add(
+        random.random(), traffic_report(transactions, traffic.now_ms() - 1_000 * ago_s)
+    )
+
+
+async def now(site):
+    return (await site.get("/api/map/now/")).json
+
+
+async def headline(site):
+    shown = (await now(site))["headline"]
+    return shown["of"], shown["cross_shard_pct"]
+
+
+async def restart():
+    """The nodes forget their traffic too."""
+    from bankweb.redistribution.last_traffic import keeper
+
+    await keeper().close()
+    await drain_store()
+    keeper.cache_clear()
+    await restart_site()
+
+
+async def test_ambient_transfers_make_the_headline_only_without_real_ones(site, ambient_pair):
+    assert await headline(site) == ("none", None)
+    record([ambient_pair] * 150, ago_s=0)
+    assert await headline(site) == ("ambient", 100)
+    record([[1, 2], [1, 61]], ago_s=50)
+    assert await headline(site) == ("few", 50)
+    record(TOGETHER, ago_s=40)
+    answer = await now(site)
+    assert (answer["headline"]["of"], answer["headline"]["cross_shard_pct"] < 1) == ("last_traffic", True)
+    assert (answer["source"], answer["cross_shard_pct"]) == ("ambient", 100)
+    assert {tuple(tie) for tie in answer["ambient_ties"]} <= {(*ambient_pair, 1, 2)}
+    assert answer["last_traffic"]["age_s"] >= 40
+
+
+async def test_a_move_and_its_undo_change_the_share_also_after_a_restart(site, bank_nodes):
+    record(TOGETHER, ago_s=30)
+    before = (await now(site))["last_traffic"]
+    assert (before["origin"], before["cross_shard_pct"], before["verdict"]) == ("user", 0, "together")
+    assert not (await now(site))["needs_trial"]
+    await restart()
+    after = await now(site)
+    assert after["last_traffic"] | {"age_s": 0} == before | {"age_s": 0}
+    assert after["needs_trial"]
+    assert (await site.get("/api/map/?last_traffic=true")).json["group_count"] == 30
+    assert (await site.get("/api/map/")).json["group_count"] == 0
+
+    move = await bank_nodes.run("redistributions/move", TEARING)
+    assert move["last_traffic"] == {"origin": "user", "before_pct": 0, "after_pct": TORN_PCT}
+    assert (move["before"]["window"], move["predicted"]["window"]) == (0, 0)
+    assert await headline(site) == ("last_traffic", TORN_PCT)
+    assert (await now(site))["last_traffic"]["verdict"] == "scattered"
+    assert (await site.get("/api/map/?last_traffic=true")).json["owners"][0] == 2
+    undo = await bank_nodes.run(f"redistributions/{move['id']}/rollback")
+    assert undo["last_traffic"] == {"origin": "user", "before_pct": TORN_PCT, "after_pct": 0}
+    assert await headline(site) == ("last_traffic", 0)
+
+
+async def test_the_sample_feeds_no_plan(site, bank_nodes):
+    async def planned_moves():
+        plan = await bank_nodes.post("clusters/1/fill", {"dry_run": True})
+        return plan["moves"], plan["before"], plan["predicted"]
+
+    await bank_nodes.run("redistributions/move", {"ranges": [[1, 30]], "to": 2})
+    without_sample = await planned_moves()
+    record(TOGETHER, ago_s=30)
+    await now(site)
+    await restart()
+    assert (await now(site))["last_traffic"]
+    assert await planned_moves() == without_sample
+    assert (await bank_nodes.post("redistributions", {}))["cause"] == "too_little"
+
+
+async def test_a_few_transfers_are_listed_beside_the_sample_and_a_small_file_renews_it(site):
+    record(TOGETHER, ago_s=30)
+    kept = (await now(site))["last_traffic"]
+    record([[1, 61], [2, 3]], ago_s=20)
+    last = (await now(site))["last_traffic"]
+    assert (last["ended"], last["newer_ties"]) == (kept["ended"], [[1, 61, 1, 2], [2, 3, 1, 1]])
+    await restart()
+    record([[1, 61 + other] for other in range(101)], ago_s=15)
+    last = (await now(site))["last_traffic"]
+    assert (last["transactions"], last["cross_shard_pct"], last["newer_ties"]) == (101, 100, [])
+
+
+async def test_a_load_is_live_while_it_flows_and_is_kept_afterwards(site, monkeypatch):
+    from bankweb.redistribution import map_now, traffic
+
+    traffic.loads()
+    async with experiments().turn(Experiment(BENCHMARK, "A benchmark", "")):
+        record(TOGETHER, ago_s=0)
+    monkeypatch.setattr(map_now, "SPANS_S", (600.0, 600.0))
+    assert await headline(site) == ("flowing", 0)
+    monkeypatch.setattr(map_now, "SPANS_S", (1e-6, 1e-6))
+    assert await headline(site) == ("last_traffic", 0)
+    assert (await now(site))["last_traffic"]["origin"] == "load"
+
+
+async def test_the_end_of_a_redistribution_stores_the_sample_without_an_open_map(
+    site, bank_nodes, monkeypatch
+):
+    from bankweb.redistribution import map_now
+
+    monkeypatch.setattr(map_now, "SPANS_S", (600.0, 600.0))  # so the move itself takes none
+    record(TOGETHER, ago_s=1)
+    assert (await bank_nodes.run("redistributions/move", TEARING))["last_traffic"] is None
+    await restart()
+    assert await headline(site) == ("last_traffic", TORN_PCT)
+
+
+@pytest.mark.parametrize("change", ["reset", "reset while the site is down", "another bank"])
+async def test_the_sample_ends_with_its_bank(site, bank_nodes, monkeypatch, change):
+    from bankweb.redistribution import traffic
+
+    monkeypatch.setattr("bankweb.ledger.gateway.bank_identity", lambda: "first")
+    traffic.loads()
+    await bank_nodes.report()
+    await bank_nodes.report()
+    record(TOGETHER, ago_s=30)
+    assert await headline(site) == ("last_traffic", 0)
+    if change == "another bank":
+        monkeypatch.setattr("bankweb.ledger.gateway.bank_identity", lambda: "second")
+    else:
+        bank_nodes.incarnation += 1
+        await bank_nodes.report()
+    if change != "reset":
+        await restart()
+    assert ((await now(site))["last_traffic"], await headline(site)) == (None, ("none", None))
+
+
+async def test_open_maps_share_one_answer_and_programs_get_their_own(site, monkeypatch):
+    from bankweb.redistribution import map_now
+
+    made, answer = [], map_now._answer
+    monkeypatch.setattr(map_now, "SHARED_S", 600.0)
+    monkeypatch.setattr(map_now, "_answer", lambda: made.append(1) or answer())
+    await asyncio.gather(*(site.get("/api/map/now/?shared=true") for _ in range(20)))
+    assert len(made) == 1
+    await now(site)
+    assert len(made) == 2
