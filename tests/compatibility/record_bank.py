@@ -7,12 +7,14 @@ also contains ``answers.json``, the responses of the REST API about that data, a
 Each ``tests/data/release-*.tar.xz`` was recorded in this way. Release 0.1 had no backups, lessons or stored
 test-set runs, and bulks came with 0.3. Names, clips and the progress of ``transfer_many`` came with 0.4,
 and convoys with 0.6. One convoy is in the saved recording. Another is still prepared in the backup, and when
-the bank stops. The history came with 0.7.
+the bank stops. The history came with 0.7. Since 0.8, the bank has an added cluster, a drained one, and the
+position of an export.
 """
 
 from __future__ import annotations
 
 import asyncio
+import csv
 import json
 import os
 import re
@@ -32,6 +34,7 @@ sys.path.insert(0, str(Path.cwd()))
 from consensus.benchmark.communities import Traffic
 from consensus.client import AbortedError, connect
 from consensus.client.admin_client import AdminClient
+from consensus.client.site_clusters import Clusters
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from tests.process.served import ROOT, RunningBank, runbank, until
@@ -39,6 +42,7 @@ from tests.process.test_redistribution import send_community_transfers
 
 ACCOUNTS = 240
 PASSWORD = "a-password-of-0.1"
+ADDING_KEY = "key-fourth"
 LESSON = """\
 title: A stored lesson
 about: One transfer.
@@ -136,6 +140,28 @@ def create_data(bank: RunningBank) -> list[str]:
     until(lambda: bank.rest("GET", f"testsets/{run['id']}/")[1]["sets_over"], "the test set has run")
     bank.rest("POST", f"testsets/{run['id']}/release/")
     return tx_ids
+
+
+def add_and_drain(bank: RunningBank) -> None:
+    """Cluster 4 takes the place of cluster 3. A repeat of the adding's key adds no other."""
+    clusters = Clusters(bank.url)
+    added = clusters.add(ADDING_KEY)
+    assert clusters.wait(clusters.fill(added.id)).status == "done"
+    assert clusters.wait(clusters.drain(3)).status == "done"
+    until(lambda: clusters.states()[2].state == "drained", "cluster 3 is drained")
+
+
+def fetch_clusters(bank: RunningBank) -> list[list[Any]]:
+    return [[each.id, each.accounts, each.state] for each in Clusters(bank.url).states()]
+
+
+def export_since_position(data_dir: Path, name: str) -> list[dict[str, str]]:
+    """The transfers that came after the export before, which has left its position in the data folder."""
+    file = data_dir.parent / name
+    command = ["manage.py", "history", file, "--position", data_dir / "position", "--bank", data_dir]
+    subprocess.run([sys.executable, *command], cwd=ROOT, check=True)
+    with file.open(encoding="utf-8") as rows:
+        return list(csv.DictReader(rows))
 
 
 def hub_and_partners(bank: RunningBank) -> tuple[int, list[int]]:
@@ -264,7 +290,11 @@ def main(archive: Path) -> None:
         config_path = Path(temp_dir) / "nodes.yaml"
         config_path.write_text(topology_yaml, encoding="utf-8")
         with runbank(data_dir, "--config", str(config_path)) as bank:
+            until(lambda: bank.rest("GET", "health/ready/")[0] == 200, "each cluster has a leader")
+        # While it runs from a file of the user's, a bank takes no further cluster.
+        with runbank(data_dir) as bank:
             tx_ids = create_data(bank)
+            add_and_drain(bank)
             hub, partners = hub_and_partners(bank)
             members = asyncio.run(send_convoy(data_dir, hub, partners))
             until(lambda: _has_recorded_convoy(bank, members), "the convoy is recorded")
@@ -277,6 +307,8 @@ def main(archive: Path) -> None:
             # They have paid singly, in a batch, in bulks or by hand, and take no part in the prepared convoy.
             payers = {1, 3, 6, 7, 10, 40, 41, 50} - {hub, *partners}
             responses["statements"] = fetch_statements(bank, sorted(payers))
+            responses["clusters"] = fetch_clusters(bank)
+            assert export_since_position(data_dir, "first.csv")
             prepared = asyncio.run(leave_convoy_prepared(data_dir, hub, partners))
             responses["prepared"] = {"hub": hub, "partners": partners, "amount": 2, "ids": prepared}
         environment = os.environ | {"PAXOS_BANK_DATA": str(data_dir), "DJANGO_SUPERUSER_PASSWORD": PASSWORD}

@@ -40,6 +40,8 @@ LIBRARY = tuple(
 """Packages and modules with a stable API. Elsewhere, only the names of the modules are stable."""
 LAST_LISTED = Path(__file__).with_name("released") / "0.3"
 """Modules that are new since this release are internal, so not even their names are listed."""
+PROMISED_SINCE = ("consensus.client.site_clusters",)
+"""The exceptions, which the manual promises."""
 
 
 @cache
@@ -48,7 +50,16 @@ def _public_modules() -> frozenset[str]:
     from consensus.renamed import new_name
 
     files = (LAST_LISTED / f"{part}.txt" for part in ("python", "site", "programs"))
-    return frozenset(new_name(line) for file in files for line in file.read_text("utf-8").splitlines())
+    listed = (new_name(line) for file in files for line in file.read_text("utf-8").splitlines())
+    return frozenset((*listed, *PROMISED_SINCE))
+
+
+def _is_listed_in(module: ModuleType, name: str) -> bool:
+    """Whether the module defines this function or class, or offers it for a module that is internal."""
+    home = getattr(module, name).__module__
+    return home == module.__name__ or (
+        name in getattr(module, "__all__", ()) and home not in _public_modules()
+    )
 
 
 # --- Python ----------------------------------------------------------------------------------------
@@ -111,7 +122,7 @@ def python_lines() -> Iterator[str]:
             if name.startswith("_") or inspect.ismodule(obj):
                 continue
             if inspect.isfunction(obj) or inspect.isclass(obj):
-                if obj.__module__ == module_info.name:
+                if _is_listed_in(module, name):
                     yield _signature_line(path, obj)
                     if inspect.isclass(obj):
                         yield from _member_lines(path, obj)
@@ -124,10 +135,11 @@ def tuple_lines() -> Iterator[str]:
     for name in _public_modules():
         if " " in name or not is_in_library(name) or not inspect.ismodule(module := find(name)):
             continue
-        for obj in vars(module).values():
+        for offered_as, obj in vars(module).items():
             if inspect.isclass(obj) and issubclass(obj, tuple) and hasattr(obj, "_fields"):
-                path = f"{obj.__module__}.{obj.__name__}"
-                if obj.__module__ in _public_modules() and "._" not in path:
+                home = name if _is_listed_in(module, offered_as) else obj.__module__
+                path = f"{home}.{obj.__name__}"
+                if home in _public_modules() and "._" not in path:
                     yield " ".join([path, *obj._fields])
 
 

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from consensus import renamed
+from consensus import client, renamed
+from consensus.client import site_clusters
 from consensus.protocol import topology_file
 from consensus.simulation.sandbox.exercises.files import exercises_in
 from playground.shelf import own_stories
@@ -67,6 +68,13 @@ def test_modules_with_released_functions_are_still_listed_as_library():
     module_names = {module.__name__ for module in modules if inspect.ismodule(module)}
     assert module_names
     assert {name for name in module_names if not surface.is_in_library(name)} == set()
+
+
+def test_the_record_has_every_class_that_the_manual_promises():
+    classes = [line.partition(" ")[0] for line in released_lines("python")]
+    promised = {getattr(client, name) for name in client.__all__} | {site_clusters.Clusters}
+    names = {f".{each.__name__}" for each in promised}
+    assert promised - {surface.find(path) for path in classes if path.endswith(tuple(names))} == set()
 
 
 def test_every_released_topology_key_keeps_its_meaning():

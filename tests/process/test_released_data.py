@@ -19,9 +19,13 @@ from urllib.request import HTTPCookieProcessor, build_opener
 import pytest
 
 from consensus.client import connect
+from consensus.client.site_clusters import Clusters
 from tests.compatibility.record_bank import (
+    ADDING_KEY,
     PASSWORD,
     STORED_COLLECTIONS,
+    export_since_position,
+    fetch_clusters,
     fetch_convoy,
     fetch_names_and_clip,
     fetch_rest_answers,
@@ -104,7 +108,7 @@ def signs_in(site: str, password: str) -> bool:
 
 
 @pytest.mark.timeout(240)
-@pytest.mark.parametrize("release", ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6", "0.7"])
+@pytest.mark.parametrize("release", ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.8"])
 def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> None:
     with tarfile.open(ROOT / "tests" / "data" / f"release-{release}.tar.xz") as archive:
         archive.extractall(tmp_path)
@@ -127,6 +131,12 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
             repeated |= fetch_names_and_clip(bank, before["by hand"])
         if "statements" in before:
             repeated["statements"] = fetch_statements(bank, before["statements"])
+        if "clusters" in before:
+            assert Clusters(bank.url).add(ADDING_KEY).id == len(before["clusters"])
+            until(lambda: fetch_clusters(bank) == before["clusters"], "the clusters are as they were")
+            repeated["clusters"] = fetch_clusters(bank)
+            exported = export_since_position(data_dir, "second.csv")
+            assert sorted(row["id"] for row in exported) == sorted(prepared["ids"])
         if "convoy" in before:
             repeated["convoy"] = fetch_convoy(bank, before["recording"], list(before["convoy"]))
         after = repeated | fetch_rest_answers(bank, list(before["transactions"]), before["recording"])

@@ -22,7 +22,7 @@ from consensus.simulation.sandbox.stories import one_value_stories, stories
 from consensus.simulation.sandbox.variants import VARIANTS
 from consensus.simulation.stepping.rules import switched_off
 from tests.simulation.one_value.runs import random_move
-from tests.simulation.sandbox_moves import random_migration, random_recovery
+from tests.simulation.sandbox_moves import random_migration, random_recovery, random_request
 
 
 def state_of(bank):
@@ -83,14 +83,8 @@ def random_one_value_link(seed, proposers=""):
     return size, rule, ",".join(moves)
 
 
-def random_variant_link(seed, variant):
-    request = random_recovery(seed, variant)
-    return request.bank, variant, ",".join(request.moves)
-
-
-def random_migration_link(seed):
-    request = random_migration(seed)
-    return request.bank, "", ",".join(request.moves)
+def link_of(request):
+    return request.bank, request.variant, ",".join(request.moves)
 
 
 def read(path):
@@ -106,10 +100,13 @@ if __name__ == "__main__":
         answers = [each.solution, *each.must_pass, *each.must_fail] if each.nets else [each.solution]
         switches = each.rule or each.variant
         links += [(bank, switches, ",".join([*each.start, *answer])) for answer in answers]
-    links += map(random_migration_link, range(12))
+    links += [link_of(random_migration(seed)) for seed in range(12)]
+    links += [link_of(random_request(seed)) for seed in range(800, 824)]
+    links += [link_of(random_recovery(seed, "")) for seed in range(10)]
     links += map(random_one_value_link, range(60))
     links += [random_one_value_link(seed, f"p{seed % 3 + 1}") for seed in range(60, 90)]
-    links += [random_variant_link(seed, on) for on in (*VARIANTS, ",".join(VARIANTS)) for seed in range(8)]
+    variants = (*VARIANTS, ",".join(VARIANTS))
+    links += [link_of(random_recovery(seed, variant)) for variant in variants for seed in range(8)]
     recorded = {line[:3] for path in sys.argv[1:] for line in read(path)}
     for link in dict.fromkeys(links):
         if link not in recorded:
