@@ -14,6 +14,8 @@ from consensus.protocol.types import ClusterId, NodeId, Position, Slot, majority
 FAR_US: Final = 1 << 62
 LEASE_SHARE: Final = 0.6
 """Lease duration as a fraction of the minimum election timeout; the rest is a margin for clock drift."""
+HELD_BACK_MAX: Final = 32
+"""For how many slots, or batches of moves, one cluster may keep the others from forgetting what is over."""
 _MASK_64 = (1 << 64) - 1
 
 
@@ -40,6 +42,7 @@ class Context:
         """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
         self.has_convoys = False
         """Whether every node of the bank can apply a convoy, as far as this node knows."""
+        self.held_back_max = HELD_BACK_MAX
         self.now_us = 0
         self.buffered_us = 0
         """How long the current message was buffered before this step. Timeouts count from its arrival."""

@@ -11,7 +11,7 @@ from consensus.protocol.topology import Limits, Topology
 from consensus.simulation.config import Config, draw_config, topology_of
 from consensus.simulation.schedule import KINDS, Fault, draw
 from consensus.simulation.seeded_random import SeededRandom
-from consensus.simulation.small_limits import BULK_CHOICES
+from consensus.simulation.small_limits import BULK_CHOICES, HELD_BACK_CHOICES
 
 FAULTS_UNTIL_US: Final = 20_000_000
 MULTI_CLUSTER_SHARE: Final = 0.9
@@ -46,7 +46,8 @@ def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
         return config
     bulks = SeededRandom(seed, "bulks").pick((0.1, 0.5))
     packed = SeededRandom(seed, "packed").pick((1.0, 0.0, 0.5, 1.0))
-    thresholds = {name: SeededRandom(seed, name).pick(values) for name, values in BULK_CHOICES.items()}
+    choices = BULK_CHOICES | HELD_BACK_CHOICES
+    thresholds = {name: SeededRandom(seed, name).pick(values) for name, values in choices.items()}
     habits = replace(config.habits, bulks=bulks, packed=packed)
     return replace(config, habits=habits, tight=config.tight | thresholds)
 

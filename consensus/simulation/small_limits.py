@@ -32,6 +32,8 @@ BULK_CHOICES: Final[dict[str, tuple[int, ...]]] = {
     "consensus.protocol.messages.bulk:WIDE_ACCOUNTS": (2, 5, 128),
 }
 """The same for the thresholds of bulks, which every run with bulks draws."""
+HELD_BACK_CHOICES: Final[dict[str, tuple[int, ...]]] = {"consensus.core.context:HELD_BACK_MAX": (1, 4, 32)}
+"""The same runs also draw how soon each participant and destination is told separately what to forget."""
 SESSION_LIMIT_NAMES: Final = (
     "consensus.core.bank.machine:SESSIONS_MAX",
     "consensus.core.bank.migration_rules:SESSIONS_MAX",

@@ -81,7 +81,8 @@ def unknown_batches_are_rolled_back(patch: Patch) -> None:
         original_on_resolve(self, message)
         for number in message.numbers:
             if number >= self._state().moves.next_number:
-                rollback = MoveRollback(self._ctx.cluster.id, number, self._below, self._state().audit)
+                below = self._below(message.destination)
+                rollback = MoveRollback(self._ctx.cluster.id, number, below, self._state().audit)
                 self._groups.send(message.destination, rollback)
 
     patch.setattr(Source, "on_resolve", resolve_and_roll_back)

@@ -113,6 +113,26 @@ def ended_means_committed_again(patch: Patch) -> None:
     patch.setattr(Coordinator, "on_resolve", answer_from_outcomes)
 
 
+def acknowledged_commits_are_forgotten(patch: Patch) -> None:
+    """Defect 35: a participant may forget a commit that it has acknowledged, although another has not."""
+    open_attempts = Coordinator._open_attempts
+
+    def without_those_that_acknowledged(self: Coordinator) -> Any:
+        waiting = {unacked.row.attempt_slot: unacked.waiting for unacked in self._unacked.values()}
+        return ((slot, waiting.get(slot, clusters)) for slot, clusters in open_attempts(self))
+
+    patch.setattr(Coordinator, "_open_attempts", without_those_that_acknowledged)
+
+
+def one_number_serves_all_participants(patch: Patch) -> None:
+    """An attempt that a dead cluster never acknowledges keeps all others from forgetting later ones."""
+
+    def for_all(self: Coordinator, participant: int) -> int:
+        return self._state().cross.own_finished_below(self._state().slot + 1)
+
+    patch.setattr(Coordinator, "_finished_below", for_all)
+
+
 def acknowledged_before_it_is_chosen(patch: Patch) -> None:
     """A participant's leader acknowledges a decision on receipt, before it is chosen in the log."""
     original_on_decision = Participant.on_decision

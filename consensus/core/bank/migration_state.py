@@ -80,7 +80,7 @@ class MigrationState:
         self.parts: dict[Part, PartAnswer] = {}
         self.incoming: dict[BatchId, Arriving] = {}
         self.moves_below: dict[ClusterId, int] = {}
-        """For each source cluster, the number below which all its batches are finished."""
+        """For each source cluster, the number below which all its batches for this cluster are finished."""
         self.forwards: dict[AccountId, Forward] = {}
         self.migrating: dict[AccountId, int] = {}
         """The batch number of each migrating account. Derived from ``batches``.

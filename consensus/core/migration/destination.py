@@ -1,6 +1,7 @@
 """Migration at the leader of the destination cluster: it logs what the source asks for, and reports back.
 
-It never decides. A message's ``below`` says that the source has finished all batches with lower numbers.
+It never decides. A message's ``below`` says that the source has finished all its batches for this
+cluster with lower numbers.
 """
 
 from __future__ import annotations

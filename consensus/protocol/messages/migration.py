@@ -3,7 +3,7 @@
 Several messages share these fields:
 
 * ``source`` and ``number`` identify a batch. Each source numbers its batches 1, 2, 3, … in its log.
-* ``below``: the source has finished every batch with a lower number, so the destination may forget them.
+* ``below``: the source has finished every batch for this destination with a lower number.
 * ``audit``: as in the messages of two-phase commit (``txn.py``).
 """
 

@@ -6,6 +6,7 @@ node's clock forward, which is how its timer is made to fire.
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final, TypeGuard
@@ -123,8 +124,13 @@ class Bank(ManualCluster):
         self._has_begun = True
         self.watch = self._take_note
         for node in self.nodes:
-            self.replica(node).trace_level = 1
-            self.variants.equip(self.replica(node))
+            self._equip(self.replica(node))
+
+    def _equip(self, replica: Replica) -> None:
+        replica.trace_level = 1
+        # What a cluster has forgotten decides what a late message does there, and links keep their beats.
+        replica.ctx.held_back_max = sys.maxsize
+        self.variants.equip(replica)
 
     # --- looking -------------------------------------------------------------------------
 
@@ -402,8 +408,7 @@ class Bank(ManualCluster):
         self.notes.append(Note("started", node, None))
         self.restart(node)
         replica = self.replica(node)
-        replica.trace_level = 1
-        self.variants.equip(replica)
+        self._equip(replica)
         for key in [key for key in self._values if key[0] == node]:
             entry = replica.acceptor.log.get(key[1])
             if entry is None or entry.value != self._values[key]:  # it had not reached the disk

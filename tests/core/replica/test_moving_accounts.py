@@ -3,6 +3,7 @@
 import pytest
 
 from consensus.core import proposal_queue
+from consensus.core.context import HELD_BACK_MAX
 from consensus.core.migration import source
 from consensus.core.replica import inspect
 from consensus.core.step_io import Move
@@ -66,6 +67,19 @@ def test_source_repeats_each_step_until_its_own_destination_confirms_that_step(f
     events = [(e.kind, e.fields.get("epochs")) for e in node.events if e.kind.startswith("mig.")]
     ending = [("mig.flip", [1]), ("mig.done", None)] if flips else [("mig.abort", None)]
     assert events == [("mig.start", None), *ending]
+
+
+def test_a_batch_for_a_silent_destination_does_not_keep_another_from_forgetting():
+    node = LeaderHarness()
+    node.feed(Move(PLAN, 0, 3, (1,)))
+    for number in range(2, 3 * HELD_BACK_MAX):
+        node.feed(Move(PLAN, number, 2, (2,)))
+        (_, reserve), _ = said(node)
+        assert number - HELD_BACK_MAX < reserve.below <= number
+        for _ in ("rolls it back", "finishes it"):
+            said(node, to_source(Step.DROPPED, number), wait_ms=20)
+    node.wait_ms(50)
+    assert {send.message.below for send in node.sent if 7 in send.to} == {1}
 
 
 def test_slow_copy_goes_chunk_by_chunk_and_the_next_one_leaves_out_the_idle_sessions():
