@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import re
 from typing import Any, Final
 
 from django import forms
 from django.conf import settings
 from django.utils.html import format_html
+from django.utils.text import capfirst
 
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution.models import Trigger
 from bankweb.rest.file_input import FORM_OVERHEAD_BYTES, LimitedFileInput
 from consensus.redistribution.partitioner import K_MAX
+from consensus.text_files import account_ranges
 
 PARAMETER_RANGES = {"parts": (2, 2, K_MAX), "imbalance_pct": (3, 0, 1_000), "seed": (0, 0, 2**31 - 1)}
 """Default, minimum and maximum of each numeric partitioning parameter."""
 
-_ACCOUNTS_HINT: Final = "Give numbers and ranges of accounts, such as 21, 30-40."
 SOURCES: Final = {
     "auto": ("Automatic", "Mine, or trial ones if too few. Balances may change."),
     "recorded": ("My transfers", "Those sent so far. No balance changes."),
@@ -59,19 +59,17 @@ class PlanForm(forms.Form):
 class MoveForm(forms.Form):
     """``accounts`` is typed as "21, 30-40", and cleaned to ranges of (first, last)."""
 
-    accounts = forms.CharField(error_messages={"required": _ACCOUNTS_HINT})
+    accounts = forms.CharField(error_messages={"required": f"{capfirst(account_ranges.HINT)}."})
     to = forms.IntegerField(required=False, error_messages={"invalid": "A cluster is a number."})
 
     def clean_accounts(self) -> list[tuple[int, int]]:
-        ranges, last_account = [], topology().accounts
-        text = re.sub(r" ?[-\u2013] ?", "-", " ".join(self.cleaned_data["accounts"].split()))
-        for word in re.split(r"[, ]+", text.strip(", ")):
-            if not re.fullmatch(r"[0-9]{1,12}(-[0-9]{1,12})?", word):
-                raise forms.ValidationError(_ACCOUNTS_HINT)
-            ends = sorted(map(int, word.split("-")))
-            if ends[0] < 1 or ends[-1] > last_account:
-                raise forms.ValidationError(f"The bank has accounts 1 to {last_account}.")
-            ranges.append((ends[0], ends[-1]))
+        try:
+            ranges = account_ranges.parse(self.cleaned_data["accounts"])
+        except ValueError as error:
+            raise forms.ValidationError(f"{capfirst(str(error))}.") from error
+        last_account = topology().accounts
+        if ranges[0][0] < 1 or ranges[-1][1] > last_account:
+            raise forms.ValidationError(f"The bank has accounts 1 to {last_account}.")
         return ranges
 
     def first_error(self) -> str:

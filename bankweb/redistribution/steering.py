@@ -28,6 +28,7 @@ from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.problems import Problem, invalid
 from consensus.protocol.types import AccountId, ClusterId
 from consensus.redistribution.mover import ABORTED, DONE
+from consensus.text_files import account_ranges
 
 LOGGED_ACCOUNTS_MAX: Final = 20
 
@@ -108,17 +109,7 @@ def _chosen(
     chosen = _checked("accounts", ((each, each) for each in accounts)) + _checked("ranges", ranges)
     if not chosen:
         raise invalid("accounts", "name at least one account, here or in ranges")
-    return _without_overlaps(chosen)
-
-
-def _without_overlaps(ranges: list[tuple[AccountId, AccountId]]) -> list[tuple[AccountId, AccountId]]:
-    """A request has room to name the whole bank 300,000 times."""
-    disjoint, end = [], 0
-    for first, last in sorted(ranges):
-        if last > end:
-            disjoint.append((max(first, end + 1), last))
-            end = last
-    return disjoint
+    return account_ranges.merged(chosen)
 
 
 def _checked(field: str, ranges: Iterable[Sequence[AccountId]]) -> list[tuple[AccountId, AccountId]]:

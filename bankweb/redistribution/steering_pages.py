@@ -7,6 +7,7 @@ they are. Without scripts, each is a page that redirects to its result.
 from __future__ import annotations
 
 import asyncio
+import json
 import secrets
 from collections.abc import Awaitable, Callable
 from functools import wraps
@@ -31,6 +32,7 @@ from bankweb.rest.problems import Problem, to_response
 from bankweb.rest.snippets import post_snippets
 from bankweb.rest.views import answer
 from consensus.protocol.types import AccountId, ClusterId
+from consensus.text_files import account_ranges
 
 _JSON: Final = "application/json"
 
@@ -123,6 +125,8 @@ async def move_effect(request: HttpRequest) -> HttpResponse:
         }
         context |= {
             "chosen": chosen,
+            "understood": account_ranges.describe(ranges),
+            "ranges_json": json.dumps(ranges),
             "is_proposed": chosen.cluster != wanted,
             "is_automatic": (await records.trigger()).on,
             "snippets": post_snippets(

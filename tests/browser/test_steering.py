@@ -89,6 +89,9 @@ def test_a_range_a_group_and_an_account_are_picked_and_moved(visitor: Visitor, a
     click_dot(page, 75)
     expect(card.locator(".move-effect")).to_be_empty()
     card.get_by_text("Move…").click()
+    accounts.fill("75, 61..63, 62-64")
+    expect(card).to_contain_text("5 accounts: 61–64, 75")
+    assert page.locator(".map-picture").evaluate("(root) => root.map.picked") == [60, 61, 62, 63, 74]
     accounts.fill("75, 500")
     expect(card).to_contain_text("The bank has accounts 1 to 120.")
     click(card, "Its group of 10")

@@ -37,6 +37,7 @@ async def test_move_waits_for_the_end_and_lists_the_moves(session):
         "/api/redistributions/k/": (200, DONE),
     }
     assert (await session.type("move 21,22,30..40 c2")).splitlines() == [
+        "to c2, 13 accounts: 21–22, 30–40",
         "2 of 2 accounts moved; across clusters 50.0 % before, 25.0 % predicted",
         "(21, c1, c2)",
         "(22, c1, c2)",
@@ -44,14 +45,26 @@ async def test_move_waits_for_the_end_and_lists_the_moves(session):
     ]
     assert session.site.received_requests[0][2] == {
         "accounts": [],
-        "ranges": [[21, 21], [22, 22], [30, 40]],
+        "ranges": [[21, 22], [30, 40]],
         "to": 2,
     }
 
 
+@pytest.mark.parametrize("accounts", ["1-3", "1 .. 3", "1\u20133", "1, 2, 3", "'1 2 3'", "2..3,1-2"])
+async def test_move_takes_what_the_map_takes(session, accounts):
+    session.site.answers["/api/redistributions/move/"] = (200, DONE)
+    assert "3 accounts: 1–3" in await session.type(f"move {accounts} 2")
+    assert session.site.received_requests[0][2] == {"accounts": [], "ranges": [[1, 3]], "to": 2}
+
+
 @pytest.mark.parametrize(
-    "line", ["move 5..4 2", "move 1,,2 2", "move -1 2", "move 1 n2", "move 1", "drain ../1"]
-)
+    "line",
+    [
+        "move 5..4 2", "move 1,,2 2", "move -1 2", "move 1 n2", "move 1", "drain ../1", "move 3,001 2",
+        "move 1, 2, 3",  # the cluster was forgotten
+        "move 1 2 3",  # a transfer was meant
+    ],
+)  # fmt: skip
 async def test_bad_arguments_send_nothing(session, line):
     await session.type(line, fails=True)
     assert session.site.received_requests == []

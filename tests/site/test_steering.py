@@ -161,7 +161,7 @@ async def test_move_takes_accounts_and_ranges_and_is_logged_drawn_and_undone(nod
 async def test_overlapping_ranges_name_each_account_once(nodes):
     from bankweb.redistribution.steering import _chosen
 
-    assert _chosen([7, 30, 2], [[5, 20], [1, 9]] * 1_000, 2) == [(1, 9), (10, 20), (30, 30)]
+    assert _chosen([7, 30, 2], [[5, 20], [1, 9]] * 1_000, 2) == [(1, 20), (30, 30)]
 
 
 async def test_dry_move_predicts_the_share_across_and_can_be_applied(nodes):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import html
 import re
 from urllib.parse import quote
 
@@ -20,7 +21,9 @@ async def effect(site, accounts, to=""):
     return (await site.form("/shards/move/effect/", accounts=quote(accounts), to=to)).text
 
 
-@pytest.mark.parametrize("accounts", ["", ",", "x", "3-", "1-2-3", "0", "181", "5-999", "9" * 30, "\u0663"])
+@pytest.mark.parametrize(
+    "accounts", ["", ",", "x", "3-", "1-2-3", "0", "181", "5-999", "9" * 30, "\u0663", "1,100-1,120", "3,001"]
+)
 async def test_accounts_that_cannot_be_read_are_refused_and_nothing_moves(site_of, nodes, accounts):  # noqa: F811
     assert 'class="errors"' in await effect(site_of, accounts)
     answer = await site_of.form(
@@ -30,9 +33,15 @@ async def test_accounts_that_cannot_be_read_are_refused_and_nothing_moves(site_o
 
 
 async def test_typed_ranges_move_and_lead_to_their_flight(site_of, nodes):  # noqa: F811
-    answer = await site_of.form("/shards/move/", accounts=quote(" 7,9 \u2013 11 63-62, "), to=3)
+    answer = await site_of.form("/shards/move/", accounts=quote(" 7,9 \u2013 11 62..63, "), to=3)
     await nodes.ended(re.fullmatch(r"/redistributions/(\w+)/\?play=1", answer.headers["location"])[1])
     assert sorted(nodes.moved) == [7, 9, 10, 11, 62, 63]
+
+
+async def test_the_preview_shows_the_ranges_that_it_has_understood_without_overlaps(site_of):
+    text = html.unescape(await effect(site_of, "5..9, 1,100, 3-6"))
+    assert "9 accounts: 1, 3–9, 100" in text
+    assert '"accounts": [1, 100], "ranges": [[3, 9]]' in text
 
 
 async def test_a_proposed_cluster_does_not_pass_for_the_choice_of_the_user(site_of, nodes):  # noqa: F811

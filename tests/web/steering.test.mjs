@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { dotsIn, groupLabel, groupOf, textOf } from "../../static/js/map/pick.js";
+import { dotsIn, groupLabel, groupOf, rangesOf, textOf } from "../../static/js/map/pick.js";
 import { clustersToFill, drainedIn, figuresOf } from "../../static/js/map/story.js";
 
 test("a group is written as ranges, and read back as its dots", () => {
   const picture = { dots: [1, 2, 3, 5, 8, 9], groups: [0, 0, 0, -1, 0, 1] };
-  assert.equal(textOf(groupOf(picture, 1)), "1-3, 8");
-  assert.deepEqual(dotsIn(picture, "1-3, 8"), [0, 1, 2, 4]);
-  assert.deepEqual(dotsIn(picture, "9 – 4"), [3, 4, 5]);
+  assert.equal(textOf(rangesOf(groupOf(picture, 1))), "1-3, 8");
+  assert.deepEqual(dotsIn(picture, rangesOf(groupOf(picture, 1))), [0, 1, 2, 4]);
+  assert.deepEqual(dotsIn(picture, [[4, 9]]), [3, 4, 5]);
   assert.deepEqual(groupOf(picture, 3), []);
   assert.equal(groupLabel({ per_dot: 5 }, 4), "4 of its group");
 });

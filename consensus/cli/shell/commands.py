@@ -23,6 +23,7 @@ from consensus.course.testset.parser import LEVELS, TestSet
 from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import SetReport, percentile
 from consensus.protocol.messages.client import Level
+from consensus.text_files import account_ranges
 
 LOG_LINES: Final = 10
 STATEMENT_LINES: Final = 20
@@ -31,7 +32,7 @@ LATENCIES_MAX: Final = 10_000
 
 
 class Command(NamedTuple):
-    """A command's syntax and one line of help. Optional arguments are in square brackets."""
+    """A command's syntax and one line of help. Optional arguments are in brackets; … may be many words."""
 
     arguments: str
     hint: str
@@ -52,7 +53,7 @@ COMMANDS: Final[dict[str, Command]] = {
         "", "redistribute accounts based on the last test set or past traffic; prints (account, from, to)"
     ),
     "clusters": Command("", "each cluster's state, and how many accounts it owns"),
-    "move": Command("IDS C", "move accounts to cluster C; IDS is a list such as 21,22,30..40"),
+    "move": Command("IDS… C", "move accounts to cluster C; IDS is a list such as 21, 22, 30-40"),
     "addcluster": Command("", "start a further cluster, without accounts (needs --site)"),
     "fill": Command("C", "move whole groups of accounts to cluster C until it has its share (needs --site)"),
     "drain": Command("C", "move cluster C's accounts to their partners, and give it no more (needs --site)"),
@@ -113,8 +114,7 @@ class Shell:
                 name = "quit"
             if name not in COMMANDS:
                 raise ShellError(f"no such command: {tokens[0][:40]!r}; help lists them")
-            minimum, maximum = _argument_count_range(COMMANDS[name].arguments)
-            if not minimum <= len(arguments) <= maximum:
+            if not _fits(arguments, COMMANDS[name].arguments):
                 raise ShellError(f"usage: {usage(name)}")
             separate_bank_output = None
             if name in PRINT_COMMANDS:
@@ -285,8 +285,9 @@ class Shell:
             self._console.print(steering.state_text(cluster))
 
     async def _move(self, arguments: list[str]) -> None:
-        accounts, to = steering.parse_accounts(arguments[0]), steering.parse_cluster(arguments[1])
-        self._print_moves(await self._backend.move(accounts, to))
+        ranges, to = steering.parse_accounts(arguments[:-1]), steering.parse_cluster(arguments[-1])
+        self._console.print(f"to c{to}, {account_ranges.describe(ranges)}")
+        self._print_moves(await self._backend.move([range(first, last + 1) for first, last in ranges], to))
 
     async def _addcluster(self, arguments: list[str]) -> None:
         self._console.print("adding a cluster …")
@@ -404,10 +405,10 @@ def usage(name: str) -> str:
     return f"{name} {COMMANDS[name].arguments}".rstrip()
 
 
-def _argument_count_range(syntax: str) -> tuple[int, int]:
+def _fits(arguments: list[str], syntax: str) -> bool:
     tokens = syntax.split()
-    optional_count = sum(token.startswith("[") for token in tokens)
-    return len(tokens) - optional_count, len(tokens)
+    required_count = sum(not token.startswith("[") for token in tokens)
+    return required_count <= len(arguments) and ("…" in syntax or len(arguments) <= len(tokens))
 
 
 def _parse_level(text: str) -> tuple[Level, int]:

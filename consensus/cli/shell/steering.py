@@ -3,25 +3,28 @@
 from __future__ import annotations
 
 import re
+from itertools import pairwise
 from typing import Final
 
 from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.protocol.types import ClusterId
+from consensus.text_files import account_ranges
 
 LISTED_MOVES_MAX: Final = 20
-_ACCOUNTS: Final = re.compile(r"(\d{1,18})(?:\.\.(\d{1,18}))?", re.ASCII)
 _CLUSTER: Final = re.compile(r"[cC]?(\d{1,9})", re.ASCII)
 
 
-def parse_accounts(text: str) -> list[range]:
-    ranges = []
-    for part in text.split(","):
-        match = _ACCOUNTS.fullmatch(part.strip())
-        accounts = range(int(match[1]), int(match[2] or match[1]) + 1) if match else None
-        if not accounts:
-            raise ValueError(f"IDS: must be accounts and ranges such as 21,22,30..40, not {part[:40]!r}")
-        ranges.append(accounts)
-    return ranges
+def parse_accounts(words: list[str]) -> list[tuple[int, int]]:
+    """The words before the cluster.
+
+    ``move 1, 2, 3`` lacks its cluster, and ``move 1 2 3`` may be meant as a transfer. So a comma must not end
+    the words, and a space alone must not separate them.
+    """
+    if words[-1].endswith(","):
+        raise ValueError("the accounts end in a comma; the cluster comes after them, as in move 1, 2, 3 c2")
+    if any(left[-1:].isdecimal() and right[:1].isdecimal() for left, right in pairwise(words)):
+        raise ValueError("IDS: put commas between accounts, as in move 1, 2, 3 c2; send makes a transfer")
+    return account_ranges.parse(" ".join(words))
 
 
 def parse_cluster(text: str) -> ClusterId:

@@ -1,23 +1,21 @@
-/** The accounts that a visitor has picked, as they are typed: "21, 30-40". The site reads the same text. */
+/** The accounts that a visitor has picked, as ranges of [first, last]. Only the site reads what is typed. */
 
 import { count } from "../base/format.js";
 
-/** Ascending accounts as text. Neighbours become ranges. */
-export function textOf(accounts) {
+/** Neighbours among ascending accounts become one range. */
+export function rangesOf(accounts) {
   const ranges = [];
   for (const account of accounts) {
     if (ranges.at(-1)?.[1] === account - 1) ranges.at(-1)[1] = account;
     else ranges.push([account, account]);
   }
-  return ranges.map(([first, last]) => (first === last ? first : `${first}-${last}`)).join(", ");
+  return ranges;
 }
 
-/** The dots of the accounts that `text` names. */
-export function dotsIn({ dots }, text) {
-  const ranges = [...text.matchAll(/(\d+)(?:\s*[-–]\s*(\d+))?/g)].map(([, first, last = first]) => [
-    Math.min(first, last),
-    Math.max(first, last),
-  ]);
+export const textOf = (ranges) =>
+  ranges.map(([first, last]) => (first === last ? first : `${first}-${last}`)).join(", ");
+
+export function dotsIn({ dots }, ranges) {
   return [...dots.keys()].filter((dot) => ranges.some(([first, last]) => first <= dots[dot] && dots[dot] <= last));
 }
 

@@ -6,7 +6,7 @@
 import { attribute, find, findAll, make, show, text } from "../base/dom.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { dotNear } from "../map/dots.js";
-import { dotsIn, groupLabel, groupOf, textOf } from "../map/pick.js";
+import { dotsIn, groupLabel, groupOf, rangesOf, textOf } from "../map/pick.js";
 import { clustersToFill } from "../map/story.js";
 
 const GAP_PX = 8;
@@ -25,19 +25,23 @@ export class MoveForm {
   /** @param {import("../map/card.js").AccountCard} card */
   constructor(card) {
     this.card = card;
+    this.ranges = [];
     this.details = find("[data-move]");
     this.form = find("form", this.details);
     this.field = this.form.elements.accounts;
     this.groupButton = find("[data-pick-group]", this.details);
     card.element.append(this.details);
     this.details.addEventListener("toggle", () => this.#onPick());
-    this.field.addEventListener("input", () => this.#mark());
-    this.groupButton.addEventListener("click", () => this.#pick(textOf(this.group)));
+    this.form.addEventListener("htmx:afterSwap", () => {
+      this.ranges = JSON.parse(find("[data-ranges]", this.form)?.dataset.ranges ?? "[]");
+      this.#mark();
+    });
+    this.groupButton.addEventListener("click", () => this.#pick(rangesOf(this.group)));
     card.addEventListener("choice", () => this.#onChoice());
     card.addEventListener("range", ({ detail: account }) => {
       const ends = [card.account, account].sort((a, b) => a - b);
       this.details.open = true;
-      this.#pick([...new Set(ends)].join("-"));
+      this.#pick([ends]);
     });
   }
 
@@ -48,11 +52,12 @@ export class MoveForm {
     show(this.groupButton, this.group.length > 1);
     if (account) text(this.groupButton, groupLabel(picture.scene.picture, this.group.length));
     find(".move-effect", this.form).replaceChildren();
-    this.#pick(String(account));
+    this.#pick([[account, account]]);
   }
 
-  #pick(accounts) {
-    this.field.value = accounts;
+  #pick(ranges) {
+    this.ranges = ranges;
+    this.field.value = textOf(ranges);
     this.#onPick();
   }
 
@@ -63,7 +68,7 @@ export class MoveForm {
 
   #mark() {
     const { picture } = this.card;
-    picture.setPicked(this.details.open ? dotsIn(picture.scene.picture, this.field.value) : null);
+    picture.setPicked(this.details.open ? dotsIn(picture.scene.picture, this.ranges) : null);
   }
 }
 
