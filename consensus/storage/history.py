@@ -238,9 +238,9 @@ class HistoryFiles:
         """Like :meth:`write`, with room for the checkpoint. The marks need some of that room too."""
         with self._surviving("making room in", self._folder):
             needed = self.room.checkpoint_bytes()
-            self.make_room(needed)
+            self.make_room(needed, is_exact=False)
             self.write(blocks, excuses, times, bulks)
-            self.make_room(needed)
+            self.make_room(needed, is_exact=False)
 
     def _groups(self, blocks: list[Sealed]) -> Iterator[list[Sealed]]:
         """Consecutive blocks, each group for one file."""
@@ -296,8 +296,11 @@ class HistoryFiles:
 
     # --- room --------------------------------------------------------------------------------
 
-    def make_room(self, needed: int) -> None:
-        """The journal or the checkpoint will write ``needed`` bytes, and the node stops if that fails."""
+    def make_room(self, needed: int, is_exact: bool = True) -> None:
+        """The journal or the checkpoint will write ``needed`` bytes, and the node stops if that fails.
+
+        Unless ``is_exact``, that is only the most that it may write.
+        """
         with self._surviving("making room in", self._folder):
             if not self.room.lack(needed):
                 return
@@ -307,7 +310,8 @@ class HistoryFiles:
                 if lack := self.room.lack(needed):
                     files = sorted((*self.stored, *self.aside), key=_by_span)
                     sizes = [file.size_on_disk for file in files]
-                    if count := self.room.give_up(sum(sizes), lack, sizes):
+                    helps = self.room.can_help(needed, is_exact, sizes)
+                    if helps and (count := self.room.give_up(sum(sizes), lack, sizes)):
                         self._drop_through(files[count - 1])
                 if self.marks.dropped != dropped:
                     self._write_marks()

@@ -2,7 +2,7 @@
 
 While less than the *reserve* is free, the history stays below a *ceiling*: it drops as much as it writes. For
 a write that would fail, it gives up more, but only down to a *floor* that lies one reserve lower. Otherwise
-another program that fills the disk could wipe the history.
+another program that fills the disk could wipe the history. It gives up nothing unless that helps the write.
 
 The floor must outlast the restarts of a node whose disk is full. So it is the name of an empty file,
 ``history.floor-<bytes>``, which needs no room.
@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from itertools import accumulate
 from pathlib import Path
 from typing import Final
 
@@ -20,7 +21,7 @@ from consensus.storage import database
 from consensus.storage.files import Files
 
 SPARE_BYTES = 1 << 20
-"""For the small files that are written beside a segment or a checkpoint."""
+"""For the small files that are written beside a segment or a checkpoint. Less is not worth a precaution."""
 _FLOOR_NAME: Final = re.compile(r"history\.floor-(\d{1,19})")
 
 
@@ -44,7 +45,8 @@ class Room:
     def bound(self, size: int, incoming: int = 0) -> int:
         """What the history may take once it has written ``incoming`` bytes more."""
         bytes_max, reserve, floor = self._limits.history_bytes, self._reserve(), self._floor()
-        allowed = size + self._files.free_bytes(self._incarnation) - reserve * self._nodes_on_disk()
+        free, nodes = self._files.free_bytes(self._incarnation), self._nodes_on_disk()
+        allowed = size + free - reserve * nodes
         if self._ceiling is None and floor is None:
             wanted = size + incoming
         else:  # the journal grows and shrinks, which must not pass for space that has returned
@@ -57,26 +59,45 @@ class Room:
                 self._files.remove(path)
             return bytes_max
         self._ceiling = max(size, self._ceiling or 0, floor or 0)
-        return min(bytes_max, max(self._ceiling, allowed))
+        harmless = min(SPARE_BYTES, size + free - SPARE_BYTES * nodes)
+        return min(bytes_max, max(self._ceiling, allowed, harmless))
 
     def lack(self, needed: int) -> int:
         """How much to free for a write of ``needed`` bytes. Other nodes on this disk may write too."""
         needed += SPARE_BYTES
         return min(needed, max(0, needed * self._nodes_on_disk() - self._files.free_bytes(self._incarnation)))
 
+    def can_help(self, needed: int, is_exact: bool, oldest_first: list[int]) -> bool:
+        """Whether dropping files of these sizes can make room for a write of ``needed`` bytes.
+
+        If the write fits, dropping is a precaution for the case that all nodes on this disk write at once.
+        That helps if it makes room for all their writes, provided that they give up as much.
+        """
+        if not is_exact:  # it may need far less, so a part of the room helps too
+            needed = min(needed, SPARE_BYTES)
+        size, free = sum(oldest_first), self._files.free_bytes(self._incarnation)
+        above_floor = size - self._lowest_size(size)
+        freed = max((each for each in accumulate(oldest_first) if each <= above_floor), default=0)
+        if free < needed:
+            return free + freed >= needed
+        return freed >= max(SPARE_BYTES, needed - free // self._nodes_on_disk())
+
     def give_up(self, size: int, lack: int, oldest_first: list[int]) -> int:
         """How many of the oldest files, which have these sizes, must go to free ``lack`` bytes."""
-        reserve = self._reserve()
-        if (floor := self._floor()) is None:
-            floor = max(0, size - reserve)
+        floor = self._lowest_size(size)
+        if self._floor() is None:
             self._files.close(self._files.open(self._incarnation / f"history.floor-{floor}"))
-        floor = min(floor, self._limits.history_bytes - reserve)  # the bound may have been lowered since
         count, left = 0, size
         while count < len(oldest_first) and size - left < lack and left - oldest_first[count] >= floor:
             count, left = count + 1, left - oldest_first[count]
         if count or self._ceiling is None:
             self._ceiling = max(left, floor)
         return count
+
+    def _lowest_size(self, size: int) -> int:
+        """The floor, or what it would be if it were set now. The bound may have been lowered since."""
+        reserve, floor = self._reserve(), self._floor()
+        return max(0, min(size - reserve if floor is None else floor, self._limits.history_bytes - reserve))
 
     def _reserve(self) -> int:
         """The journal grows by ``checkpoint_bytes``, rounded up to a segment, and prepares another one."""

@@ -18,6 +18,8 @@ from consensus.storage.history import HistoryFiles
 from consensus.storage.history_room import SPARE_BYTES, Room
 from tests.core.bank.test_bulk import entry
 
+MIB = 1 << 20
+
 
 class Disk(Files):
     capacity = 1 << 40
@@ -59,8 +61,8 @@ def test_what_exceeds_a_lowered_bound_goes_first_when_room_is_needed(tmp_path):
 
 def test_the_marks_do_not_take_the_room_of_the_checkpoint(tmp_path):
     disk = Disk()
-    history = history_in(tmp_path, disk, 600_000)
-    history.write(list(blocks(40)), {})
+    history = history_in(tmp_path, disk, 6 * MIB)
+    history.write(list(blocks(200)), {})
     disk.capacity = 0
     while lack := history.room.lack(0):
         disk.capacity += lack
@@ -147,6 +149,53 @@ def test_the_history_gives_way_by_one_reserve_until_that_and_another_have_return
     assert bound(size, 2 * reserve - 1) < limits.history_bytes
     assert bound(size, 2 * reserve) == limits.history_bytes and not room.gives_way
     assert room.give_up(file, reserve, [file]) == 1
+
+
+def on_a_tight_disk(folder, slots, nodes, free):
+    """A history of about 8 KiB for each slot."""
+    for node in range(1, nodes):
+        (folder / f"node-{node + 1}").mkdir()
+    history = history_in(folder, disk := Disk(), 64 * MIB)
+    history.file_bytes = 64 << 10
+    history.write(list(blocks(slots)), {})
+    disk.capacity += int(free) - disk.free_bytes(folder)
+    return history
+
+
+@pytest.mark.parametrize(
+    ("slots", "nodes", "free_mib", "helps"),
+    [
+        (1, 3, 20, False),  # the write fits
+        (1, 1, 8.5, False),
+        (1, 1, 0, False),  # the write fails either way
+        (250, 1, 2, False),
+        (250, 3, 9, False),  # not all three writes would fit
+        (250, 3, 22, True),
+        (250, 1, 7, True),
+        (20, 1, 7.95, True),
+    ],
+)
+def test_files_are_dropped_for_a_segment_only_if_that_helps(tmp_path, slots, nodes, free_mib, helps):
+    history = on_a_tight_disk(tmp_path, slots, nodes, free_mib * MIB)
+    history.make_room(8 * MIB)
+    assert bool(history.marks.dropped) == helps and history.room.gives_way
+
+
+@pytest.mark.parametrize(("slots", "helps"), [(1, False), (250, True)])
+def test_a_checkpoint_may_need_less_than_its_file_so_a_part_of_that_helps(tmp_path, slots, helps):
+    history = on_a_tight_disk(tmp_path, slots, nodes=1, free=SPARE_BYTES)
+    (tmp_path / "node-1/incarnation-1/checkpoint.sqlite3").write_bytes(bytes(4 * MIB))
+    history._files.capacity += 4 * MIB
+    history.write_before_checkpoint([], {}, Times(), [])
+    assert bool(history.marks.dropped) == helps
+
+
+def test_a_small_history_grows_without_its_reserve_but_not_far(tmp_path):
+    history, more = on_a_tight_disk(tmp_path, 1, nodes=3, free=20 * MIB), list(blocks(250))
+    history.write(more[:20], {})
+    assert history.spans == [(1, 20)] and history.room.gives_way
+    history.write(more, {})
+    assert SPARE_BYTES // 2 < history.size <= SPARE_BYTES and history.spans[-1].last == 250
 
 
 def test_a_file_beyond_the_bound_is_not_even_written(tmp_path):

@@ -127,6 +127,20 @@ async def test_it_gives_up_one_reserve_to_keep_the_node_running_and_no_more_howe
     assert size - RESERVE < size_of(bank) < size - RESERVE / 2 and not disk.free()
 
 
+@on_virtual_bank(replace(SMALL, nodes=3, limits=SMALL.limits | OFTEN))
+async def test_a_restart_on_a_tight_disk_keeps_a_small_history(bank, monkeypatch):
+    def leave_room_for_two_segments_and_a_half():
+        disk.fill()
+        disk.capacity += bank.topology.limits.segment_bytes * 5 // 2
+
+    disk = SmallDisk(bank, monkeypatch, 10_000 * KIB)
+    async with bank.client() as client:
+        await pay(client, 25)
+        await while_stopped(bank, leave_room_for_two_segments_and_a_half)
+        statement = await client.statement(1)
+    assert statement.complete and len(statement.results) == 25 and history_of(bank, 1)["gives_way"]
+
+
 @pytest.mark.parametrize("is_full", [False, True])
 @on_virtual_bank(SMALL)
 async def test_a_lower_bound_is_applied_at_the_start_before_anything_needs_room(bank, monkeypatch, is_full):
