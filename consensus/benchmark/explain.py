@@ -59,7 +59,7 @@ class Figures:
         self.replayed = bool(self.parameters.get("replay"))
         self.requested_rate = 0.0 if self.replayed else float(self.parameters.get("rate") or 0)
         self.achieved_rate = self.answered / self.duration_s if self.duration_s else 0.0
-        """With aborts, which the bank has also answered. It is never shown: a run has one rate."""
+        """With aborts, which the bank has also answered. Only a comparison shows it, as "answered"."""
         succeeded_rate = (self.committed + self.reads) / self.duration_s if self.duration_s else 0.0
         self.throughput = float(result.get("throughput_tps") or succeeded_rate)
 
@@ -67,6 +67,23 @@ class Figures:
     def audit_passed(self) -> bool:
         """Whether the final audit found nothing wrong. A check that was skipped (None) counts as passed."""
         return self.result.get("conserved") is not False and self.result.get("replicas_agree") is not False
+
+    @property
+    def nothing_succeeded(self) -> bool:
+        return not (self.committed or self.reads or self.throughput or self.parameters.get("dry_run"))
+
+    @property
+    def abort_share(self) -> float:
+        """Of the transfers that were decided."""
+        return self.aborted / max(1, self.aborted + self.committed)
+
+    @property
+    def was_held_back(self) -> bool:
+        """Whether a rate, or the times of a file, kept the run slower than the bank could have gone."""
+        if self.replayed:
+            is_timed = "epochs" not in self.result and not self.replay_was_late
+            return is_timed and self.planned_s > self.duration_s / 2
+        return self.requested_rate > 0 and not self.fell_behind
 
     @property
     def fell_behind(self) -> bool:
@@ -107,7 +124,8 @@ class Figures:
         """Whether the longest pause is worth reporting. Replays are exempt: their files may have gaps."""
         _, length_s = self.pause
         expected_operations = length_s * self.achieved_rate / (self.bulk or 1)
-        return not self.replayed and length_s >= PAUSE_S and expected_operations >= PAUSE_OPERATIONS
+        is_long = length_s >= PAUSE_S and expected_operations >= PAUSE_OPERATIONS
+        return is_long and not self.replayed and not self.nothing_succeeded
 
     @property
     def machine_busy_share(self) -> float:
@@ -129,7 +147,6 @@ class Figures:
         return best_row
 
     def placeholder_values(self) -> dict[str, str]:
-        decided_transfers = self.aborted + self.committed
         generator_cpu_shares = (self.result.get("generators") or {}).get("processor_share") or [0]
         pause_at_s, pause_length_s = self.pause
         sweep_row = self.best_sweep_row or {}
@@ -153,7 +170,7 @@ class Figures:
             "hub_share": percent(int(self.replay.get("busiest_payments") or 0) / max(self.finished_count, 1)),
             "committed": f"{self.committed:,}",
             "aborted": f"{self.aborted:,}",
-            "aborted_share": percent(self.aborted / decided_transfers if decided_transfers else 0),
+            "aborted_share": percent(self.abort_share),
             "abort_reasons": _format_reasons(self.aborts),
             "unknown": f"{self.unknown:,}",
             "refused": f"{self.refused:,}",
@@ -178,6 +195,10 @@ class Sentence(NamedTuple):
     text: str
 
 
+NOTHING_SUCCEEDED: Final = Sentence(
+    lambda run: run.nothing_succeeded and run.aborted > 0,
+    "Nothing succeeded: all {aborted} transfers aborted, so this run does not show how fast the bank pays.",
+)
 OPENING_SENTENCES: Final = (
     Sentence(
         lambda run: not run.audit_passed,
@@ -188,6 +209,7 @@ OPENING_SENTENCES: Final = (
         "The final check failed: the balances do not match the answers. This run is not valid.",
     ),
     Sentence(lambda run: not run.answered, "No operation completed in {duration}."),
+    NOTHING_SUCCEEDED,
     Sentence(
         lambda run: run.replay.get("times") == "",
         "The file has no times, so its {transfers} transfers were all due at once, and took {duration}: "
@@ -275,7 +297,11 @@ FURTHER_SENTENCES: Final = (
 def explain_result(result: Mapping[str, Any]) -> list[str]:
     figures = Figures(result)
     if "epochs" in result:
-        problems = ((OPENING_SENTENCES[0], not figures.audit_passed), (FURTHER_SENTENCES[0], figures.aborted))
+        problems = (
+            (OPENING_SENTENCES[0], not figures.audit_passed),
+            (NOTHING_SUCCEEDED, NOTHING_SUCCEEDED.applies(figures)),
+            (FURTHER_SENTENCES[0], figures.aborted),
+        )
         texts = [each.text.format_map(figures.placeholder_values()) for each, applies in problems if applies]
         return [*texts, *report.sentences(result), *result["notes"]]
     first_sentence = next(sentence for sentence in OPENING_SENTENCES if sentence.applies(figures))
@@ -290,10 +316,10 @@ def explain_unfinished_run(status: str, progress: Mapping[str, Any]) -> str:
     if not progress:
         return f"{opening} before anything was measured."
     finished_count, length_s = int(progress["ended"]), float(progress["seconds"])
-    rate = number(finished_count / length_s if length_s else 0)
+    rate = number(int(progress["succeeded"]) / length_s if length_s else 0)
     return (
         f"{opening} after {seconds(length_s)} of measuring: "
-        f"{finished_count:,} operations had ended, {rate} a second. "
+        f"{finished_count:,} operations had ended, and {rate} a second succeeded. "
         "Money and replicas were not checked."
     )
 
@@ -355,7 +381,7 @@ def describe_load(load: BenchOptions, with_mix: bool = True) -> str:
         sentences.append(_describe_mix(load))
     if load.population == COMMUNITIES:
         sentences.append("Each account pays a few others again and again.")
-    if load.distribution in DISTRIBUTION_SENTENCES:
+    elif load.distribution in DISTRIBUTION_SENTENCES:
         sentences.append(DISTRIBUTION_SENTENCES[load.distribution])
     return " ".join(sentences)
 
@@ -364,8 +390,10 @@ def _describe_pace(load: BenchOptions) -> str:
     clients_text = "1 client" if load.clients == 1 else f"{load.clients:,} clients"
     begin_verb, send_verb = ("begins", "sends") if load.clients == 1 else ("begin", "send")
     if load.rate:
-        return f"{clients_text} {begin_verb} {number(load.rate)} operations each second"
-    return f"{clients_text} {send_verb} one operation after the other, each as soon as the last is answered"
+        calls_text = f", in calls of {load.bulk:,}" if load.bulk else ""
+        return f"{clients_text} {begin_verb} {number(load.rate)} operations each second{calls_text}"
+    unit = f"call of {load.bulk:,} transfers" if load.bulk else "operation"
+    return f"{clients_text} {send_verb} one {unit} after the other, each as soon as the last is answered"
 
 
 def _describe_duration(load: BenchOptions) -> str:

@@ -293,7 +293,7 @@ class Load:
             # Each process starts at a different cluster, so that even a few connections cover every leader.
             cluster = clusters[(i + share.number) % len(clusters)]
             stream_number = i * share.of + share.number  # unique across all processes
-            seed = options.seed * 1_000_003 + stream_number  # the large factor keeps runs' seeds apart
+            seed = options.stream_seed(stream_number)
             stream_client_count = len(range(i, client_count, stream_count))  # assigned round-robin
             new_client, pace = (
                 self._bulk_clients(topology, replay, seed)

@@ -178,10 +178,12 @@ class RunMetrics:
         return self.intra.succeeded + self.cross.succeeded
 
     @property
+    def succeeded(self) -> int:
+        return self.committed + self.reads.succeeded
+
+    @property
     def finished_count(self) -> int:
-        return (
-            self.committed + self.reads.succeeded + self.unknown + self.aborted.total() + self.refused.total()
-        )
+        return self.succeeded + self.unknown + self.aborted.total() + self.refused.total()
 
     def record_retry(self, result: TxResult) -> None:
         self.retried[str(result.reason)] += 1
@@ -298,7 +300,7 @@ class RunMetrics:
         transfers = self.finished_count - self.reads.succeeded - self.reads_refused
         answered = self.intra.latency.count + self.cross.latency.count
         return {
-            "throughput_tps": round((self.committed + self.reads.succeeded) * inverse_duration, 1),
+            "throughput_tps": round(self.succeeded * inverse_duration, 1),
             "cross_shard_pct": round(100 * self.cross.latency.count / answered, 2) if answered else None,
             "committed": self.committed,
             "reads": self.reads.succeeded,

@@ -80,6 +80,7 @@ class BenchOptions(msgspec.Struct, frozen=True):
     bulk: int = _default("bulk")
     node_delay_ms: float = _default("node_delay_ms")
     cluster_delay_ms: float = _default("cluster_delay_ms")
+    transfer_seed: int = _default("transfer_seed")
 
     def check(self) -> None:
         for field, parameter in LOAD_PARAMETERS.items():
@@ -123,6 +124,10 @@ class BenchOptions(msgspec.Struct, frozen=True):
             len(range(generator, self.clients, self.generators)) for generator in range(self.generators)
         )
         return sum(min(clusters, clients) for clients in clients_per_generator)
+
+    def stream_seed(self, stream_number: int) -> int:
+        """The seed of the operations on one connection. The large factor keeps the seeds of runs apart."""
+        return (self.transfer_seed or self.seed) * 1_000_003 + stream_number
 
     @property
     def operation_mix(self) -> Mix:

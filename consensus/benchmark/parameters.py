@@ -314,6 +314,15 @@ PARAMETERS: Final = (
     _drawn_parameter(
         "seed", int, 1, "Seed", "the same seed gives the same load", least=-(2**63), most=2**63 - 1
     ),
+    _drawn_parameter(
+        "transfer_seed",
+        int,
+        0,
+        "Seed of the transfers",
+        "draws new operations, among the same groups and popular accounts as the seed alone",
+        most=2**63 - 1,
+        zero_means="the seed",
+    ),
     _bank_parameter(
         "clusters",
         3,

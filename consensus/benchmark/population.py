@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from itertools import cycle
 from typing import TYPE_CHECKING
 
 from consensus.benchmark.generator import Accounts, Generator, LoadError
-from consensus.benchmark.operations import branches
+from consensus.benchmark.operations import Operation, branches
 from consensus.benchmark.options import ANYBODY, BenchOptions
 from consensus.benchmark.options import SMALLBANK as SMALLBANK  # "X as X" re-exports X
 from consensus.benchmark.options import TRANSFERS as TRANSFERS
-from consensus.benchmark.stream import Client, StepClient, Stream
+from consensus.benchmark.stream import Client, OperationSource, StepClient, Stream
 from consensus.benchmark.workloads import WORKLOADS
+from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
 
 if TYPE_CHECKING:
-    from consensus.benchmark.communities import TransferSampler
+    from consensus.benchmark.communities import OwnerLookup, TransferSampler
 
 
 class Population:
@@ -44,12 +46,47 @@ class Population:
             operations = self._workload.operations(self._branches, cluster, self._mix, str(seed))
             return lambda stream: StepClient(stream, operations)
         if self._options.population == "communities":
-            return self._community_client_factory(cluster, seed)
+            return lambda stream: Client(
+                stream, self._community_source(cluster, seed, stream.bank_client.directory.cluster_of)
+            )
         assert self._options.population == ANYBODY, self._options.population
         generator = Generator(self._accounts, cluster, self._mix, str(seed))
         return lambda stream: Client(stream, generator)
 
-    def _community_client_factory(self, cluster: ClusterId, seed: int) -> Callable[[Stream], Client]:
+    def operations(self) -> Iterator[Operation]:
+        """What the load sends if its connections take turns, without a bank."""
+        options = self._options
+        if options.bulk:
+            yield from self._bulk_operations()
+        sources = [
+            self._operation_source(self.clusters[number % len(self.clusters)], options.stream_seed(number))
+            for number in range(options.connection_count(len(self.clusters)))
+        ]
+        yield from (draw() for draw in cycle(sources))
+
+    def _bulk_operations(self) -> Iterator[Operation]:
+        from consensus.benchmark import bulk_load  # it imports NumPy
+
+        draw = bulk_load.drawn(self._topology, self._options, self._options.stream_seed(0))
+        while True:
+            for payer, payee, amount in zip(*(column.tolist() for column in draw()), strict=True):
+                yield Operation("transfer", legs=(payer, -amount, payee, amount))
+
+    def _operation_source(self, cluster: ClusterId, seed: int) -> Callable[[], Operation]:
+        if self._workload is not None:
+            return self._workload.operations(self._branches, cluster, self._mix, str(seed)).operation
+        source = (
+            self._community_source(cluster, seed, ShardMap(self._topology).owner)
+            if self._options.population == "communities"
+            else Generator(self._accounts, cluster, self._mix, str(seed))
+        )
+        return lambda: (
+            Operation("read", reads=(source.account(),))
+            if source.is_read()
+            else Operation("transfer", legs=source.legs())
+        )
+
+    def _community_source(self, cluster: ClusterId, seed: int, home: OwnerLookup) -> OperationSource:
         # Imported here, since other loads do not need NumPy.
         from consensus.benchmark.communities import CommunityGenerator, TransferSampler
 
@@ -57,10 +94,4 @@ class Population:
             # The communities must be the same in every process, so their seed (``people``) is the seed of the
             # whole run. The stream's ``seed`` only determines the transfers.
             self._crowd = TransferSampler(self._topology.accounts, people=self._options.seed, seed=seed)
-        crowd = self._crowd
-
-        def create_client(stream: Stream) -> Client:
-            cluster_of = stream.bank_client.directory.cluster_of
-            return Client(stream, CommunityGenerator(crowd, self._mix, seed, cluster, cluster_of))
-
-        return create_client
+        return CommunityGenerator(self._crowd, self._mix, seed, cluster, home)

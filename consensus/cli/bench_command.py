@@ -6,6 +6,7 @@ In this module, ``options`` is the parsed command line, and ``bench`` is the loa
 from __future__ import annotations
 
 import argparse
+import asyncio
 import datetime
 import os
 from contextlib import nullcontext
@@ -21,6 +22,7 @@ from consensus.benchmark.distribution import ZIPF
 from consensus.benchmark.engines import COMMAND, PAXOS
 from consensus.benchmark.epochs.options import USERS
 from consensus.benchmark.explain import explain_result
+from consensus.benchmark.forecast import drawn_operations, forecast, replayed_operations
 from consensus.benchmark.htmlfile import write_html
 from consensus.benchmark.options import DEFAULT_BANK_SIZES, SWEEP_SHARES, BenchOptions, build_options
 from consensus.benchmark.parameters import BANK, BY_NAME, PARAMETERS
@@ -37,6 +39,7 @@ from consensus.cli.bench_output import (
     print_progress,
     show_result,
 )
+from consensus.cli.bench_unused import StoreAndNote, unused_options
 from consensus.cli.command import (
     EXIT_FAILED,
     HISTORY_DISPLACED,
@@ -50,7 +53,7 @@ from consensus.cli.command import (
 )
 from consensus.cli.harness import check_rounds
 from consensus.cli.shell.backend import BackendError
-from consensus.cli.shell.rest import TOKEN_VARIABLE, site_backend
+from consensus.cli.shell.rest import TOKEN_VARIABLE, SiteBackend, site_backend
 from consensus.client.admin_client import AdminClient
 from consensus.net.secret import shared_secret
 from consensus.protocol import topology_file
@@ -65,9 +68,11 @@ if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
 
 SWEEP_CLIENT_FACTOR: Final = 4
+CANCEL_TIMEOUT_S: Final = 10.0
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.register("action", None, StoreAndNote)
     run_length_group = parser.add_mutually_exclusive_group()
     for parameter in PARAMETERS:
         if parameter.group != BANK:  # add_sizes() below adds the options for the bank's size
@@ -178,12 +183,18 @@ async def _main(options: dict[str, Any]) -> int:
     for name in ("csv", "html", "names", "owners"):
         require_writable(f"--{name}", options.get(name), options["replay"], options["workload"])
     if options.get("vary"):
+        _say_unused(options, None)
         return await bench_series.run_series(options, _check_run, measure)
     options = with_workload(options)
+    _say_unused(options, _checked_load(options))
     if options["site"]:
-        _checked_load(options)
         return await _measure_via_site(options)
     return deliver_result(options, await measure(options | {"workload": ""}))
+
+
+def _say_unused(options: dict[str, Any], load: BenchOptions | None) -> None:
+    for line in unused_options(options, load):
+        to_stderr(line)
 
 
 def _checked_load(options: dict[str, Any]) -> BenchOptions:
@@ -255,6 +266,8 @@ async def _measure_locally(
     if existing_bank is not None:
         topology, secret = existing_bank
         bench_replay.check_bank(trace, topology)
+        if not options["progress"]:  # the site, which reads the progress, has said it itself
+            await _warn_of_aborts(topology, secret, bench_with_trace)
         result = await measure_load(topology, secret, bench_with_trace, on_progress, options["sweep"])
     else:
         requested_sizes = {
@@ -273,6 +286,14 @@ async def _measure_locally(
         if remarks := bench_replay.remarks(trace, result, topology):
             result["notes"] = [*result.get("notes", ()), *remarks]
     return result
+
+
+async def _warn_of_aborts(topology: Topology, secret: str, load: BenchOptions) -> None:
+    operations = replayed_operations(load.replay) if load.replay else drawn_operations(topology, load)
+    async with AdminClient(topology, secret) as admin:
+        expected = await forecast(topology, admin.ask_one, operations)
+    if warning := expected.warning(load):
+        to_stderr(f"warning: {warning}")
 
 
 async def _start_and_measure(
@@ -348,9 +369,7 @@ async def _measure_via_site(options: dict[str, Any]) -> int:
     try:
         site = site_backend(options)
         to_stderr(HISTORY_DISPLACED)
-        # "shown" is the REST API's name for the site's live bank.
-        job = await site.post("benchmarks/", {**request, "bank": "shown"})
-        response = await site.follow("benchmarks", job, on_update=_print_site_progress)
+        response = await _run_at_site(site, request)
     except BackendError as error:
         raise UsageError(str(error)) from error
     result = response["result"]
@@ -360,6 +379,27 @@ async def _measure_via_site(options: dict[str, Any]) -> int:
         )
         return EXIT_FAILED
     return deliver_result(options, result)
+
+
+async def _run_at_site(site: SiteBackend, request: dict[str, Any]) -> dict[str, Any]:
+    """Ctrl-C cancels this task, and with it the run. Other signals end only this process."""
+    # "shown" is the REST API's name for the site's live bank.
+    starting = asyncio.create_task(site.post("benchmarks/", {**request, "bank": "shown"}))
+    try:
+        job = await asyncio.shield(starting)  # only the answer tells which run to cancel
+        to_stderr(f"benchmark {job['id']} on the {site.title}")
+        if job.get("warning"):
+            to_stderr(f"warning: {job['warning']}")
+        return await site.follow("benchmarks", job, on_update=_print_site_progress)
+    except asyncio.CancelledError:
+        try:
+            async with asyncio.timeout(CANCEL_TIMEOUT_S):
+                job = await site.delete(f"benchmarks/{(await starting)['id']}/")
+            has_ended = job["status"] in ("done", "failed")
+            to_stderr(f"benchmark {job['id']} {'had ended' if has_ended else 'is cancelled'}")
+        except (BackendError, TimeoutError) as error:
+            to_stderr(f"bench: the run may go on: {str(error) or 'the site did not answer'}")
+        raise
 
 
 def _print_site_progress(response: dict[str, Any]) -> None:

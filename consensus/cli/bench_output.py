@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from typing import Any
 
 from rich.console import Console
@@ -18,10 +19,9 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 def print_progress(seconds: float, tally: RunMetrics, planned: int) -> None:
     planned_text = f" of {planned:,}" if planned else ""
-    rate = tally.finished_count / max(seconds, 1e-9)
-    to_stderr(
-        f"  {seconds:5.1f} s: {tally.finished_count:,}{planned_text} operations, {rate:,.0f} per second"
-    )
+    rate = tally.succeeded / max(seconds, 1e-9)
+    count_text = f"{tally.finished_count:,}{planned_text} operations"
+    to_stderr(f"  {seconds:5.1f} s: {count_text}, {rate:,.0f} succeeded per second")
 
 
 class JsonProgressPrinter:
@@ -48,10 +48,11 @@ class JsonProgressPrinter:
         )
         self._previous_histogram = dict(latencies.counts)
         document = {
-            "seconds": round(seconds, 2),
+            "seconds": round(seconds, 3),
+            "began": round(time.time() - (time.monotonic() - tally.started_s), 3),
             "ended": tally.finished_count,
             "of": of,
-            "succeeded": tally.committed + tally.reads.succeeded,
+            "succeeded": tally.succeeded,
             "aborted": tally.aborted.total(),
             "p50_ms": latencies.quantile(0.5),
             "p99_ms": latencies.quantile(0.99),

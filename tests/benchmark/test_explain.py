@@ -121,6 +121,10 @@ OPENING_CASES = [
     # A result from an earlier release, which did not record the duration of the replayed file.
     (REPLAY_OVERRIDES, f"The 2,000 transfers of the file began on schedule: {LATENCY_TEXT}"),
     ({"committed": 0, "reads": 0, "refused": {"not_leader": 9}}, "No operation completed in 10 s."),
+    (
+        {"committed": 0, "reads": 0, "aborted": {"insufficient_funds": 600}},
+        "Nothing succeeded: all 600 transfers aborted, so this run does not show how fast the bank pays.",
+    ),
     ({"conserved": False}, FAILED_CHECK_TEXT),
     ({"replicas_agree": False}, FAILED_CHECK_TEXT),
 ]  # fmt: skip
@@ -239,9 +243,9 @@ def test_results_with_missing_figures_are_explained() -> None:
         ("cancelled", {}, "It was cancelled before anything was measured."),
         (
             "failed",
-            {"ended": 3_400, "seconds": 12.0},
+            {"ended": 3_400, "succeeded": 1_200, "seconds": 12.0},
             (
-                "It failed after 12 s of measuring: 3,400 operations had ended, 283 a second. "
+                "It failed after 12 s of measuring: 3,400 operations had ended, and 100 a second succeeded. "
                 "Money and replicas were not checked."
             ),
         ),

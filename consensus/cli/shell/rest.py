@@ -234,6 +234,9 @@ class SiteBackend:
     async def get_json(self, path: str) -> dict[str, Any]:
         return await self._request("GET", path)
 
+    async def delete(self, path: str) -> dict[str, Any]:
+        return await self._request("DELETE", path)
+
     async def download(self, path: str) -> bytes:
         try:
             response = await asyncio.to_thread(self._api.send, "GET", path, timeout_s=TIMEOUT_S)

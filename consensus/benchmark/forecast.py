@@ -1,0 +1,136 @@
+"""Foresees what a load will do on a running bank: how many of its transfers will cross clusters, and abort.
+
+It draws the first operations as the load itself will, reads their accounts, and pays them on paper.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Iterable, Sequence
+from itertools import islice
+from typing import Final, NamedTuple
+
+from consensus.benchmark.explain import percent
+from consensus.benchmark.operations import AccountSnapshot, Operation
+from consensus.benchmark.options import BenchOptions
+from consensus.benchmark.population import Population
+from consensus.client.admin_client import Ask
+from consensus.protocol.shard_map import ShardMap
+from consensus.protocol.topology import Cluster, Topology
+from consensus.protocol.types import AccountId, ClusterId
+
+OPERATIONS_MAX: Final = 50_000
+ACCOUNTS_PER_REQUEST: Final = 3_000
+MANY_ABORTS_SHARE: Final = 0.1
+
+
+class Forecast(NamedTuple):
+    """Counts among the first ``transfers`` of a load. ``is_whole`` is false if more may follow."""
+
+    transfers: int
+    across: int
+    unpaid: int
+    is_whole: bool
+
+    @property
+    def across_pct(self) -> float:
+        return 100 * self.across / max(1, self.transfers)
+
+    def warning(self, load: BenchOptions) -> str:
+        """That many transfers will abort, and which options help; or ""."""
+        if self.unpaid < MANY_ABORTS_SHARE * max(1, self.transfers):
+            return ""
+        which = f"{'these' if self.is_whole else 'the first'} {self.transfers:,} transfers"
+        return (
+            f"About {self.unpaid:,} of {which} ({percent(self.unpaid / self.transfers)}) will abort, "
+            f"because their senders have too little money. {_remedies(load)}"
+        )
+
+
+def _remedies(load: BenchOptions) -> str:
+    if load.replay:
+        return "A private bank gets enough money for all of them."
+    smaller = "Fewer abort with --amount 1. " if load.amount_max > 1 else ""
+    return (
+        f"{smaller}A repeated load empties the same senders, unless it gets a new --transfer-seed. "
+        "A private bank has more money."
+    )
+
+
+def drawn_operations(topology: Topology, load: BenchOptions) -> list[Operation]:
+    """The operations with which ``load`` begins. Raises LoadError if the bank is too small for it."""
+    planned = load.transactions or math.ceil(load.rate * load.duration_s) or OPERATIONS_MAX
+    return list(islice(Population(topology, load).operations(), min(planned, OPERATIONS_MAX)))
+
+
+def replayed_operations(path: str) -> list[Operation]:
+    from consensus.benchmark.replay.transfers import Transfers  # it imports NumPy
+
+    dues = islice(Transfers(path).dues(), OPERATIONS_MAX)
+    return [Operation("transfer", legs=due.legs or ()) for due in dues]
+
+
+async def forecast(topology: Topology, ask: Ask, operations: Sequence[Operation]) -> Forecast:
+    """The accounts of a cluster that does not answer are taken to be as the bank began with them."""
+    accounts = await asyncio.to_thread(_accounts_of, operations)
+    first_owners = ShardMap(topology).owners(accounts)
+    owners = dict(zip(accounts, first_owners, strict=True))
+    states = dict.fromkeys(accounts, AccountSnapshot(0, topology.initial_balance))
+    held = await asyncio.gather(*(_held_by(cluster, accounts, ask) for cluster in topology.clusters))
+    for cluster, its_states in zip(topology.clusters, held, strict=True):
+        states |= its_states
+        owners |= dict.fromkeys(its_states, cluster.id)
+    counts = await asyncio.to_thread(_pay, operations, states, owners)
+    return Forecast(*counts, is_whole=len(operations) < OPERATIONS_MAX)
+
+
+def _accounts_of(operations: Iterable[Operation]) -> list[AccountId]:
+    accounts: set[AccountId] = set()
+    for operation in operations:
+        legs = _legs(operation, dict.fromkeys(operation.reads, AccountSnapshot(0, 0)))
+        accounts.update(operation.reads, legs[::2])
+    return sorted(accounts)
+
+
+def _legs(operation: Operation, states: dict[AccountId, AccountSnapshot]) -> tuple[int, ...]:
+    if operation.decide is None:
+        return operation.legs
+    return operation.decide([states[account] for account in operation.reads]).legs
+
+
+async def _held_by(cluster: Cluster, accounts: list[AccountId], ask: Ask) -> dict[AccountId, AccountSnapshot]:
+    states: dict[AccountId, AccountSnapshot] = {}
+    nodes = list(cluster.members)
+    for start in range(0, len(accounts), ACCOUNTS_PER_REQUEST):
+        ids = accounts[start : start + ACCOUNTS_PER_REQUEST]
+        while nodes and (page := await ask(nodes[0], "accounts", ids=ids)) is None:
+            del nodes[0]
+        if not nodes:
+            break
+        states |= {
+            account: AccountSnapshot(version, money) for account, money, version, _ in page["accounts"]
+        }
+    return states
+
+
+def _pay(
+    operations: Iterable[Operation],
+    states: dict[AccountId, AccountSnapshot],
+    owners: dict[AccountId, ClusterId],
+) -> tuple[int, int, int]:
+    transfers = across = unpaid = 0
+    for operation in operations:
+        legs = _legs(operation, states)
+        if not legs:
+            continue
+        changes = list(zip(legs[::2], legs[1::2], strict=True))
+        transfers += 1
+        across += len({owners[account] for account, _ in changes}) > 1
+        if any(states[account].balance + change < 0 for account, change in changes):
+            unpaid += 1
+            continue
+        for account, change in changes:
+            version, balance = states[account]
+            states[account] = AccountSnapshot(version + 1, balance + change)
+    return transfers, across, unpaid

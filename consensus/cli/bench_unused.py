@@ -1,0 +1,54 @@
+"""Finds the options of ``manage.py bench`` that have no effect beside its other options."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from consensus.benchmark.explain import COMMUNITIES
+from consensus.benchmark.options import DEFAULT_BANK_SIZES, BenchOptions
+from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD
+
+
+class StoreAndNote(argparse.Action):
+    """Also lists the option in ``given``, since its value may be the default."""
+
+    def __call__(
+        self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, _: Any = None
+    ) -> None:
+        setattr(namespace, self.dest, values)
+        namespace.given = (*getattr(namespace, "given", ()), self.dest)
+
+
+def unused_options(options: Mapping[str, Any], load: BenchOptions | None) -> Iterator[str]:
+    """A line for each reason. A series has no single ``load``."""
+    given = {*options.get("given", ()), *(name for name, value in options.items() if value is True)}
+    for names, reason in (*_by_target(options), *(_by_load(options, load) if load else ())):
+        if flags := [f"--{name.replace('_', '-')}" for name in names if name in given]:
+            yield f"bench: {', '.join(flags)} {'has' if len(flags) == 1 else 'have'} no effect {reason}"
+
+
+def _by_target(options: Mapping[str, Any]) -> Iterator[tuple[tuple[str, ...], str]]:
+    yield ("only", "against_commit", "quick", "no_site"), "without --against-floor"
+    if options["site"] or options["bank"]:
+        yield tuple(DEFAULT_BANK_SIZES), "on a running bank, which keeps its size and its balances"
+    yield (("progress",), "with --site") if options["site"] else (("token",), "without --site")
+    if not options["vary"]:
+        yield ("rounds",), "without --vary"
+
+
+def _by_load(options: Mapping[str, Any], load: BenchOptions) -> Iterator[tuple[tuple[str, ...], str]]:
+    if load.replay:
+        drawn = ("cross_shard", "read_only", "distribution", "skewness", "amount", "transfer_seed")
+        # The result of a replay in epochs names these itself.
+        timing = () if options["epochs"] else ("duration", "warmup")
+        yield (*drawn, *timing), "with --replay: the file decides the transfers"
+    elif load.population == COMMUNITIES:
+        yield ("cross_shard", "distribution", "skewness"), "among communities, which decide who pays whom"
+    if load.mix != CONFIGURABLE_WORKLOAD:
+        yield ("read_modify_write",), f"without --mix {CONFIGURABLE_WORKLOAD}"
+    if load.consistency != "bounded":
+        yield ("max_age_ms",), "without --consistency bounded"
+    if not load.rate and not options["sweep"]:
+        yield ("arrivals",), "without --rate"
