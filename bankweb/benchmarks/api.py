@@ -11,12 +11,13 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
+import msgspec
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
 from msgspec.structs import asdict
 
 from bankweb import store
-from bankweb.benchmarks import replays, schemas
+from bankweb.benchmarks import outlook, replays, schemas
 from bankweb.benchmarks.models import Benchmark, records
 from bankweb.benchmarks.schemas import NAME_MAX, BenchmarkRequest
 from bankweb.benchmarks.service import PRIVATE, SHOWN, benchmarks
@@ -142,13 +143,20 @@ def merge_parameters(properties: PropertyFile, explicit_fields: Mapping[str, Any
 
 
 async def queue_benchmark(body: dict[str, Any], actor: str) -> Benchmark:
+    row, _ = await queue_with_warning(body, actor)
+    return row
+
+
+async def queue_with_warning(body: dict[str, Any], actor: str) -> tuple[Benchmark, str]:
+    """The run, and what :func:`.outlook.warning_for` has said before it could begin."""
     parameters, bank = await asyncio.to_thread(validate_request, body)
     if "replay" in parameters:
         parameters["replay"] = await asyncio.to_thread(
             replays.store_for_run, parameters["replay"], parameters
         )
         await store.read(replays.prune)
-    return await benchmarks().begin(parameters, name_of(body, parameters), bank, actor)
+    warning = await outlook.warning_for(parameters) if bank == SHOWN else ""
+    return await benchmarks().begin(parameters, name_of(body, parameters), bank, actor), warning
 
 
 def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
@@ -215,7 +223,10 @@ def _throughput_and_p99(row: Any) -> tuple[float | None, float | None]:
 
 def detail(row: Benchmark) -> schemas.BenchmarkDetail:
     row = benchmarks().current(row)
-    return schemas.BenchmarkDetail(**asdict(summary(row)), course=row.course, result=row.result)
+    marks = msgspec.convert(row.marks, list[schemas.BenchmarkMark] | None)
+    return schemas.BenchmarkDetail(
+        **asdict(summary(row)), course=row.course, result=row.result, aborts=row.aborts, marks=marks
+    )
 
 
 class BenchmarkList(BankView):
@@ -246,7 +257,9 @@ class BenchmarkList(BankView):
             if problem.field == "placement" and any(f"'{prefix}" in problem.detail for prefix in USERS):
                 raise invalid("placement", "your own program runs only from the command line") from problem
             raise
-        benchmark = summary(await queue_benchmark(body, actor_of(request)))
+        row, warning = await queue_with_warning(body, actor_of(request))
+        benchmark = summary(row)
+        benchmark.warning = warning or msgspec.UNSET
         if body.get("workload") is not None:
             benchmark.ignored = (await asyncio.to_thread(parse_workload, body["workload"])).ignored
         return benchmark
@@ -289,6 +302,7 @@ class BenchmarkHtml(BankView):
         """A self-contained HTML file with results, tables and charts. Most of its 5 MB is Plotly."""
         row = await _find_run_with_result(benchmark)
         run_facts = {
+            **row.result.get("about", {}),
             "began": row.created.isoformat(timespec="seconds"),
             "commit": row.commit,
             "machine": row.machine,

@@ -18,13 +18,17 @@ class Benchmark(Run):
     """The version of the code that was measured."""
     machine = models.JSONField(default=dict)
     course = models.JSONField(default=list)
-    """The measurements over time. Each is [elapsed seconds, operations per second, p50 ms, p99 ms]."""
+    """The measurements over time. Each is [elapsed seconds, successes per second, p50 ms, p99 ms]."""
+    aborts = models.JSONField(null=True)
+    """The aborts per second of each measurement. Null up to release 0.8, whose rates include aborts."""
+    marks = models.JSONField(null=True)
+    """What happened to the live bank meanwhile (:class:`.schemas.BenchmarkMark`). Null up to release 0.8."""
 
 
 records: Final = Records(
     Benchmark,
     "benchmark",
     kept_max=500,
-    deferred=("course", "result"),
+    deferred=("course", "aborts", "marks", "result"),
     figures={"tps": "result__throughput_tps", "p99_ms": "result__latency_ms__p99"},
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import secrets
 from collections.abc import Collection, Sequence
 from typing import Any, Final
 
@@ -14,18 +15,20 @@ from django.views.decorators.http import require_http_methods, require_POST, req
 from msgspec.structs import asdict
 
 from bankweb import store
-from bankweb.benchmarks import api, replays
+from bankweb.benchmarks import api, comparison, outlook, replays
+from bankweb.benchmarks.comparison import PERCENTILES
 from bankweb.benchmarks.forms import BenchmarkForm
 from bankweb.benchmarks.models import Benchmark, records
-from bankweb.benchmarks.plan import preview_run
+from bankweb.benchmarks.plan import Plan, preview_run
 from bankweb.benchmarks.progress import describe_progress, fraction_completed
 from bankweb.benchmarks.service import SHOWN, shell_command
 from bankweb.benchmarks.service import benchmarks as service
 from bankweb.benchmarks.uploads import File, file_of_form, file_with_unknown_columns
+from bankweb.benchmarks.wording import setting, with_field_names
 from bankweb.identity.action_log import actor_of
 from bankweb.rest.problems import Problem
 from bankweb.rest.snippets import post_snippets
-from bankweb.runs.records import FINAL_STATUSES
+from bankweb.runs.records import DONE, FINAL_STATUSES
 from consensus.benchmark.engines import PAXOS, TITLES
 from consensus.benchmark.epochs import payoff, report
 from consensus.benchmark.explain import (
@@ -33,10 +36,10 @@ from consensus.benchmark.explain import (
     explain_result,
     explain_unfinished_run,
     format_latency,
-    number,
+    percent,
 )
 from consensus.benchmark.options import build_options
-from consensus.benchmark.parameters import BY_NAME, LABELS, format_value, label
+from consensus.benchmark.parameters import BY_NAME, format_value
 
 RUNS_LISTED_MAX: Final = 100
 COMPARED_MAX: Final = 8
@@ -49,6 +52,11 @@ MEASUREMENTS_LISTED_MAX: Final = 100
 DEFAULT_PRESET: Final = "default"
 FIRST_PAIR: Final = tuple({"duration": 5, "cross_shard": share, "bank": "private"} for share in (0, 100))
 """The runs that the empty list offers."""
+BEFORE_AND_AFTER: Final = {"preset": "communities", "bank": SHOWN, "amount": 1, "duration": 10, "warmup": 3}
+"""With amounts of 1 and new transfers each time, few abort even where accounts hold 10. In the warm-up,
+clients learn where accounts have moved."""
+MEASURED: Final = {"before": "communities, before Redistribute", "after": "communities, after Redistribute"}
+"""The names of those runs."""
 PLOTLY_CSP: Final = {"style-src": "'self' 'unsafe-inline'", "img-src": "'self' data: blob:"}
 """Content-Security-Policy rules for Plotly, which creates style elements and exports PNG files as blobs."""
 TIME_CHARTS: Final = (
@@ -60,7 +68,6 @@ EPOCH_CHARTS: Final = (
     ("imbalance", "Busiest cluster above the mean, %", "Load imbalance"),
 )
 """Each chart has a name in ``benchmark.js``, a heading and a label."""
-PERCENTILES: Final = (("p50", "Median wait, p50"), ("p99", "Long wait, p99"))
 KINDS: Final = (
     ("all", "all"),
     ("intra", "within a cluster"),
@@ -82,6 +89,8 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
     """
     if "pair" in request.POST:
         return await _start_pair(request)
+    if request.POST.get("measure") in MEASURED:
+        return await _measure_around_redistribution(request, request.POST["measure"])
     form = BenchmarkForm(initial={"preset": DEFAULT_PRESET, "bank": "private"})
     plan = preview_run({"preset": DEFAULT_PRESET})
     file = None
@@ -102,6 +111,9 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
                 return await _start_runs(request, form, file)
             except Problem as problem:
                 _add_error(form, problem)
+        if form.filled_in_values.get("bank") == SHOWN and not form.errors:
+            given = form.filled_in_values
+            plan = await outlook.on_live_bank(plan, file.body(given) if file else given | {"replay": ""})
     form.set_placeholders(plan)
     form.focus_first_error()
     if request.method == "POST" and request.headers.get("HX-Request"):
@@ -144,7 +156,8 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
     ticked, newest = [row["id"] for row in compared], list(rates)[: len(TINTS)]
     order = newest if set(ticked) <= set(newest) else ticked
     tints = {run: TINTS[order.index(run) % len(TINTS)] for run in ticked}
-    loads = {row["id"]: _load_of(row["result"]) for row in compared}
+    runs = [comparison.Run(row) for row in compared]
+    loads = {run.id: _load_of(run) for run in runs}
     # A much faster run is left off the scale, so that it does not shrink the compared ones.
     compared_rates = [row["throughput_tps"] for row in compared]
     reach = SCALE_FACTOR_MAX * max(compared_rates or rates.values(), default=0)
@@ -157,10 +170,12 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
                 **row,
                 "tint": tints.get(row["id"]),
                 "load": loads.get(row["id"]),
+                "where": "no bank" if row["parameters"].get("dry_run") else comparison.bank_name(row["bank"]),
                 "percent": round(100 * rates.get(row["id"], 0) / highest_rate),
             }
             for row in rows
         ],
+        "before": _newest_before(rows),
         "unfinished": any(row["status"] not in FINAL_STATUSES for row in rows),
         "compared": [{**row, "tint": tints[row["id"]]} for row in compared],
         "curves": [
@@ -170,13 +185,9 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
         ],
         "awaited": awaited,
         "left_out": max(0, len(ids) - COMPARED_MAX),
-        "differing": [
-            (words, [format_latency(row["result"]["latency_ms"][name]) for row in compared])
-            for name, words in PERCENTILES
-        ]
-        + differing_parameters(compared),
-        "finding": comparison_sentence(compared).rsplit(":", 1)[0],
-        "paced": " ".join(filter(None, map(pace_sentence, compared))),
+        "figure_rows": comparison.figure_rows(runs),
+        "setting_rows": comparison.setting_rows(runs),
+        "finding": comparison.finding(runs),
     }
 
 
@@ -216,15 +227,40 @@ async def _uploaded_file(request: HttpRequest, form: BenchmarkForm) -> File | No
 
 def _add_error(form: BenchmarkForm, problem: Problem) -> None:
     field = problem.field if problem.field in form.fields else None
-    form.add_error(field, problem.detail.removeprefix(f"{field}: "))
+    form.add_error(field, with_field_names(problem.detail.removeprefix(f"{field}: ")))
 
 
 async def _start_runs(request: HttpRequest, form: BenchmarkForm, file: File | None) -> HttpResponse:
     bodies = form.bodies(file.body(form.filled_in_values) if file else None)
     for body in bodies:
         await asyncio.to_thread(api.validate_request, body)  # validate all before queuing any
-    rows = [await api.queue_benchmark(body, actor_of(request)) for body in bodies]
-    return _show_compared(rows) if form.cleaned_data["compare"] else redirect("benchmark", rows[-1].pk)
+    rows = [await _queue(request, body) for body in bodies]
+    if form.cleaned_data["compare"]:
+        return _show_compared([row.pk for row in rows])
+    return redirect("benchmark", rows[-1].pk)
+
+
+async def _queue(request: HttpRequest, body: dict[str, Any]) -> Benchmark:
+    row, warning = await api.queue_with_warning(body, actor_of(request))
+    if warning:
+        messages.warning(request, with_field_names(warning))
+    return row
+
+
+async def _measure_around_redistribution(request: HttpRequest, when: str) -> HttpResponse:
+    before = _newest_before([asdict(api.summary(row)) for row in await records.newest(RUNS_LISTED_MAX)])
+    body = {**BEFORE_AND_AFTER, "name": MEASURED[when], "transfer_seed": 2 + secrets.randbelow(10**6)}
+    try:
+        row = await _queue(request, body)
+    except Problem as problem:
+        messages.error(request, problem.detail)
+        return redirect("benchmarks")
+    return _show_compared([before, row.pk] if before and when == "after" else [row.pk])
+
+
+def _newest_before(rows: Sequence[dict[str, Any]]) -> int | None:
+    measured = (row for row in rows if row["name"] == MEASURED["before"] and row["status"] == DONE)
+    return next((row["id"] for row in measured), None)
 
 
 async def _start_pair(request: HttpRequest) -> HttpResponse:
@@ -233,11 +269,11 @@ async def _start_pair(request: HttpRequest) -> HttpResponse:
     except Problem as problem:
         messages.error(request, problem.detail)
         return redirect("benchmarks")
-    return _show_compared(rows)
+    return _show_compared([row.pk for row in rows])
 
 
-def _show_compared(rows: Sequence[Benchmark]) -> HttpResponse:
-    return redirect(f"{reverse('benchmarks')}?{'&'.join(f'run={row.pk}' for row in rows)}")
+def _show_compared(ids: Sequence[int]) -> HttpResponse:
+    return redirect(f"{reverse('benchmarks')}?{'&'.join(f'run={run}' for run in ids)}")
 
 
 async def _counterpart_id(row: dict[str, Any]) -> int | None:
@@ -263,15 +299,23 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
     fraction_done = fraction_completed(progress, load_options)
     latencies_ms = (row["result"] or {}).get("latency_ms", {})
     stride = len(measurements) // MEASUREMENTS_LISTED_MAX + 1
+    aborts = row["aborts"] or [None] * len(measurements)
+    figures = Figures(row["result"] or {})
     context = {
         "row": row,
         "heading": plain_name(row),
         "over": row["status"] in FINAL_STATUSES,
         "on_show": row["bank"] == SHOWN,
         "percent": None if fraction_done is None else round(100 * fraction_done),
-        "load": None if parameters.get("replay") else preview_run(parameters),
+        "load": _load_as_run(row),
+        "has_old_course": row["aborts"] is None and bool(measurements) and not parameters.get("epochs"),
+        "nothing_succeeded": bool(row["result"]) and figures.nothing_succeeded,
+        "aborted": percent(figures.abort_share) if figures.aborted else "",
+        "version": _version_of(row),
         "now": describe_progress(progress, measurements, parameters.get("engine", PAXOS)),
-        "measurements": measurements[::stride],
+        "measurements": [(*point, aborted) for point, aborted in zip(measurements, aborts, strict=True)][
+            ::stride
+        ],
         "epochs": report.table(epochs) if (epochs := (row["result"] or progress).get("epochs")) else None,
         "charts": EPOCH_CHARTS if parameters.get("epochs") else TIME_CHARTS,
         "beside": await _counterpart_id(row),
@@ -285,6 +329,21 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
     }
     template = "partials/benchmark_state.html" if request.headers.get("HX-Request") else "benchmark.html"
     return render(request, template, context)
+
+
+def _load_as_run(row: dict[str, Any]) -> Plan | None:
+    if row["parameters"].get("replay"):
+        return None
+    across_pct = (row["result"] or {}).get("cross_shard_pct")
+    plan = preview_run(row["parameters"], across_pct)
+    # On the live bank, the placement decides how many transfers cross.
+    return plan._replace(shares=()) if across_pct is None and row["bank"] == SHOWN else plan
+
+
+def _version_of(row: dict[str, Any]) -> str:
+    """The release, and in a checkout the commit."""
+    release = (row["result"] or {}).get("about", {}).get("version")
+    return ", commit ".join(filter(None, (release, row["commit"])))
 
 
 def _metrics_by_kind(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]:
@@ -303,7 +362,7 @@ def _metrics_by_kind(result: dict[str, Any]) -> list[tuple[str, dict[str, Any]]]
 def _explain_outcome(row: dict[str, Any]) -> list[str]:
     """Sentences that explain a run's result, or why it has none. The list is empty until the run is over."""
     if row["result"]:
-        return explain_result(row["result"])
+        return list(map(with_field_names, explain_result(row["result"])))
     return [explain_unfinished_run(row["status"], row["progress"])] if row["status"] in FINAL_STATUSES else []
 
 
@@ -321,7 +380,7 @@ async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
     try:
         row = await records.find(benchmark)
         body = {**row.parameters, "bank": row.bank, "name": row.name}
-        new_row = await api.queue_benchmark(body, actor_of(request))
+        new_row = await _queue(request, body)
         return redirect("benchmark", new_row.pk)
     except Problem as problem:
         messages.error(request, problem.detail)
@@ -334,26 +393,13 @@ async def compare(request: HttpRequest) -> HttpResponse:
     return redirect(f"{reverse('benchmarks')}?{request.GET.urlencode()}".removesuffix("?"))
 
 
-NOISE_FACTOR: Final = 1.05
-"""Throughputs within this factor count as equal, because repeated runs vary that much."""
-
-
-def _setting(words: str, value: str) -> str:
-    """A parameter's label and value as a phrase: "10 % reads", "7 clients", "initial balance 100"."""
-    what, _, unit = (words[0].lower() + words[1:]).partition(", ")
-    if not value[0].isdigit():
-        return f"{what}: {value}"
-    is_count = what.endswith("s") and " " not in what
-    return " ".join(filter(None, (value, unit, what) if unit or is_count else (what, value)))
-
-
 def plain_name(row: dict[str, Any]) -> str:
     """A run's name. In one that the site made up, the settings are written as the form labels them."""
     name, parameters = str(row["name"]), row["parameters"]
     if name != api.name_of({}, parameters):
         return name
     phrases = {
-        f"{key.replace('_', ' ')} {value:g}": _setting(BY_NAME[key].label, format_value(key, value))
+        f"{key.replace('_', ' ')} {value:g}": setting(BY_NAME[key].label, format_value(key, value))
         for key, value in parameters.items()
         if key in BY_NAME and BY_NAME[key].is_number
     }
@@ -387,67 +433,15 @@ def _short_title(row: dict[str, Any]) -> str:
     return whole if len(whole) <= SHORT_TITLE_MAX else f"Run {row['id']}"
 
 
-def differing_parameters(rows: Sequence[dict[str, Any]]) -> list[tuple[str, list[str]]]:
-    """Parameters in which the runs differ: the label of each, and its value for every run."""
-    parameters_per_run = [row["result"]["parameters"] for row in rows]
-    names = {name for parameters in parameters_per_run for name in parameters}
-    # Names listed in LABELS come first, in its order; the others follow alphabetically.
-    ordered_names = [*(name for name in LABELS if name in names), *sorted(names - LABELS.keys())]
-    values_by_name = {
-        name: [parameters.get(name) for parameters in parameters_per_run] for name in ordered_names
-    }
-    return [
-        (label(name), [format_value(name, value) for value in values])
-        for name, values in values_by_name.items()
-        if any(value != values[0] for value in values)
-    ]
-
-
-def comparison_sentence(rows: Sequence[dict[str, Any]]) -> str:
-    """A sentence that compares the highest throughput with the lowest; empty for a single run."""
-    runs_by_throughput = sorted(rows, key=lambda row: float(row["result"]["throughput_tps"]))
-    if len(runs_by_throughput) < 2:
-        return ""
-    slowest, fastest = runs_by_throughput[0], runs_by_throughput[-1]
-    lowest_tps, highest_tps = (float(row["result"]["throughput_tps"]) for row in (slowest, fastest))
-    if highest_tps <= lowest_tps * NOISE_FACTOR:
-        return f"All did about {number(highest_tps)} operations a second."
-    if not lowest_tps:
-        return f"Run {fastest['id']} did most: {number(highest_tps)} operations a second."
-    of_fastest, of_slowest = _sole_difference(fastest, slowest)
-    first, second = (
-        (f"With{of_fastest.removeprefix(' with')}, it", of_slowest.lstrip())
-        if of_fastest
-        else (f"Run {fastest['id']}", f"run {slowest['id']}")
-    )
-    return (
-        f"{first} was {highest_tps / lowest_tps:.1f} times as fast as {second}: "
-        f"{number(highest_tps)} operations a second against {number(lowest_tps)}."
-    )
-
-
-def _load_of(result: dict[str, Any]) -> str:
-    """What most decides a run's rate: its clients, and the share of its transfers that crossed clusters."""
-    clients, share = Figures(result).clients, result.get("cross_shard_pct")
+def _load_of(run: comparison.Run) -> str:
+    """What most decides a run's rate: its clients, and the shares of transfers that crossed and aborted."""
+    figures = run.figures
+    result, clients = figures.result, figures.clients
     parts = [f"{clients:,} client{'s' * (clients != 1)}"] if clients else []
     if "epochs" in result:
         parts.insert(0, payoff.name_of(result["parameters"]["placement"], result["parameters"]["newcomers"]))
-    return ", ".join(parts if share is None else [*parts, f"{share:.0f} % of transfers cross"])
-
-
-def pace_sentence(row: dict[str, Any]) -> str:
-    """A run at a fixed rate shows that rate, or else a queue. Empty for any other run."""
-    run = Figures(row["result"])
-    rate = number(run.requested_rate)
-    if run.fell_behind:
-        return f"Run {row['id']} fell behind its {rate} a second, so its waits include the time queued."
-    return f"Run {row['id']} was limited to {rate}." if run.requested_rate else ""
-
-
-def _sole_difference(first: dict[str, Any], second: dict[str, Any]) -> list[str]:
-    """For each run " with 10 % across clusters", or "" unless they differ in exactly one parameter."""
-    differences = differing_parameters([first, second])
-    if len(differences) != 1:
-        return ["", ""]
-    [(words, values)] = differences
-    return [f" with {_setting(words, value)}" for value in values]
+    if result.get("cross_shard_pct") is not None:
+        parts.append(f"{run.across_pct:.0f} % of transfers cross")
+    if figures.aborted:
+        parts.append(f"{percent(figures.abort_share)} aborted")
+    return ", ".join(parts)

@@ -6,9 +6,11 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from msgspec.structs import replace
+
 from consensus.benchmark.distribution import ZIPF
-from consensus.benchmark.explain import describe_load, seconds
-from consensus.benchmark.options import SWEEP_SHARES, BenchOptions, build_options
+from consensus.benchmark.explain import COMMUNITIES, describe_load, seconds
+from consensus.benchmark.options import DEFAULT_BANK_SIZES, SWEEP_SHARES, BenchOptions, build_options
 from consensus.benchmark.parameters import PARAMETERS, TRANSFERS, Parameter
 from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD
 
@@ -24,6 +26,17 @@ class Share(NamedTuple):
     percent: float
 
 
+class Offer(NamedTuple):
+    """A button that fills in some fields of the form."""
+
+    words: str
+    values: dict[str, str]
+
+    @property
+    def as_json(self) -> str:
+        return json.dumps(self.values)
+
+
 class Plan(NamedTuple):
     """The preview of a run."""
 
@@ -32,19 +45,26 @@ class Plan(NamedTuple):
     """The placeholder of each form field, by name: the value that applies if the field stays empty."""
     shares: tuple[Share, ...] = ()
     """The mix of a load of transfers and reads. ``words`` then leaves it out."""
+    warning: str = ""
+    offers: tuple[Offer, ...] = ()
 
     @property
     def as_json(self) -> str:
         return json.dumps(self.values)
 
 
-def preview_run(given: Mapping[str, Any]) -> Plan:
+def preview_run(given: Mapping[str, Any], across_pct: float | None = None) -> Plan:
     """The preview for the parameters in ``given``.
 
     The other parameters get their values from the preset or the defaults, as in ``manage.py bench``.
+    ``across_pct`` is the share of the transfers that cross clusters; by default, that on a private bank.
     """
     load = build_options(given)
-    shares = shares_of(load) if load.mix == TRANSFERS else ()
+    if across_pct is None:
+        # Communities are scattered at random, whatever share is asked for.
+        clusters = given.get("clusters") or DEFAULT_BANK_SIZES["clusters"]
+        across_pct = 100 - 100 / clusters if load.population == COMMUNITIES else load.cross_pct
+    shares = shares_of(replace(load, cross_pct=across_pct)) if load.mix == TRANSFERS else ()
     description = describe_load(load, with_mix=not shares)
     if given.get("sweep"):
         description += f" Then the same at {len(SWEEP_SHARES)} rising rates, {seconds(load.duration_s)} each."
@@ -74,6 +94,8 @@ def _placeholders(load: BenchOptions) -> dict[str, str]:
     }
     if load.transactions:
         placeholders["duration"] = "until they end"
+    if load.population == COMMUNITIES:
+        placeholders["cross_shard"] = "by the placement"
     if load.distribution != ZIPF:
         placeholders["skewness"] = "with zipf only"
     if load.mix not in (TRANSFERS, CONFIGURABLE_WORKLOAD):

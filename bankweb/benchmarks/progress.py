@@ -48,6 +48,6 @@ def describe_progress(
         return f"{text}."
     _elapsed_s, measured_rate, p50_ms, p99_ms = measurements[-1]
     return (
-        f"{text}; now {number(measured_rate or 0)} a second, p50 {format_latency(p50_ms)}, "
+        f"{text}; now {number(measured_rate or 0)} succeed a second, p50 {format_latency(p50_ms)}, "
         f"p99 {format_latency(p99_ms)}."
     )

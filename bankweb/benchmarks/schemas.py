@@ -20,6 +20,13 @@ Bank = Literal["private", "shown"]
 """``private`` is a bank that is started for the run; ``shown`` is the live bank that the site shows."""
 RequestedBank = Literal["private", "live", "shown"]
 """Requests may call the live bank by either name. Responses say ``shown``."""
+MarkKind = Literal["fault", "recovery", "election", "redistribution"]
+
+
+class BenchmarkMark(Body):
+    seconds: Annotated[float, about("On the time axis of `course`. What happened before it is at 0.")]
+    kind: MarkKind
+    text: str
 
 
 class Benchmark(Body, kw_only=True):
@@ -38,8 +45,9 @@ class Benchmark(Body, kw_only=True):
     progress: Annotated[
         Document,
         about(
-            "The latest progress report. `seconds` is the elapsed time. `ended`, `succeeded` and `aborted` "
-            "count operations, and `of` is their planned number. `p50_ms` and `p99_ms` are the latencies so "
+            "The latest progress report. `seconds` have elapsed since the UNIX time `began`. "
+            "`ended`, `succeeded` and `aborted` count operations, and `of` is their planned number. "
+            "`p50_ms` and `p99_ms` are the latencies so "
             "far; `recent_p50_ms` and `recent_p99_ms` are those since the previous report. "
             "A replay in epochs adds the `epochs` so far, and its `baselines`."
         ),
@@ -50,14 +58,29 @@ class Benchmark(Body, kw_only=True):
         Annotated[list[str], about("In the answer to a POST: the properties of `workload` without effect.")]
         | msgspec.UnsetType
     ) = msgspec.UNSET
+    warning: (
+        Annotated[str, about("In the answer to a POST: the live bank lacks the money for many transfers.")]
+        | msgspec.UnsetType
+    ) = msgspec.UNSET
 
 
 class BenchmarkDetail(Benchmark):
     course: Annotated[
         list[list[float | None]],
-        about("A measurement for each half second: [seconds, operations per second, p50 ms, p99 ms]."),
+        about("A measurement for each half second: [seconds, successes per second, p50 ms, p99 ms]."),
     ]
     result: Annotated[Document | None, about("The output of `bench --json`.")]
+    aborts: Annotated[
+        list[float] | None,
+        about(
+            "The aborts per second of each measurement in `course`. Null for a run that release 0.8 or an "
+            "earlier one has stored: its `course` counts every operation that ended."
+        ),
+    ] = None
+    marks: Annotated[
+        list[BenchmarkMark] | None,
+        about("The first 200 faults, elections and redistributions of the live bank."),
+    ] = None
 
 
 class BenchmarkPage(Page[Benchmark]): ...

@@ -16,6 +16,10 @@ from django.dispatch import Signal
 from django.urls import reverse
 
 from bankweb.benchmarks import replays
+from bankweb.benchmarks.course import INTERVAL_MIN_S as INTERVAL_MIN_S  # "X as X" re-exports X
+from bankweb.benchmarks.course import MEASUREMENTS_MAX as MEASUREMENTS_MAX
+from bankweb.benchmarks.course import Course
+from bankweb.benchmarks.marks import Marker
 from bankweb.benchmarks.models import Benchmark, records
 from bankweb.orchestration.experiments import BENCHMARK, Experiment
 from bankweb.orchestration.node_connections import connections
@@ -26,10 +30,6 @@ from consensus.benchmark import machine
 from consensus.benchmark.parameters import BANK, PARAMETERS
 from consensus.project import shell_word
 
-MEASUREMENTS_MAX: Final = 2_000
-"""The number of earlier measurements that a run keeps when a new one is added."""
-INTERVAL_MIN_S: Final = 0.3
-"""The shortest time between two progress reports from which a rate is computed."""
 SHOWN: Final = "shown"
 PRIVATE: Final = "private"
 
@@ -43,12 +43,12 @@ class Benchmarks(Processes[Benchmark]):
 
     def __init__(self) -> None:
         super().__init__(records)
-        self._previous_progress: dict[str, Any] = {}
-        self._step_offset_s = 0.0
-        """The total duration of the finished steps of a sweep, which runs one step for each rate."""
+        self._course: Course | None = None
+        self._marker: Marker | None = None
 
     async def begin(self, parameters: dict[str, Any], name: str, bank: str, actor: str) -> Benchmark:
         row = Benchmark(actor=actor, name=name, bank=bank, parameters=parameters, machine=machine.facts())
+        row.aborts, row.marks = [], []
         row.commit = await asyncio.to_thread(machine.commit)
         return await self.queue(row)
 
@@ -71,16 +71,25 @@ class Benchmarks(Processes[Benchmark]):
                     raise Problem("conflict", refusal)
 
     def on_start(self, row: Benchmark) -> None:
-        self._previous_progress = {"seconds": 0.0, "ended": 0}  # "ended" counts the finished operations
-        self._step_offset_s = 0.0
+        self._stop_marking()  # of a run whose process could not be started
+        self._course = Course(row)
+        # The time of a replay in epochs stands still between them, and it moves accounts by itself.
+        if row.bank == SHOWN and not places_accounts(row):
+            self._marker = Marker(self._course)
+            connections().listeners.append(self._marker)
         replays.record_path(row.pk).unlink(missing_ok=True)  # of a run in a database that was lost
         connections().on_event({"k": "bench.phase", "n": 0, "phase": "begin", "name": row.name})
 
+    def _stop_marking(self) -> None:
+        if self._marker in connections().listeners:
+            connections().listeners.remove(self._marker)
+
     def on_end(self, row: Benchmark) -> None:
+        self._stop_marking()
         connections().on_event({"k": "bench.phase", "n": 0, "phase": "end", "name": row.name})
 
     def extra_fields(self, row: Benchmark) -> dict[str, Any]:
-        return {"course": row.course}
+        return {"course": row.course, "aborts": row.aborts, "marks": row.marks}
 
     async def failure_of(self, row: Benchmark, result: dict[str, Any], status: int) -> str:
         if status == 0:
@@ -90,21 +99,9 @@ class Benchmarks(Processes[Benchmark]):
         return ", and ".join(found) or f"it ended with status {status}"
 
     def on_progress(self, row: Benchmark, line: dict[str, Any]) -> None:
-        progress = line["progress"]
-        previous_progress = self._previous_progress
-        if progress["seconds"] < previous_progress["seconds"]:
-            # A new step of a sweep has begun, and its time and counts start again from 0.
-            self._step_offset_s += previous_progress["seconds"]
-            previous_progress = {"seconds": 0.0, "ended": 0}
-        interval_s = progress["seconds"] - previous_progress["seconds"]
-        row.progress = progress
-        if interval_s < INTERVAL_MIN_S and previous_progress["seconds"]:
-            return  # this report is too close to the previous one to compute a rate
-        rate = (progress["ended"] - previous_progress["ended"]) / interval_s if interval_s > 0 else 0.0
-        self._previous_progress = progress
-        elapsed_s = round(self._step_offset_s + progress["seconds"], 2)
-        measurement = [elapsed_s, round(rate, 1), progress["recent_p50_ms"], progress["recent_p99_ms"]]
-        row.course = [*row.course[-MEASUREMENTS_MAX:], measurement]
+        assert self._course is not None
+        row.progress = line["progress"]
+        self._course.add(row.progress)
 
 
 def places_accounts(row: Benchmark) -> bool:

@@ -14,17 +14,18 @@ from typing import Any, ClassVar, Final
 
 from bankweb.benchmarks import replays
 from bankweb.benchmarks.api import merge_parameters
-from bankweb.benchmarks.plan import Plan, preview_run
+from bankweb.benchmarks.plan import Offer, Plan, preview_run
 from bankweb.rest.problems import Problem
 from consensus.benchmark.explain import number
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.options import build_options
-from consensus.benchmark.parameters import FILE
+from consensus.benchmark.parameters import FILE, REPLAY_SPEED_MAX
 from consensus.benchmark.parameters import site_parameter_names as parameter_names
 from consensus.benchmark.replay.length import REPLAY_TARGET_S, format_duration
 from consensus.benchmark.ycsb_file import PropertyFile, is_workload, parse_workload
 
 NAME_MAX: Final = 100
+SHORT_RUN_S: Final = 60.0
 COLUMNS: Final = {"from": "Who pays", "to": "Who is paid", "amount": "How much", "time": "When"}
 """The four fields of a transfer, each with the label of the drop-down that selects its CSV column."""
 SET_BY_FILE: Final = ("preset", "rate", "duration", "mix", "read_only", "cross_shard")
@@ -125,7 +126,7 @@ class TransferFile:
         # ``trace.accounts`` is 0 for a file in the project's own format, which keeps its original speed.
         if self.trace is None or not self.trace.accounts or self.trace.length_s < replays.RUN_MAX_S:
             return 1
-        return int(10 ** math.ceil(math.log10(self.trace.length_s / REPLAY_TARGET_S)))
+        return _speed_for(self.trace.length_s, REPLAY_TARGET_S)
 
     @property
     def needs_preview(self) -> bool:
@@ -173,15 +174,21 @@ class TransferFile:
                 values,
             )
         speed = float(given.get("speed") or self.speed)
-        length_text = format_duration(self.trace.length_s)
+        length_s = self.trace.length_s
         description = (
-            f"The {self.trace.transfers:,} transfers of {self.name} at their own times: {length_text}"
+            f"The {self.trace.transfers:,} transfers of {self.name} at their own times: "
+            f"{format_duration(length_s)} in the file, so at speed {number(speed)} "
+            f"the run takes {format_duration(length_s / speed)}."
         )
-        if speed != 1:
-            description += (
-                f" in the file, {format_duration(self.trace.length_s / speed)} at speed {number(speed)}"
-            )
-        return Plan(f"{description}.", values)
+        if length_s / speed <= SHORT_RUN_S:
+            return Plan(description, values)
+        faster = min(_speed_for(length_s, SHORT_RUN_S), int(REPLAY_SPEED_MAX))
+        offer = Offer(f"Replay it in {format_duration(length_s / faster)}", {"speed": f"{faster}"})
+        return Plan(description, values, offers=(offer,))
+
+
+def _speed_for(length_s: float, target_s: float) -> int:
+    return int(10 ** math.ceil(math.log10(length_s / target_s)))
 
 
 File = WorkloadFile | TransferFile

@@ -32,7 +32,8 @@ def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
         ("explanation", str(number), sentence)
         for number, sentence in enumerate(result.get("explanation", ()), 1)
     ]
-    table += [("aborted", reason, count) for reason, count in sorted(result["aborted"].items())]
+    for outcome in ("aborted", "refused"):
+        table += [(outcome, reason, count) for reason, count in sorted(result.get(outcome, {}).items())]
     table += [("latency_ms", name, value) for name, value in result["latency_ms"].items()]
     # Each kind of operation, such as reads, gets a section. Results of older releases have no "by_operation".
     metrics_by_kind = {**result["by_kind"], **result.get("by_operation", {})}

@@ -33,7 +33,7 @@
   function timeline() {
     const bin = result.timeline.bin_ms;
     const succeeded = result.timeline.succeeded.slice(0, Math.max(1, Math.floor(result.duration_s * 1000 / bin)));
-    return [[lines(succeeded.map((_, i) => (i * bin) / 1000), succeeded.map((n) => (n * 1000) / bin), "per second", hues()[0],
+    return [[lines(succeeded.map((_, i) => (i * bin) / 1000), succeeded.map((n) => (n * 1000) / bin), "succeeded", hues()[0],
       { hovertemplate: "%{x:.1f} s: %{y:.0f}/s" })], layout("Operations per second over time", { title: { text: "seconds" } },
       { title: { text: "operations per second" } })];
   }

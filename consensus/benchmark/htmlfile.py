@@ -31,7 +31,7 @@ def write_html(path: str, result: dict[str, Any], title: str) -> None:
 
 
 def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None) -> str:
-    """``about`` has the keys ``began``, ``commit`` and ``machine``; by default it is the result's."""
+    """``about`` has the keys ``began``, ``version``, ``commit`` and ``machine``; by default the result's."""
     about = result.get("about", {}) if about is None else about
     by_kind = {"all": result, **result["by_kind"], **result.get("by_operation", {})}
     return templates.render(
@@ -44,7 +44,7 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
         epochs=report.table(result["epochs"]) if "epochs" in result else None,
         latencies=LATENCIES,
         timeline=_timeline(result),
-        facts={"began": about.get("began"), "version": about.get("commit"), **about.get("machine", {})},
+        facts={name: about.get(name) for name in ("began", "version", "commit")} | about.get("machine", {}),
         parameters=[(label(name), format_value(name, value)) for name, value in result["parameters"].items()],
         # Escape "<" so that nothing in the JSON can close the script element.
         result_json=json.dumps(result, ensure_ascii=False).replace("<", "\\u003c"),

@@ -36,6 +36,7 @@ TYPED_FIELDS = {
     "Greatest amount": ("amount", 5),
     "Warm-up, seconds": ("warmup", 0.0),
     "Seed": ("seed", 9),
+    "Seed of the transfers": ("transfer_seed", 4),
     "Clusters": ("clusters", 2),
     "Nodes in each": ("nodes", 1),
     "Accounts": ("accounts", 60),
@@ -127,7 +128,7 @@ def test_every_form_field_reaches_the_run_and_results_can_be_downloaded(visit: V
     json_bytes = download_bytes(page, file, page.get_by_role("link", name="JSON"))
     assert json.loads(json_bytes)["parameters"]["seed"] == 9
     assert b"every field" in download_bytes(page, file, page.get_by_role("link", name="Report (HTML)"))
-    for name, label, line_count in (("rate", "Operations per second", 1), ("latency", "Latency", 2)):
+    for name, label, line_count in (("rate", "Operations per second", 2), ("latency", "Latency", 2)):
         png_bytes = download_bytes(page, file, page.get_by_role("button", name=f"{label} as a PNG"))
         assert png_bytes.startswith(b"\x89PNG")
         chart = page.locator(f"[data-course={name}]")

@@ -48,7 +48,7 @@ def test_benchmark_is_started_watched_downloaded_and_cancelled(visit: Visit, axe
     chart = page.get_by_role("img", name=re.compile("^Operations per second"))
     chart.focus()
     page.keyboard.press("End")
-    expect(chart).to_have_attribute("aria-label", re.compile(r"at [\d.]+ s: per second [\d,]+\."))
+    expect(chart).to_have_attribute("aria-label", re.compile(r"at [\d.]+ s: succeeded [\d,]+, aborted \d+\."))
     page.get_by_text("The same as a table").click()
     expect(page.locator("[data-course-rows] tr").first).to_be_visible()
     with page.expect_download() as png_download:

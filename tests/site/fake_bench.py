@@ -81,6 +81,7 @@ class FakeBench:
                 "linearizable",
                 command.kind,
                 "committed" if command.kind == "transfer" else "ok",
+                balance=8 if command.kind == "read" else None,
                 latency_ms=2.0,
                 answered=True,
                 accounts=command.accounts,

@@ -92,7 +92,8 @@ def test_placeholders_show_the_values_that_run(preset: str) -> None:
     assert transactions == (f"{load.transactions}" if load.transactions else "as many as come")
     assert rate == (f"{load.rate:g}" if load.rate else "as fast as it goes")
     assert fields["clients"]["placeholder"] == f"{load.clients}"
-    assert fields["cross_shard"]["placeholder"] == f"{load.cross_pct:g}"
+    across = "by the placement" if preset == "communities" else f"{load.cross_pct:g}"
+    assert fields["cross_shard"]["placeholder"] == across
     assert fields["mix"]["first_option"].endswith(f": {load.mix}")
     derived_values = {"accounts": accounts_of(options), "amount": load.amount_max, "seed": load.seed}
     for name in ("clusters", "nodes", "accounts", "balance", "amount", "seed"):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -18,7 +19,9 @@ def make_run(
 ) -> dict[str, Any]:
     latency = {"p50": 1.0, "p99": 2.0}
     result = {"throughput_tps": tps, "latency_ms": latency, "parameters": {"engine": engine, **parameters}}
-    return {"id": number, "name": name, "parameters": {"engine": engine}, "result": result}
+    result |= {"committed": round(10 * tps), "duration_s": 10.0}
+    row = {"id": number, "name": name, "bank": "private", "commit": "", "marks": []}
+    return row | {"parameters": {"engine": engine}, "result": result}
 
 
 def test_title_names_the_engine_unless_it_is_paxos_or_already_in_the_name() -> None:
@@ -83,14 +86,42 @@ def test_every_parameter_has_a_label() -> None:
     assert option_names | of_epochs | {*DEFAULT_BANK_SIZES, "engine", "preset"} == LABELS.keys()
 
 
-def test_differing_parameters_have_readable_labels_and_values() -> None:
-    from bankweb.benchmarks.pages import differing_parameters
+def compared(*runs: dict[str, Any]) -> list[Any]:
+    from bankweb.benchmarks.comparison import Run
 
-    runs = [
-        make_run(1, 1.0, cross_pct=20.0, rate=1_000.0, seed=1, preset=None),
+    return [Run(run) for run in runs]
+
+
+def said(*runs: dict[str, Any]) -> str:
+    from bankweb.benchmarks.comparison import finding
+
+    headline, notes = finding(compared(*runs))
+    return " | ".join((headline, *notes))
+
+
+def changed(run: dict[str, Any], **figures: Any) -> dict[str, Any]:
+    return run | {"result": run["result"] | figures}
+
+
+def with_aborts(run: dict[str, Any], percent: int) -> dict[str, Any]:
+    aborted = run["result"]["committed"] * percent // (100 - percent)
+    return changed(run, aborted={"insufficient_funds": aborted})
+
+
+def replay_of(number: int, tps: float, file: str, length_s: float = 0) -> dict[str, Any]:
+    run = changed(make_run(number, tps, replay=f"/tmp/copy-{number}"), replay={"length_s": length_s})
+    return run | {"parameters": {"replay": file}}
+
+
+def test_differing_parameters_have_readable_labels_and_values() -> None:
+    from bankweb.benchmarks.comparison import setting_rows
+
+    runs = compared(
+        make_run(1, 1.0, cross_pct=20.0, rate=1_000.0, seed=1, preset=None) | {"bank": "shown"},
         make_run(2, 1.0, "postgres", cross_pct=0.0, rate=0.0, seed=1, preset="default"),
-    ]
-    assert differing_parameters(runs) == [
+    )
+    assert setting_rows(runs) == [
+        ("Bank", ["live", "private"]),
         ("Preset", ["–", "default"]),
         ("System", ["Paxos Bank", "PostgreSQL"]),
         ("Rate per second", ["1,000", "as fast as it goes"]),
@@ -98,43 +129,71 @@ def test_differing_parameters_have_readable_labels_and_values() -> None:
     ]
 
 
+FAULT = [SimpleNamespace(kind="fault")]
+
+
 @pytest.mark.parametrize(
-    ("throughputs", "sentence"),
+    ("fast", "slow", "named"),
     [
-        ([100.0], ""),
-        ([100.0, 103.0], "All did about 103 operations a second."),
+        (make_run(1, 200, cross_pct=10.0), make_run(2, 100, cross_pct=50.0), ["10 % across", "50 % across"]),
+        (make_run(1, 200, clients=9), make_run(2, 100, clients=2, seed=5), ["9 clients", "2 clients"]),
+        (make_run(1, 200, clients=9, bulk=5), make_run(2, 100, clients=2, bulk=0), ["9 clients", "call"]),
+        (make_run(1, 200), make_run(2, 100) | {"bank": "shown"}, ["a private bank", "the live bank"]),
+        (make_run(1, 200), make_run(2, 100) | {"marks": FAULT}, ["a fault"]),
+        (make_run(1, 200), make_run(2, 100) | {"commit": "abc"}, ["commit abc"]),
+        (make_run(1, 200, rate=900.0), make_run(2, 100, rate=0.0), ["rate per second 900", "queued"]),
+        (with_aborts(make_run(1, 200, clients=9), 5), make_run(2, 100, clients=2), ["9 clients"]),
         (
-            [5_200.0, 2_600.0],
-            "Run 1 was 2.0 times as fast as run 2: 5,200 operations a second against 2,600.",
+            changed(make_run(1, 200, transfer_seed=2), cross_shard_pct=7.0),
+            changed(make_run(2, 100, transfer_seed=3), cross_shard_pct=66.0),
+            ["7 % across clusters", "66 % across clusters"],
         ),
-        ([0.0, 9.0], "Run 2 did most: 9 operations a second."),
     ],
 )
-def test_comparison_sentence_summarizes_the_throughputs(throughputs: list[float], sentence: str) -> None:
-    from bankweb.benchmarks.pages import comparison_sentence
-
-    assert (
-        comparison_sentence([make_run(number, tps) for number, tps in enumerate(throughputs, 1)]) == sentence
-    )
-
-
-def test_comparison_sentence_names_a_parameter_only_if_no_other_differs() -> None:
-    from bankweb.benchmarks.pages import comparison_sentence
-
-    slow = make_run(1, 100.0, cross_pct=50.0, clients=1)
-    assert comparison_sentence([slow, make_run(2, 200.0, cross_pct=10.0, clients=1)]).startswith(
-        "With 10 % across clusters, it was 2.0 times as fast as with 50 % across clusters:"
-    )
-    assert " with " not in comparison_sentence([slow, make_run(2, 200.0, cross_pct=10.0, clients=9)])
+def test_a_ratio_names_what_sets_the_runs_apart(fast: Any, slow: Any, named: list[str]) -> None:
+    text = said(slow, fast)
+    assert "un 1 was 2.0 times as fast as run 2" in text
+    assert [words for words in named if words not in text] == []
+    assert "seed" not in text
 
 
-@pytest.mark.parametrize(("committed", "words"), [(9_990, "limited to 1,000"), (7_000, "queued")])
-def test_a_rate_counts_as_the_limit_only_if_the_run_reached_it(committed: int, words: str) -> None:
-    from bankweb.benchmarks.pages import pace_sentence
+@pytest.mark.parametrize(
+    ("first", "second", "facts"),
+    [
+        (with_aborts(make_run(1, 890), 11), with_aborts(make_run(2, 520), 48), ["11 % in run 1", "48 %"]),
+        (with_aborts(make_run(1, 940), 6), make_run(2, 940), ["6.0 % in run 1"]),
+        (make_run(1, 3_440, rate=0.0), make_run(2, 200, rate=200.0), ["Run 2 was limited to 200"]),
+        (make_run(1, 900, mix="smallbank"), make_run(2, 200), ["smallbank in run 1", "transfers in run 2"]),
+        (make_run(1, 900, read_pct=100.0), make_run(2, 200), ["only reads in run 1"]),
+        (make_run(1, 900, population="communities"), make_run(2, 200), ["communities in run 1"]),
+        (replay_of(1, 900, "a.csv"), replay_of(2, 200, "b.csv"), ["a.csv in run 1", "b.csv in run 2"]),
+        (replay_of(1, 900, "a.csv"), replay_of(2, 200, "a.csv", length_s=10), ["Run 2 kept to the times"]),
+        (make_run(1, 900), changed(make_run(2, 0), aborted={"x": 9}), ["Nothing succeeded in run 2"]),
+        (make_run(1, 900), changed(make_run(2, 200), conserved=False), ["Run 2 failed its final check"]),
+    ],
+)
+def test_unlike_runs_get_no_ratio_but_both_rates(first: Any, second: Any, facts: list[str]) -> None:
+    from bankweb.benchmarks.comparison import figure_rows
 
-    run = make_run(1, committed / 10, rate=1_000.0)
-    run["result"] |= {"committed": committed, "duration_s": 10.0}
-    assert words in pace_sentence(run)
+    text = said(first, second)
+    assert "as fast" not in text and "All did about" not in text
+    assert [fact for fact in facts if fact not in text.partition(" | ")[0]] == []
+    assert {"Succeeded a second", "Answered a second"} <= dict(figure_rows(compared(first, second))).keys()
+
+
+def test_equal_runs_are_not_called_different() -> None:
+    assert said(make_run(1, 100)) == ""
+    assert said(make_run(1, 100), make_run(2, 103)) == "All did about 103 operations a second"
+    for runs in (
+        (make_run(1, 150, seed=1), make_run(2, 100, seed=2, transfer_seed=7)),
+        (replay_of(1, 150, "a.csv"), replay_of(2, 100, "a.csv")),
+    ):
+        assert "as fast" not in said(*runs) and "33 % apart" in said(*runs)
+
+
+@pytest.mark.parametrize(("tps", "words"), [(999, "limited to 1,000"), (700, "queued")])
+def test_a_rate_counts_as_the_limit_only_if_the_run_reached_it(tps: int, words: str) -> None:
+    assert words in said(make_run(1, tps, rate=1_000.0))
 
 
 async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
@@ -145,7 +204,7 @@ async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
     long_name = "custom, duration 5, cross shard 50"
     for engine, name in (("paxos", long_name), ("postgres", "mine")):
         cross_pct = float(len(engine))  # any value that differs between the runs
-        run = make_run(1, 5.0, engine, cross_pct=cross_pct, rate=1_000.0 * (name == "mine"))
+        run = make_run(1, 1_000.0, engine, cross_pct=cross_pct, rate=1_000.0 * (name == "mine"))
         common_fields = {"created": now(), "actor": "a", "name": name, "bank": "private", "status": DONE}
         row = Benchmark(**common_fields, parameters=run["parameters"], result=run["result"])
         await records.add(row)
@@ -162,7 +221,7 @@ async def test_comparison_page_shows_titles_and_labels(site: Site) -> None:
     assert f"{run_ids[1]}: mine on PostgreSQL</th>" in page
     assert f">Run {run_ids[0]}</th>" in page and f"{run_ids[0]}: {long_name}</a>" in page
     assert "Across clusters, %" in page and "cross_pct" not in page
-    assert f"Run {run_ids[1]} was limited to 1,000." in page and page.count("was limited") == 1
+    assert f"Run {run_ids[1]} was limited to 1,000 a second" in page and page.count("was limited") == 1
 
 
 async def test_the_compared_runs_set_the_scale_of_the_bars(site: Site) -> None:

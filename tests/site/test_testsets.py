@@ -413,7 +413,7 @@ async def test_whole_run_ends_in_one_verdict_that_survives_a_restart(
         body = await wait_until_idle(site, run_id)
         assert (body["state"], body["next"], body["verdict"]) == ("ready", None, verdict)
     assert bench.opened[-1].ran == [1, 2, 7]
-    assert "(1): read None, not 10" in body["sets"][1]["deviations"]
+    assert "(1): read 8, not 10" in body["sets"][1]["deviations"]
     assert (await site.post(f"/api/testsets/{wrong_run}/all/")).status == 409
     assert (await site.post(f"/api/testsets/{skipped_run}/skip/")).json["verdict"] == "incomplete"
     await module.close()
@@ -421,7 +421,7 @@ async def test_whole_run_ends_in_one_verdict_that_survives_a_restart(
     listed = (await site.get("/api/testsets/")).json["results"]
     assert [run["verdict"] for run in listed] == ["incomplete", "failed", "passed"]
     page = (await site.get(f"/testsets/{wrong_run}/")).text
-    assert 'data-verdict="failed"' in page and "(1): read None, not 10" in page
+    assert 'data-verdict="failed"' in page and "(1): read 8, not 10" in page
 
 
 async def test_whole_run_can_be_stopped_and_continued(site: Site, bench: type[FakeBench]) -> None:

@@ -4,6 +4,7 @@ import { attribute, colour, make } from "../base/dom.js";
 import { pictureOf } from "./chartpicture.js";
 
 const LEGEND_EM = 2.5;
+const MARK_ROWS = 4;
 const OFF_PLOT_PX = -10;
 const KEY_STEPS = { ArrowLeft: -1, ArrowRight: 1, PageUp: -10, PageDown: 10 };
 const SECONDS = { label: "time", caption: "seconds since measuring began", format: (value) => `${value} s` };
@@ -17,12 +18,13 @@ export class TimeChart {
    * @param {{label: string, title: string, format: (value: number) => string, lines: [string, string, number][]}} spec
    *   `label` is for screen readers. `title` is for the saved image, and includes the unit. Each entry of `lines` is
    *   [label, CSS colour variable, column in the data rows, optional dashes]. Column 0 is the time in seconds, unless `spec.x`
-   *   describes it as `SECONDS` does.
+   *   describes it as `SECONDS` does. With `spec.startsAtZero`, so does its axis.
    */
   constructor(root, spec) {
     this.root = root;
     this.spec = { x: SECONDS, ...spec };
     this.rows = [];
+    this.marks = [];
     this.cursorRow = null;
     addEventListener("resize", () => this.draw());
     new ResizeObserver(() => this.plot?.setSize(this.#size())).observe(root);
@@ -31,10 +33,15 @@ export class TimeChart {
     this.draw();
   }
 
-  /** Show new rows, which extend or replace the old ones. */
-  show(rows) {
+  /**
+   * Show new rows, which extend or replace the old ones.
+   *
+   * @param {{seconds: number, text: string}[]} marks events to name on the time axis, in order
+   */
+  show(rows, marks = []) {
     const hadRows = this.rows.length > 0;
     this.rows = rows;
+    this.marks = marks;
     if (hadRows) this.plot.setData(this.#columns());
     else this.draw();
     this.#updateLabel();
@@ -43,7 +50,7 @@ export class TimeChart {
   /** Rebuild the plot with the current theme's colours. */
   draw() {
     this.plot?.destroy();
-    const { lines, format, x } = this.spec;
+    const { lines, format, x, startsAtZero } = this.spec;
     const { fontSize, fontFamily } = getComputedStyle(this.root);
     const em = parseFloat(fontSize);
     const axis = {
@@ -55,7 +62,8 @@ export class TimeChart {
       padding: [8, 16, 0, 0],
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
       legend: { markers: { dash: (_, index) => markerOf(lines[index - 1]?.[3]) } },
-      scales: { x: { time: false }, y: { range: (_, low, high) => [0, Math.max(4, high ?? 0) * 1.1] } },
+      hooks: { draw: [(plot) => this.#drawMarks(plot, em, fontFamily)] },
+      scales: { x: { time: false, ...(startsAtZero && { range: () => [0, this.rows.at(-1)?.[0] ?? 1] }) }, y: { range: (_, low, high) => [0, Math.max(4, high ?? 0) * 1.1] } },
       axes: [
         { ...axis, size: 2 * em, space: 5 * em, ...x.axis, values: (_, ticks) => ticks.map(x.format) },
         { ...axis, size: 4.5 * em, space: 2 * em, values: (_, ticks) => ticks.map(tickText) },
@@ -63,7 +71,7 @@ export class TimeChart {
       series: [
         { label: x.label, value: (_, value) => (value === null ? "–" : x.format(value)) },
         ...lines.map(([label, colourName, , dash]) => ({
-          label, dash, stroke: colour(colourName), width: 3, points: { show: false },
+          label, dash, stroke: colour(colourName), width: 3, points: { show: () => this.rows.length === 1 },
           value: (_, value) => (value === null || value === undefined ? "" : format(value)),
         })),
       ],
@@ -85,6 +93,31 @@ export class TimeChart {
       link.click();
       URL.revokeObjectURL(link.href);
     });
+  }
+
+  /** Each mark is a line. Its label takes the first row in which there is room, and is left out if none has. */
+  #drawMarks(plot, em, fontFamily) {
+    const { ctx, bbox } = plot;
+    const size = 0.9 * em * devicePixelRatio;
+    const rowEnds = Array(MARK_ROWS).fill(0);
+    const placed = this.marks.map(({ seconds, text }) => ({ text, x: plot.valToPos(seconds, "x", true) }));
+    ctx.save();
+    Object.assign(ctx, {
+      font: `${size}px ${fontFamily}`, textAlign: "left", textBaseline: "top", lineJoin: "round",
+      fillStyle: colour("--text"), strokeStyle: colour("--surface"), lineWidth: size / 3,
+    });
+    ctx.setLineDash([]);
+    for (const { x } of placed) ctx.fillRect(x, bbox.top, devicePixelRatio, bbox.height);
+    for (const { x, text } of placed) {
+      const width = ctx.measureText(text).width;
+      const left = x + width + size / 3 < ctx.canvas.width ? x + size / 3 : x - width - size / 3;
+      const row = rowEnds.findIndex((end) => end <= left);
+      if (row < 0) continue;
+      rowEnds[row] = left + width + size / 2;
+      ctx.strokeText(text, left, bbox.top + 1.25 * row * size);
+      ctx.fillText(text, left, bbox.top + 1.25 * row * size);
+    }
+    ctx.restore();
   }
 
   #columns() {
@@ -124,11 +157,12 @@ export class TimeChart {
   }
 }
 
-/** Append the `rows` that the table lacks. A table with other data is cleared first. */
+/** Append the `rows` that the table lacks, and renew its last one. A table with other data is cleared first. */
 export function fillTable(body, rows, formats) {
   const isStale = body.rows.length > rows.length
     || (body.rows.length && body.rows[0].dataset.at !== String(rows[0][0]));
   if (isStale) body.replaceChildren();
+  body.lastElementChild?.remove();
   for (const row of rows.slice(body.rows.length)) {
     const cells = row.map((value, column) => {
       const formatted = value === null ? "–" : formats[column](value);

@@ -1,6 +1,7 @@
 /**
  * The page of one benchmark, running or finished: throughput and latency over time, as charts and as a table. In the
- * REST response and the `data-` attributes, `course` is that time series. Its rows are [time, rate, p50, p99].
+ * REST response and the `data-` attributes, `course` is that time series. Its rows are [time, rate, p50, p99],
+ * to which this page adds the rate of aborts.
  * A replay in epochs has charts by epoch instead.
  */
 
@@ -15,14 +16,20 @@ const BY_EPOCH = {
   format: (value) => `${value.toFixed(1)} %`,
   lines: [["this bank", "--c1", 1]],
 };
+const OVER_TIME = { startsAtZero: true };
+/** The rate of a run that release 0.8 or an earlier one has stored. */
+const WITH_ABORTS = [["ended, aborts included", "--muted", 1]];
 const BASELINE_DASHES = [[8, 6], [2, 5], [12, 4, 2, 4]];
 /** Each entry of `lines` is [label, CSS colour property, column of the time series]. */
 const CHARTS = {
   across: { label: "Transfers across clusters", title: "Transfers across clusters, %", ...BY_EPOCH },
   imbalance: { label: "Load imbalance", title: "Load of the busiest cluster above the mean, %", ...BY_EPOCH },
-  rate: { label: "Operations per second", title: "Operations per second", format: count, lines: [["per second", "--good", 1]] },
+  rate: {
+    label: "Operations per second", title: "Operations per second", ...OVER_TIME, format: count,
+    lines: [["succeeded", "--good", 1], ["aborted", "--warn", 4, [6, 4]]],
+  },
   latency: {
-    label: "Latency in ms", title: "Latency in milliseconds", format: millis,
+    label: "Latency in ms", title: "Latency in milliseconds", ...OVER_TIME, format: millis,
     lines: [["p50", "--accent", 2], ["p99", "--muted", 3, [6, 4]]],
   },
 };
@@ -36,14 +43,16 @@ function showEpochs({ across, imbalance }, { epochs, baselines }) {
   }
 }
 
-function showCourse(charts, course) {
-  for (const chart of Object.values(charts)) chart.show(course);
-  fillTable(find("[data-course-rows]"), course, [(time) => `${time}`, count, millis, millis]);
+function showCourse(charts, { course, aborts, marks }) {
+  const rows = course.map((point, at) => [...point, aborts?.[at] ?? null]);
+  for (const chart of Object.values(charts)) chart.show(rows, marks ?? []);
+  fillTable(find("[data-course-rows]"), rows, [(time) => `${time}`, count, millis, millis, count]);
 }
 
 /** @param {{onTheme: (listener: () => void) => void}} shell */
 export function start({ onTheme }) {
-  const { benchmark: key, name: benchmarkName } = find("[data-benchmark]").dataset;
+  const { benchmark: key, name: benchmarkName, countsAborts } = find("[data-benchmark]").dataset;
+  if (countsAborts !== undefined) CHARTS.rate.lines = WITH_ABORTS;
   const charts = Object.fromEntries(
     findAll("[data-course]").map((root) => [root.dataset.course, new TimeChart(root, CHARTS[root.dataset.course])]),
   );
@@ -56,7 +65,7 @@ export function start({ onTheme }) {
   if (charts.rate) find("[data-course-rows]").replaceChildren();
   repeat(async () => {
     const benchmark = await read(`benchmarks/${key}/`);
-    if (charts.rate) showCourse(charts, benchmark.course);
+    if (charts.rate) showCourse(charts, benchmark);
     else showEpochs(charts, benchmark.result ?? benchmark.progress);
     const keepPolling = !["done", "failed", "cancelled"].includes(benchmark.status);
     return keepPolling;

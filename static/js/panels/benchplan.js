@@ -84,6 +84,13 @@ function start(form) {
       if (target.validity?.valid !== false) preview(target);
     }, target === fileField ? 0 : DEBOUNCE_MS);
   });
+  form.addEventListener("click", ({ target }) => {
+    if (!target.dataset.offer) return;
+    for (const [name, value] of Object.entries(JSON.parse(target.dataset.offer))) form.elements[name].value = value;
+    // The next preview removes the button.
+    find("[type=submit].button-main", form).focus();
+    preview(target);
+  });
   form.addEventListener("submit", () => {
     isSubmitting = true;
     shownPresetField.value = presetField.value;

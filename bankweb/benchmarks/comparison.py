@@ -1,0 +1,174 @@
+"""Compares finished runs. It gives a ratio only of runs that did like work, each as fast as it could."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, NamedTuple
+
+from bankweb.benchmarks.service import SHOWN
+from bankweb.benchmarks.wording import setting
+from consensus.benchmark.explain import COMMUNITIES, Figures, format_latency, number, percent
+from consensus.benchmark.parameters import LABELS, TRANSFERS, format_value, label
+
+NOISE_FACTOR: Final = 1.05
+"""Throughputs within this factor count as equal, because repeated runs vary that much."""
+POINTS_MAX: Final = 5
+"""Shares of aborts, or of transfers across clusters, count as equal within so many percentage points."""
+PERCENTILES: Final = (("p50", "Median wait, p50"), ("p99", "Long wait, p99"))
+INCIDENTAL: Final = frozenset(("preset", "seed", "transfer_seed", "transactions", "duration_s", "warmup_s"))
+"""Parameters that do not set two runs apart: they only choose a sample of the same load."""
+
+
+class Run:
+    """``row`` is the REST body of a run that has a rate."""
+
+    def __init__(self, row: dict[str, Any]) -> None:
+        self.id: int = row["id"]
+        self.row = row
+        self.figures = Figures(row["result"])
+        self.is_live = row["bank"] == SHOWN
+        self.across_pct: float = row["result"].get("cross_shard_pct") or 0.0
+        # The result names a temporary copy of the file, and lacks the parameters of later releases.
+        self.parameters = {"transfer_seed": 0, **self.figures.parameters}
+        if self.figures.replayed:
+            self.parameters["replay"] = row["parameters"].get("replay")
+
+    @property
+    def bank(self) -> str:
+        return bank_name(self.row["bank"])
+
+    @property
+    def load(self) -> str:
+        """The kind of load. Runs of different kinds do different work, whatever their settings."""
+        if self.figures.replayed:
+            return f"the file {self.parameters['replay']}" + " in epochs" * ("epochs" in self.row["result"])
+        if self.parameters.get("mix", TRANSFERS) != TRANSFERS:
+            return f"the mix {self.parameters['mix']}"
+        if self.parameters.get("read_pct") == 100:
+            return "only reads"
+        return (
+            "transfers among communities" if self.parameters.get("population") == COMMUNITIES else TRANSFERS
+        )
+
+    @property
+    def disturbance(self) -> str:
+        kinds = {mark.kind for mark in self.row["marks"] or ()}
+        words = {"fault": "a fault", "redistribution": "a redistribution", "election": "an election"}
+        return next((text for kind, text in words.items() if kind in kinds), "no disturbance")
+
+
+class Finding(NamedTuple):
+    headline: str = ""
+    notes: tuple[str, ...] = ()
+
+
+def bank_name(bank: str) -> str:
+    return "the live bank" if bank == SHOWN else "a private bank"
+
+
+def finding(runs: Sequence[Run]) -> Finding:
+    """What the ticked runs come to. A ratio is that of the fastest and the slowest."""
+    queues = tuple(
+        f"Run {run.id} fell behind its {number(run.figures.requested_rate)} a second, "
+        "so its waits include the time queued."
+        for run in runs
+        if run.figures.fell_behind
+    )
+    obstacles = list(_obstacles(runs))
+    if len(runs) < 2:
+        return Finding(notes=(*(f"{text}." for text in obstacles), *queues))
+    if obstacles:
+        further = (f"{text}." for text in obstacles[1:])
+        return Finding(obstacles[0], (*further, "A ratio of their rates would mislead.", *queues))
+    slowest, *_, fastest = sorted(runs, key=lambda run: run.figures.throughput)
+    headline, *notes = _ratio(fastest, slowest)
+    return Finding(headline, (*notes, *queues))
+
+
+def _obstacles(runs: Sequence[Run]) -> Iterator[str]:
+    for run in runs:
+        if not run.figures.audit_passed:
+            yield f"Run {run.id} failed its final check"
+        elif run.figures.nothing_succeeded:
+            yield f"Nothing succeeded in run {run.id}"
+    run_by_load = {run.load: run for run in reversed(runs)}
+    if len(run_by_load) > 1:
+        yield "The loads differ: " + ", ".join(f"{load} in run {run.id}" for load, run in run_by_load.items())
+    for run in runs:
+        if run.figures.was_held_back and run.figures.replayed:
+            yield f"Run {run.id} kept to the times of its file"
+        elif run.figures.was_held_back:
+            yield f"Run {run.id} was limited to {number(run.figures.requested_rate)} a second"
+    by_aborts = sorted(runs, key=lambda run: run.figures.abort_share)
+    if runs and 100 * (by_aborts[-1].figures.abort_share - by_aborts[0].figures.abort_share) > POINTS_MAX:
+        extremes = by_aborts[0], by_aborts[-1]
+        shares = (f"{percent(run.figures.abort_share)} in run {run.id}" for run in extremes)
+        yield f"The aborts differ: {', '.join(shares)}"
+
+
+def _ratio(fastest: Run, slowest: Run) -> tuple[str, ...]:
+    """A headline, and any notes on it."""
+    high, low = fastest.figures.throughput, slowest.figures.throughput
+    if high <= low * NOISE_FACTOR:
+        return (f"All did about {number(high)} operations a second",)
+    differences = list(_differences(fastest, slowest))
+    if not differences:
+        earlier, later = sorted((fastest.id, slowest.id))
+        banks = "the live bank" if fastest.is_live else "equal private banks"
+        return (
+            f"Runs {earlier} and {later} had the same load on {banks}",
+            f"Their rates are {percent(1 - low / high)} apart, which is the noise of this machine.",
+        )
+    times = f"{high / low:.1f} times as fast as"
+    of_fastest, of_slowest = (", ".join(phrases) for phrases in zip(*differences, strict=True))
+    if len(differences) == 1:
+        return (f"With {of_fastest}, run {fastest.id} was {times} run {slowest.id} with {of_slowest}",)
+    return (
+        f"Run {fastest.id} was {times} run {slowest.id}",
+        f"Run {fastest.id} had {of_fastest}.",
+        f"Run {slowest.id} had {of_slowest}.",
+    )
+
+
+def _differences(first: Run, second: Run) -> Iterator[tuple[str, str]]:
+    """Whatever sets two runs of one kind of load apart, as a phrase for each of them."""
+    runs = first, second
+    implied = set() if any("connections" in run.row["parameters"] for run in runs) else {"connections"}
+    if first.is_live != second.is_live:
+        implied.add("balance")
+        yield first.bank, second.bank
+    differing = _differing_values(runs)
+    for name, (one, other) in differing.items():
+        if name not in INCIDENTAL | implied:
+            yield setting(label(name), one), setting(label(name), other)
+    if abs(first.across_pct - second.across_pct) > POINTS_MAX and "cross_pct" not in differing:
+        yield f"{first.across_pct:.0f} % across clusters", f"{second.across_pct:.0f} % across clusters"
+    if first.disturbance != second.disturbance:
+        yield first.disturbance, second.disturbance
+    if first.row["commit"] != second.row["commit"]:
+        yield f"commit {first.row['commit'] or 'unknown'}", f"commit {second.row['commit'] or 'unknown'}"
+
+
+def _differing_values(runs: Sequence[Run]) -> dict[str, list[str]]:
+    names = {name for run in runs for name in run.parameters}
+    # Names listed in LABELS come first, in its order; the others follow alphabetically.
+    ordered_names = [*(name for name in LABELS if name in names), *sorted(names - LABELS.keys())]
+    values = {name: [format_value(name, run.parameters.get(name)) for run in runs] for name in ordered_names}
+    return {name: texts for name, texts in values.items() if len(set(texts)) > 1}
+
+
+def figure_rows(runs: Sequence[Run]) -> list[tuple[str, list[str]]]:
+    """The figures of the table. Each row has its label, and a value for every run."""
+    rows = [("Succeeded a second", [number(run.figures.throughput) for run in runs])]
+    if any(run.figures.aborted for run in runs) or any(_obstacles(runs)):
+        rows.append(("Answered a second", [number(run.figures.achieved_rate) for run in runs]))
+        rows.append(("Transfers aborted", [percent(run.figures.abort_share) for run in runs]))
+    for name, words in PERCENTILES:
+        rows.append((words, [format_latency(run.figures.latency_ms.get(name)) for run in runs]))
+    return rows
+
+
+def setting_rows(runs: Sequence[Run]) -> list[tuple[str, list[str]]]:
+    """Each run's bank, and the parameters in which the runs differ."""
+    banks = ("Bank", ["live" if run.is_live else "private" for run in runs])
+    return [banks, *((label(name), values) for name, values in _differing_values(runs).items())]

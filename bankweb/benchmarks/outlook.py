@@ -1,0 +1,81 @@
+"""Foresees a run on the live bank, whose placement and balances decide how many transfers cross and abort."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from django.conf import settings
+
+from bankweb.benchmarks import replays
+from bankweb.benchmarks.plan import Offer, Plan, preview_run
+from bankweb.benchmarks.wording import with_field_names
+from bankweb.orchestration.bank import topology
+from bankweb.orchestration.node_connections import connections
+from consensus.benchmark.forecast import Forecast, drawn_operations, forecast, replayed_operations
+from consensus.benchmark.generator import LoadError
+from consensus.benchmark.operations import Operation
+from consensus.benchmark.options import build_options
+from consensus.benchmark.replay.name_book import NameBook
+
+
+async def warning_for(parameters: Mapping[str, Any]) -> str:
+    """That many transfers will abort, and what helps, in the options of the command; or ""."""
+    try:
+        expected = await _forecast(parameters)
+    except LoadError:
+        return ""  # the run fails, and says why
+    return expected.warning(build_options(parameters))
+
+
+async def on_live_bank(plan: Plan, parameters: Mapping[str, Any]) -> Plan:
+    """Correct ``plan``, which is that of a private bank."""
+    bank, load = topology(), build_options(parameters)
+    sizes = {
+        "clusters": len(bank.clusters),
+        "nodes": len(bank.clusters[0].members),
+        "accounts": bank.accounts,
+        "balance": bank.initial_balance,
+    }
+    plan = plan._replace(values=plan.values | {name: f"{size} (live)" for name, size in sizes.items()})
+    private = Offer("Use a private bank", {"bank": "private"})
+    try:
+        expected = await _forecast(parameters)
+    except LoadError as error:
+        reason = with_field_names(str(error).removeprefix("replay: "))
+        return plan._replace(shares=(), warning=f"This cannot run: {reason}.")
+    if plan.shares:
+        plan = plan._replace(shares=preview_run(parameters, expected.across_pct).shares)
+    warning = with_field_names(expected.warning(load))
+    if not warning:
+        return plan
+    small_and_new = {"amount": "1", "transfer_seed": f"{(load.transfer_seed or abs(load.seed)) + 1}"}
+    offers = [private] if load.replay else [Offer("Send new transfers of 1", small_and_new), private]
+    return plan._replace(warning=warning, offers=(*offers, *plan.offers))
+
+
+async def _forecast(parameters: Mapping[str, Any]) -> Forecast:
+    load = build_options(parameters)
+    load.check()
+    if load.replay:
+        operations = await asyncio.to_thread(_operations_of_file, parameters)
+    else:
+        operations = await asyncio.to_thread(drawn_operations, topology(), load)
+    return await forecast(topology(), connections().ask, operations)
+
+
+def _operations_of_file(parameters: Mapping[str, Any]) -> list[Operation]:
+    """With the accounts that its names will get. This function does blocking I/O."""
+    from consensus.benchmark.replay.trace import ParseOptions, prepare  # it imports NumPy
+
+    accounts, book = topology().accounts, NameBook()  # without a folder, it stores nothing
+    book.accounts = NameBook(Path(settings.BANK_DATA), connections().incarnation).accounts
+    with tempfile.TemporaryDirectory(prefix="paxos-bank-replay-") as folder:
+        path, reading = str(replays.path(parameters["replay"])), ParseOptions.of(parameters)
+        trace = prepare(path, folder, reading, accounts, numbering=lambda names: book.number(names, accounts))
+        if trace.highest > accounts and not parameters.get("epochs"):
+            raise LoadError(f"the file has accounts up to {trace.highest:,}, the bank {accounts:,}")
+        return replayed_operations(trace.path)

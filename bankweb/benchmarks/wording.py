@@ -1,0 +1,35 @@
+"""Puts the parameters of a benchmark into the words of its form."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from consensus.benchmark.parameters import PARAMETERS
+
+_LABEL_BY_FLAG: Final = {
+    "--bank": "Bank",
+    **{parameter.flag: parameter.label for parameter in PARAMETERS if parameter.at_site},
+}
+_OPTION: Final = re.compile(r"(--[a-z-]+)(?: (\d+)\b)?")
+
+
+def setting(words: str, value: str) -> str:
+    """A parameter's label and value as a phrase: "10 % reads", "7 clients", "initial balance 100"."""
+    what, _, unit = (words[0].lower() + words[1:]).partition(", ")
+    if not value[0].isdigit():
+        return f"{what}: {value}"
+    is_count = what.endswith("s") and " " not in what
+    return " ".join(filter(None, (value, unit, what) if unit or is_count else (what, value)))
+
+
+def with_field_names(sentence: str) -> str:
+    """A sentence of the command, for a page: ``--bulk 1000`` becomes “Transfers in a call” at 1000."""
+
+    def field(match: re.Match[str]) -> str:
+        flag, value = match.groups()
+        if flag not in _LABEL_BY_FLAG:
+            return match[0]
+        return f"“{_LABEL_BY_FLAG[flag]}”" + (f" at {value}" if value else "")
+
+    return _OPTION.sub(field, sentence)
