@@ -121,6 +121,11 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
     def cluster_by_id(self) -> dict[ClusterId, Cluster]:
         return {cluster.id: cluster for cluster in self.clusters}
 
+    @property
+    def first_clusters(self) -> tuple[Cluster, ...]:
+        """The clusters that begin with accounts, unlike those that were added."""
+        return tuple(cluster for cluster in self.clusters if not cluster.begins_empty)
+
     def with_cluster(self, cluster: ClusterId, nodes: tuple[Node, ...]) -> Topology:
         """This topology with one more cluster, which starts without accounts."""
         new_cluster = Cluster(cluster, nodes, first_account=self.accounts + 1, last_account=self.accounts)

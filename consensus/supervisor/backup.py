@@ -314,12 +314,34 @@ def _require_same_accounts(backup: Backup, topology: Topology) -> None:
 
     The bank may have more clusters than the backup. Those clusters will be empty after the restore.
     """
-    has_all_clusters = backup.clusters.items() <= _account_ranges(topology).items()
+    ranges = _account_ranges(topology)
+    lacking = {cluster: each for cluster, each in backup.clusters.items() if ranges.get(cluster) != each}
     has_same_accounts = backup.accounts == topology.accounts and backup.balance == topology.initial_balance
-    if not has_all_clusters or not has_same_accounts:
+    if has_same_accounts and not lacking:
+        return
+    added = [int(cluster) for cluster, (first, last) in backup.clusters.items() if last < first]
+    if has_same_accounts and set(map(int, lacking)) <= set(added):
         raise BackupError(
-            f"the backup is of a bank with {backup.accounts} accounts in {len(backup.clusters)} clusters, "
-            f"{backup.balance} initially on each, and this bank has {topology.accounts} in "
-            f"{len(topology.clusters)}, {topology.initial_balance} on each; "
-            "restore it into a bank of the same size"
+            f"the backup is of a bank that had gained {numbered('cluster', map(int, lacking))}, which this "
+            f"bank lacks; {_adding(len(lacking))}, and repeat the command"
         )
+    count = len(backup.clusters) - len(added)
+    own_count = len(topology.first_clusters)
+    if has_same_accounts and count == own_count:
+        cluster, (first, last) = next(iter(lacking.items()))
+        difference = f"only in the backup did cluster {cluster} begin with accounts {first} to {last}"
+        start = "from the topology file of the backup's bank"
+    else:
+        difference = (
+            f"the backup is of a bank that began with {backup.accounts} accounts in {count} clusters, "
+            f"{backup.balance} on each, and this bank began with {topology.accounts} in {own_count}, "
+            f"{topology.initial_balance} on each"
+        )
+        start = f"with --clusters {count} --accounts {backup.accounts} --balance {backup.balance}"
+    then_add = f", {_adding(len(added))}," if added else ","
+    raise BackupError(f"{difference}; start a new bank {start}{then_add} and restore it there")
+
+
+def _adding(count: int) -> str:
+    clusters = "a cluster" if count == 1 else f"{count} clusters"
+    return f"add {clusters} (on the map, or with `grow` for a topology file)"
