@@ -46,6 +46,11 @@ class Sizes(msgspec.Struct, frozen=True):
         nodes_per_cluster = max(len(cluster.members) for cluster in bank.clusters)
         return cls(len(bank.clusters), nodes_per_cluster, bank.accounts, bank.initial_balance)
 
+    @classmethod
+    def at_first(cls, bank: Topology) -> Sizes:
+        """Without the added clusters, which own nothing after a set's reset."""
+        return cls.of(msgspec.structs.replace(bank, clusters=bank.first_clusters))
+
     def topology(self) -> Topology:
         if self.clusters * self.nodes > NODES_MAX:
             raise invalid(

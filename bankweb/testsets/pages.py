@@ -24,6 +24,7 @@ from django.views.decorators.http import require_POST, require_safe
 
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
+from bankweb.orchestration.bank import topology as live_topology
 from bankweb.rest.body_limit import exceeded_limit
 from bankweb.rest.problems import Problem
 from bankweb.testsets import files, stills
@@ -34,6 +35,7 @@ from bankweb.testsets.runs import runs
 from bankweb.testsets.words import Outline, demand, in_words, moments_of, outline, story, tally
 from consensus.course.report.reasons import Reasons, explain
 from consensus.course.testset.agreement import Requirement, requirements
+from consensus.course.testset.banks import live_at_start
 from consensus.course.testset.commands import Command
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import CommandResult, SetReport
@@ -84,7 +86,7 @@ def render_list(request: HttpRequest, context: dict[str, Any], status: int) -> H
         "shipped": files.shipped(),
         "latest": latest,
         "runs": [run for run in all_runs if run is not latest],
-        "shown_sizes": files.live_bank_sizes(),
+        "shown_sizes": files.Sizes.at_first(live_topology()),
     }
     return render(request, "testsets.html", {"form": UploadForm(), **listed, **context}, status=status)
 
@@ -214,7 +216,7 @@ async def _render_run(request: HttpRequest, run: Run, printed: dict[str, Any] | 
 async def _context(run: Run) -> dict[str, Any]:
     upcoming_set = run.upcoming
     command_count = len(upcoming_set.commands) if upcoming_set else 0
-    is_course = stills.is_course(run.sets, run.sizes)
+    is_course = stills.is_course(run.sets, files.Sizes.at_first(run.topology) if run.on_show else run.sizes)
     visible_indexes = range(max(0, len(run.finished_sets) - SETS_MAX), len(run.finished_sets))
     if uncached_indexes := [index for index in visible_indexes if index not in run.html_by_index]:
         # The result of a finished set does not change, so it is rendered once, in a thread.
@@ -232,6 +234,7 @@ async def _context(run: Run) -> dict[str, Any]:
         "subject": stills.SUBJECTS[upcoming_set.number] if is_course and upcoming_set else None,
         "topology": plain_topology(run.topology.clusters),
         "upcoming": upcoming_set,
+        "live_nodes": live_at_start(upcoming_set, run.topology) if previewed and upcoming_set else (),
         "preview": [(in_words(command), command, _parties(run.topology, command)) for command in previewed],
         "percent": 100 * run.commands_finished // command_count if command_count else 0,
         "ended": [run.html_by_index[index] for index in reversed(visible_indexes)],

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from django.urls import reverse
 from django.utils.safestring import SafeString
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from bankweb.orchestration.bank import topology as live_topology
 from bankweb.orchestration.experiments import TESTSET, Experiment
@@ -19,7 +19,7 @@ from bankweb.testsets.stored_runs import StoredResult, StoredRun
 from consensus.course.testset.agreement import Verdict
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import SetReport
-from consensus.protocol.topology import Topology
+from consensus.protocol.topology import Node, Topology
 
 MARKS_MAX: Final = 35
 
@@ -36,7 +36,8 @@ class FinishedSet(NamedTuple):
     """Where the set broke the course's rules; None if it was not judged."""
 
     def to_stored(self) -> StoredResult:
-        return StoredResult(Sizes.of(self.topology), self.report, self.guess, self.deviations)
+        added = {cluster.id: cluster.members for cluster in self.topology.clusters if cluster.begins_empty}
+        return StoredResult(Sizes.of(self.topology), self.report, self.guess, self.deviations, added)
 
 
 class Run:
@@ -193,7 +194,12 @@ class Run:
 
         def bank_of(result: StoredResult) -> Topology:
             # Sizes do not say that an added cluster begins without accounts.
-            return topology if result.sizes == Sizes.of(topology) else result.sizes.topology()
+            if result.sizes == Sizes.of(topology):
+                return topology
+            bank = replace(result.sizes, clusters=result.sizes.clusters - len(result.added)).topology()
+            for cluster, members in result.added.items():
+                bank = bank.with_cluster(cluster, tuple(Node(node, host="", port=0) for node in members))
+            return bank
 
         run.finished_sets = [
             FinishedSet(test_set, result.report, bank_of(result), result.guess, result.deviations)

@@ -265,7 +265,7 @@ class Runs:
             run.commands_finished = finished_commands
 
         report = await bank.run(test_set, on_progress)
-        sizes = Sizes.of(run.topology)
+        sizes = Sizes.at_first(run.topology)
         remarks = remarks_on(test_set, BankSize(sizes.clusters, sizes.nodes), sizes.accounts)
         report.notes[:0] = [remark.replace("--accounts", "accounts =") for remark in remarks]
         if note:

@@ -59,13 +59,15 @@ class StoredResult(msgspec.Struct, frozen=True, tag="end"):
     """The last record of a set that was run or skipped. ``sizes`` describes the bank that it ran on.
 
     A skipped set has no ``report``. ``guess`` is the visitor's prediction of the results.
-    ``deviations`` is None if the set was not judged.
+    ``deviations`` is None if the set was not judged. ``added`` has the nodes of each cluster that
+    began without accounts; releases up to 0.8 did not store them.
     """
 
     sizes: Sizes
     report: SetReport | None = None
     guess: Guess | None = None
     deviations: list[str] | None = None
+    added: dict[int, tuple[int, ...]] = {}
 
 
 Record = StoredRun | StoredSets | StoredRows | StoredResult

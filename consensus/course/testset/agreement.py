@@ -117,7 +117,7 @@ def _may_be_stale(command: Command) -> bool:
 
 
 def _oracle_of(topology: Topology) -> Oracle | None:
-    clusters = topology.clusters
+    clusters = topology.first_clusters  # after a set's reset, an added cluster has no part in any command
     oracle = Oracle(len(clusters), len(clusters[0].members), topology.accounts, topology.initial_balance)
     for index, cluster in enumerate(clusters):
         owners = {oracle.cluster(cluster.first_account), oracle.cluster(cluster.last_account)}

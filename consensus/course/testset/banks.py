@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from consensus.course.testset.parser import TestSet
-from consensus.protocol.types import majority
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import NodeId, majority
 
 NODES_MAX: Final = 25
 FIRST_PROJECT_NODES: Final = 5
@@ -70,6 +71,14 @@ def on_their_banks(sets: list[TestSet], default_size: BankSize) -> list[TestSet]
     """Where a file lists no live nodes, fill in all nodes of the bank that its set runs on."""
     sizes = (bank_for(test_set, default_size)[0] for test_set in sets)
     return [each.on(range(1, size.clusters * size.nodes + 1)) for each, size in zip(sets, sizes, strict=True)]
+
+
+def live_at_start(test_set: TestSet, topology: Topology) -> tuple[NodeId, ...]:
+    """The set's live nodes, and all those of an added cluster of which it names none."""
+    live = test_set.on(topology.nodes).live
+    named = {*live, *(command.node for command in test_set.commands)}
+    unnamed = [each for each in topology.clusters if each.begins_empty and named.isdisjoint(each.members)]
+    return (*live, *(node for cluster in unnamed for node in cluster.members))
 
 
 def remarks_on(test_set: TestSet, size: BankSize, accounts: int) -> list[str]:

@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from consensus import renamed
 from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient, leaders_in
 from consensus.client.attempts import submit_until
@@ -20,6 +22,7 @@ from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.results import REFUSED, UNKNOWN, ReadValues, TxResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.course.testset import prints
+from consensus.course.testset.banks import live_at_start
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import Command, TestSet
 from consensus.course.testset.report import CommandResult, SetReport, performance
@@ -84,7 +87,7 @@ class SetRunner:
 
     async def run(self, test_set: TestSet) -> SetReport:
         """Reset the bank, run one set and return its report. Nodes that are down at the end stay down."""
-        test_set = test_set.on(self.topology.nodes)
+        test_set = replace(test_set, live=live_at_start(test_set, self.topology))
         async with AdminClient(self.topology, self._secret) as admin:
             try:
                 await admin.reset(RESET_TIMEOUT_S + len(self.topology.nodes), hold_s=ELECTION_HOLD_S)
@@ -169,7 +172,7 @@ class _Run:
         await self._client.ready(LEADER_TIMEOUT_S)
         if self._keep:  # traced transfers have a session of their own, which needs majorities to open
             tx_id = self._client.new_tx_id(keep=True)
-            payers = [cluster.first_account for cluster in self._topology.clusters]
+            payers = [cluster.first_account for cluster in self._topology.first_clusters]
             await self._client.wait_open(tx_id, payers, timeout_s=LEADER_TIMEOUT_S)
             self._client.drop_tx_id(tx_id)
         down_nodes = [node for node in self._topology.nodes if node not in self._live_nodes]
@@ -230,11 +233,9 @@ class _Run:
         )
 
     async def _find_leader(self) -> NodeId:
-        """The leader of the bank's only cluster; 0 if it has no leader, or if there are several clusters."""
-        if len(self._topology.clusters) > 1:
-            return 0
-        leaders = leaders_in(await self._admin.statuses())
-        return next(iter(leaders.values()), 0)
+        """The leader of the only cluster with accounts; 0 if it has no leader, or if there are several."""
+        cluster, *others = self._topology.first_clusters
+        return 0 if others else leaders_in(await self._admin.statuses()).get(cluster.id, 0)
 
     async def _wait_for_replicas(self, next_step: str) -> None:
         """Wait until the live replicas of clusters with a majority have applied all answered transactions."""
