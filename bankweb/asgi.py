@@ -39,12 +39,12 @@ from bankweb.identity.socket_gate import SocketGate
 from bankweb.internals import Handler
 from bankweb.lab.models import records as lab_records
 from bankweb.lab.service import lab
-from bankweb.ledger import bulks, gateway, resolver, steps, unstored
+from bankweb.ledger import bulks, gateway, resolver, steps, undone, unstored
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.visits import Visits
 from bankweb.observatory.consumers import LiveConsumer
 from bankweb.observatory.live import live_feed
-from bankweb.orchestration import growth
+from bankweb.orchestration import growth, start_over
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.consumers import WorkerConsumer
 from bankweb.orchestration.node_connections import run_at_first_connection
@@ -128,6 +128,12 @@ steps.steps()
 owners.watch()
 keeper()
 growth.before_restarts.append(lambda: gatherer().gather(fresh_s=0))  # the traffic, for the plan that fills
+start_over.background_work |= {
+    "a benchmark": lambda: benchmarks().running,
+    "a scenario or a verification": lambda: lab().running,
+    "the partitioning of a graph": lambda: partitions().running,
+    "a test set": lambda: any(run.busy for run in runs.runs().newest_first()),
+}
 
 redistributions().start()
 runs.runs().restore()
@@ -142,6 +148,7 @@ run_at_first_connection(partition_records.fail_unfinished)
 run_at_first_connection(live_feed().record)
 run_at_first_connection(clocks().begin)
 run_at_first_connection(ambient().begin)
+run_at_first_connection(undone.learn_discarded_banks)
 # Find out the outcomes of transactions that were still unknown when the site last stopped.
 run_at_first_connection(resolver.resolve_inherited)
 run_at_first_connection(bulks.settle_inherited)

@@ -21,6 +21,7 @@ _DEEDS: Final = {
     "link": "changed links between nodes",
     "heal": "healed everything",
     "reset": "reset the bank",
+    "start-over": "started over with a new bank",
     "recording": "kept a recording",
     "benchmark": "started a benchmark",
     "partition": "partitioned a graph",

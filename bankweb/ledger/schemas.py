@@ -19,6 +19,7 @@ from bankweb.rest.bodies import (
     about,
     example,
 )
+from bankweb.rest.schema import OPTIONAL_BODY
 from consensus.client.arguments import INT_MAX
 from consensus.protocol.faults import STATES
 from consensus.protocol.types import AMOUNT_MAX, LEGS_MAX, LEGS_MIN
@@ -397,11 +398,11 @@ _INTERNAL_KEYS: Final = (ACCOUNT, "x-spec-enum-id")
 
 
 def finish(result: dict[str, Any], **_: Any) -> dict[str, Any]:
-    """Postprocessing for drf-spectacular: makes bodies required, and sets the upper bound of accounts."""
+    """Postprocessing for drf-spectacular: says which bodies are required, and bounds the accounts."""
     for operations in result["paths"].values():
         for operation in operations.values():
             if "requestBody" in operation:
-                operation["requestBody"]["required"] = True
+                operation["requestBody"]["required"] = not operation.pop(OPTIONAL_BODY, False)
     document: dict[str, Any] = _with_account_bounds(result)
     return document
 

@@ -14,7 +14,7 @@ from bankweb.ledger.records import Record
 from bankweb.ledger.replicas import replicas_of
 from bankweb.ledger.steps import steps
 from bankweb.orchestration.bank import topology
-from bankweb.rest.bodies import Answer, read_body
+from bankweb.rest.bodies import Answer, Document, read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import Param, read_query
 from bankweb.rest.parsers import read_json
@@ -22,6 +22,7 @@ from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
 from consensus.client.results import UNKNOWN
+from consensus.protocol.types import ClusterId, NodeId
 
 OUTCOME = Param(
     "outcome",
@@ -150,10 +151,17 @@ class TransactionSteps(BankView):
             raise Problem("not_found", "no transaction with this id was sent through this site")
         collected = await steps().find(transaction.id)
         clusters = [
-            schemas.StepCluster(cluster_id, list(topology().cluster_by_id[cluster_id].members))
+            schemas.StepCluster(cluster_id, _members(cluster_id, collected.steps))
             for cluster_id in transaction.clusters
         ]
         return schemas.Steps(transaction.id, collected.settled, clusters, collected.steps)
+
+
+def _members(cluster: ClusterId, steps: list[Document]) -> list[NodeId]:
+    """Of a cluster that was dropped by starting over, only the nodes that took part are known."""
+    if cluster in topology().cluster_by_id:
+        return list(topology().cluster_by_id[cluster].members)
+    return sorted({step["n"] for step in steps if step["k"].startswith("tx.") and step.get("cl") == cluster})
 
 
 class AmbientTraffic(BankView):

@@ -13,6 +13,7 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from bankweb.identity.models import Action
 from bankweb.ledger.gateway import gateway, identity, incarnation
 from bankweb.ledger.records import Record, payer_in_batch, transaction_of
 from bankweb.ledger.schemas import Transaction
@@ -34,6 +35,15 @@ ASK_S: Final = 1.0
 """How long a list waits for the outcome of a transaction that a restore has reopened."""
 
 Origins = dict[ClusterId, Origin]
+
+_discarded_banks: set[str] = set()
+"""Those that were deleted by starting over. Any other bank may live on elsewhere, with its transactions."""
+
+
+async def learn_discarded_banks() -> None:
+    """Once is enough, because the site restarts when its bank starts over."""
+    done = Action.objects.filter(command="start-over", result="ok")
+    _discarded_banks.update(await read(lambda: [action.arguments["old_bank"] for action in done]))
 
 
 async def origins() -> Origins:
@@ -96,7 +106,8 @@ def _logged_in(result: Transaction) -> ClusterId:
 def _inherited(result: Transaction, bank: str, origin_by_cluster: Origins) -> Origin:
     """What the cluster that logged ``result`` has inherited from ``bank``."""
     if is_other_bank(bank) and not _descends_from(bank, origin_by_cluster):
-        return Origin()
+        inherited = {origin.of_bank(bank) for origin in origin_by_cluster.values()}
+        return Origin(complete=bank in _discarded_banks and inherited == {Origin(complete=True)})
     return origin_by_cluster.get(_logged_in(result), Origin()).of_bank(bank)
 
 

@@ -10,16 +10,19 @@ import asyncio
 from typing import Any
 
 from django.http import HttpRequest
-from msgspec import convert
+from msgspec import UNSET, UnsetType, convert
 
 from bankweb.identity.action_log import actor_of
+from bankweb.identity.roles import is_admin
 from bankweb.orchestration import actions, processes, schemas
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.forms import directions
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import best_node, cluster_row, state_of
-from bankweb.rest.bodies import read_body
+from bankweb.orchestration.start_over import start_over
+from bankweb.rest.bodies import Answer, read_body
+from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
@@ -138,13 +141,40 @@ class Heal(BankView):
 
 
 class Reset(BankView):
-    @documented("Reset the bank", errors=(409, 413, 503))
-    async def post(self, request: HttpRequest) -> schemas.ResetDone:
+    @documented(
+        "Reset the bank",
+        body=schemas.ResetOptions,
+        is_body_optional=True,
+        errors=(409, 503),
+        statuses=(200, 202),
+    )
+    async def post(self, request: HttpRequest) -> Answer[schemas.ResetDone]:
         """Restores the initial balances, empties logs and sessions, and increases the incarnation number.
 
         The history of transfers begins anew; `paxos-bank history FILE` exports it beforehand.
 
         Responds when every running node has confirmed. Killed nodes reset when they are started again.
+
+        With `start_over`, which needs an admin, a new bank without the added clusters replaces this one. The
+        answer is 202, and the site then restarts; the new bank runs when `/api/health/ready/` answers 200.
         """
-        result = await actions.reset(actor_of(request), actions.scenario_of(request))
-        return schemas.ResetDone(result=result, incarnation=connections().incarnation)
+        bank = _bank_to_replace(request)
+        if bank is UNSET:
+            result = await actions.reset(actor_of(request), actions.scenario_of(request))
+            return Answer(schemas.ResetDone(result=result, incarnation=connections().incarnation))
+        if not is_admin(request):
+            raise Problem("forbidden", "starting over drops clusters, which needs an admin")
+        new = await start_over(actor_of(request), bank)
+        result = f"The bank starts over as bank {new.bank} (incarnation {new.incarnation})."
+        return Answer(
+            schemas.ResetDone(result=result, incarnation=new.incarnation, bank=new.bank), status=202
+        )
+
+
+def _bank_to_replace(request: HttpRequest) -> str | UnsetType:
+    data = read_bytes(request)
+    if b"start_over" in data:
+        return read_body(request, schemas.ResetOptions).start_over
+    if data.strip() not in (b"", b"{}"):
+        raise invalid("body", "this address takes none, or one with start_over")
+    return UNSET

@@ -58,6 +58,12 @@ def progress() -> str | None:
     return (status and status.step) or None
 
 
+def unfinished() -> ClusterId:
+    """The cluster whose adding is not complete, as of the last ``processes.refresh``; 0 if there is none."""
+    status = processes.growth()
+    return status.cluster if status else 0
+
+
 async def add_for(request: HttpRequest) -> ClusterId:
     key = idempotency_key(request.headers.get("Idempotency-Key"))
     # The IETF draft writes the key k as "k".

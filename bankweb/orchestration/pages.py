@@ -10,18 +10,26 @@ response has the header ``HX-Trigger: nodes-changed``.
 from __future__ import annotations
 
 from collections.abc import Awaitable
+from typing import Final
 
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
+from django.urls import reverse
 from django.views.decorators.http import require_http_methods, require_POST
 
 from bankweb.identity.action_log import actor_of
-from bankweb.orchestration import actions
+from bankweb.orchestration import actions, processes
+from bankweb.orchestration import start_over as starting_over
+from bankweb.orchestration.bank import topology
 from bankweb.orchestration.forms import LinkForm
-from bankweb.orchestration.nodes import cluster_rows
+from bankweb.orchestration.nodes import bank_identity, cluster_rows
 from bankweb.rest.problems import Problem
 from bankweb.store import StoreError
+from consensus.protocol.naming import numbered
+
+RETURN_AFTER_S: Final = 20
+"""Without scripts, a page cannot tell when the site is back."""
 
 
 @require_POST
@@ -45,9 +53,35 @@ async def heal(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def reset(request: HttpRequest) -> HttpResponse:
-    if request.method != "POST":
-        return render(request, "reset.html")
-    return await _act(request, actions.reset(actor_of(request)))
+    if request.method == "POST":
+        return await _act(request, actions.reset(actor_of(request)))
+    await processes.refresh()
+    dropped = starting_over.droppable()
+    nodes = [node for node, cluster in topology().cluster_by_node.items() if cluster.id in dropped]
+    context = {
+        "dropped": numbered("cluster", dropped) if dropped else "",
+        "dropped_nodes": dict.fromkeys(nodes, "dropped"),
+        "identity": bank_identity(),
+    }
+    return render(request, "reset.html", context)
+
+
+@require_POST
+async def start_over(request: HttpRequest) -> HttpResponse:
+    """The site stops after this answer, so it cannot redirect. The page reloads when the site is back."""
+    is_from_htmx = bool(request.headers.get("HX-Request"))
+    try:
+        await starting_over.start_over(actor_of(request), request.POST.get("start_over", ""))
+    except (Problem, StoreError) as error:
+        messages.error(request, str(error))
+        return HttpResponse(headers={"HX-Refresh": "true"}) if is_from_htmx else redirect("reset")
+    if is_from_htmx:
+        response = render(request, "partials/starting_over.html")
+        response["HX-Replace-Url"] = reverse("cluster")
+    else:
+        response = render(request, "starting_over.html")
+        response["Refresh"] = f"{RETURN_AFTER_S}; url={reverse('cluster')}"
+    return response
 
 
 async def _act(request: HttpRequest, action: Awaitable[str]) -> HttpResponse:

@@ -98,6 +98,13 @@ class ClusterStanding(Cluster):
             " cluster waits for its decision."
         ),
     ]
+    known: Annotated[
+        bool,
+        about(
+            "False until a node has told the site where the accounts are. `accounts` and `state` then assume"
+            " that none has moved."
+        ),
+    ]
 
 
 class StoredAccount(Body):
@@ -176,8 +183,20 @@ class Done(Body):
     result: Annotated[str, about("What happened, in one sentence.")]
 
 
+class ResetOptions(RequestBody):
+    start_over: (
+        Annotated[
+            str,
+            Meta(max_length=100),
+            about("To drop the added clusters too: the bank's present identity, `bank` in `/api/clusters/`."),
+        ]
+        | UnsetType
+    ) = UNSET
+
+
 class ResetDone(Done):
     incarnation: Annotated[int, about("The bank's new incarnation number.")]
+    bank: Annotated[str, about("With `start_over`: the new bank's identity.")] | UnsetType = UNSET
 
 
 class NewView(Body):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.urls import path
 
-from bankweb.identity.roles import open_to_operators, open_to_viewers
+from bankweb.identity.roles import changed_by_admins, open_to_operators, open_to_viewers
 from bankweb.orchestration import pages
 
 urlpatterns = [
@@ -13,4 +13,5 @@ urlpatterns = [
     path("heal/", open_to_operators(pages.heal), name="heal"),
     # Viewers may see the confirmation page. The POST still needs an operator.
     path("reset/", open_to_viewers(pages.reset), name="reset"),
+    path("reset/start-over/", changed_by_admins(pages.start_over), name="start-over"),
 ]

@@ -184,7 +184,7 @@ async def reset_in_words() -> str:
     """A sentence that describes the last reset; "" if none is recorded."""
     if loads().reset_at == NEVER:
         return ""
-    last_reset_action = await store.read(Action.objects.filter(command="reset").first)
+    last_reset_action = await store.read(Action.objects.filter(command__in=("reset", "start-over")).first)
     scenario = last_reset_action.arguments.get("scenario") if last_reset_action is not None else None
     by_whom = ""
     if scenario:

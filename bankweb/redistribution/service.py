@@ -377,6 +377,8 @@ class Redistributions:
             if row.status == PLANNING:
                 reason = "the site stopped during planning"
                 await records.change(row, status=FAILED, reason=reason, ended=records.now())
+            elif _needs_dropped_cluster(row):
+                await records.change(row, status=ABORTED, reason=OUTLIVED, ended=records.now())
             elif self.execution is None:
                 _log.info("resuming redistribution %s", row.key)
                 self._start_moving(row, await records.parts_of(row), OwnLoad())
@@ -398,6 +400,12 @@ def new_row(options: dict[str, Any], actor: str, origin: str = "hand") -> Redist
         options=options,
         incarnation=incarnation() or None,
     )
+
+
+def _needs_dropped_cluster(row: Redistribution) -> bool:
+    """Then the bank has started over, which shows before any node has reported."""
+    clusters = {cluster for move in records.unpacked(row.plan)["moves"] for cluster in move[1:3]}
+    return not clusters <= topology().cluster_by_id.keys()
 
 
 def _would_slow(plan: dict[str, Any]) -> bool:

@@ -194,6 +194,7 @@ async def new_cluster(request: HttpRequest) -> HttpResponse:
         "size": len(topology().clusters[-1].members),
         "refusal_parts": growth.refusal().split("`") if growth.refusal() else [],
         "progress": growth.progress(),
+        "unfinished": growth.unfinished(),
         "key": secrets.token_hex(16),
         "snippets": post_snippets(request, "api-clusters", {}),
     }

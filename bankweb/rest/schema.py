@@ -21,6 +21,8 @@ View = TypeVar("View", bound=Callable[..., Any])
 
 # Statuses that every endpoint can return: a malformed query or header, no token, no permission.
 _COMMON_ERRORS: Final = (400, 401, 403)
+OPTIONAL_BODY: Final = "x-optional-body"
+"""Marks an operation whose body may be left out, until ``ledger.schemas.finish`` has said so."""
 
 
 class BankSchema(AutoSchema):
@@ -99,6 +101,7 @@ def documented(
     ok: dict[Any, Any] | None = None,
     *,
     body: Any = None,
+    is_body_optional: bool = False,
     params: Sequence[Param | OpenApiParameter] = (),
     errors: Sequence[int] = (),
     statuses: Sequence[int] = (200,),
@@ -110,6 +113,7 @@ def documented(
         ok: for a handler that sends a file, a dict in the format of ``extend_schema(responses=…)``. Otherwise
             the response is the struct that the handler returns, so that mypy checks what is declared.
         body: the struct of the request body; None if the request has no body.
+        is_body_optional: whether the handler also takes a request without one.
         params: query parameters and headers.
         errors: the error statuses that the handler can return, in addition to 400, 401 and 403. With 503,
             which says that nothing was done, a handler that changes something can also return 504.
@@ -126,7 +130,13 @@ def documented(
         for status in sorted(error_statuses | ({504} if may_be_unconfirmed else set())):
             titles = "; ".join(kind.title for kind in KINDS.values() if kind.status == status)
             responses[status, CONTENT_TYPE] = OpenApiResponse(ProblemDocument, titles)
-        describe = extend_schema(summary=summary, request=body, responses=responses, parameters=parameters)
+        describe = extend_schema(
+            summary=summary,
+            request=body,
+            responses=responses,
+            parameters=parameters,
+            extensions={OPTIONAL_BODY: True} if is_body_optional else None,
+        )
         vars(handler)["has_query"] = any(isinstance(param, Param) for param in params)
         vars(handler)["has_body"] = body is not None
         described: View = describe(handler)

@@ -4,6 +4,8 @@ Each request and each response is one line of JSON:
 
 * A request is ``{"op": "kill|restart|pause|resume", "node": 3}`` or ``{"op": "status"}``.
   ``{"op": "grow", "key": "…"}`` begins to add a cluster (:mod:`~consensus.supervisor.growth`).
+  ``{"op": "start-over", "key": "<the bank's identity>"}`` replaces the bank by a new one
+  (:mod:`~consensus.supervisor.start_over`); ``{"op": "answered"}`` then says that the site may be stopped.
 * A response is ``{"ok": true, "body": …}`` or ``{"ok": false, "error": "<the reason>"}``.
 
 The socket has mode 0600, so only the owner of the bank's data folder can use it.

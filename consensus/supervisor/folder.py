@@ -39,6 +39,7 @@ class DataFolder:
         self.socket_path = self.path / "supervisor.sock"
         self.pid_path = self.path / bank_folder.PID_FILE
         self.url_path = self.path / "url"
+        self.start_over_path = self.path / "start-over.json"
         self._created_path = self.path / bank_folder.CREATED_FILE
         self._created_nodes: set[NodeId] | None = None
         self._lock_fd: int | None = None
@@ -159,12 +160,14 @@ class DataFolder:
         If that subfolder is missing later, the node has lost its data. It must then rejoin as a non-voting
         learner instead of bootstrapping.
         """
-        nodes = self.created_nodes()
-        if node in nodes:
-            return
+        if node not in self.created_nodes():
+            self.store_created(self.created_nodes() | {node})
+
+    def store_created(self, nodes: set[NodeId]) -> None:
+        """Only a new bank may leave out a node that was recorded before."""
         with self._translate_os_errors():
-            write_durably(self._created_path, json.dumps({"nodes": sorted(nodes | {node})}) + "\n")
-        nodes.add(node)
+            write_durably(self._created_path, json.dumps({"nodes": sorted(nodes)}) + "\n")
+        self._created_nodes = nodes
 
     def log_path(self, name: str) -> Path:
         return self.path / "logs" / f"{name}.log"

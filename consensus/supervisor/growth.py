@@ -7,7 +7,7 @@
 4. It takes ``init`` out of the topology again, and records the cluster as complete.
 
 Steps 2 and 3 ask the nodes what is left to do. So after an interruption, the next start or the next request
-simply repeats the steps from 2 on.
+simply repeats the steps from 2 on. The way back is :mod:`~consensus.supervisor.start_over`.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from consensus.protocol.naming import numbered
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import nodes_by_host, with_new_cluster
 from consensus.protocol.types import ClusterId, NodeId
-from consensus.supervisor import added_clusters, capacity, experiment_lock, ports
+from consensus.supervisor import added_clusters, capacity, experiment_lock, ports, start_over
 from consensus.supervisor.added_clusters import AddedCluster
 from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.process import Report
@@ -44,12 +44,14 @@ _log = logging.getLogger(__name__)
 NODES_MAX: Final = 30
 """A bank on one machine is given no cluster that would take it beyond this many nodes."""
 TITLE: Final = "Adding a cluster"
+START_OVER_TITLE: Final = "Starting over"
 WAIT_S: Final = 60.0
 """How long the adding waits for a node that has failed meanwhile."""
 ATTEMPTS_MAX: Final = 5
 """How many failures of nodes the adding gets over by itself."""
 _STATUS_TIMEOUT_S: Final = 3.0
 _POLL_S: Final = 0.1
+_NOT_RUNNING: Final = "the bank is starting or stopping; try again when it runs"
 
 
 class GrowthError(ValueError):
@@ -65,6 +67,8 @@ class GrowthStatus(msgspec.Struct, frozen=True):
     """What the adding does now; empty if it is not at work."""
     failure: str = ""
     """Why it has stopped."""
+    droppable: tuple[ClusterId, ...] = ()
+    """The clusters that starting over would drop; empty if this bank cannot start over."""
 
 
 class Processes(Protocol):
@@ -92,10 +96,10 @@ class Growth:
         self._step = self._failure = ""
 
     def status(self) -> GrowthStatus:
-        unfinished = self._unfinished()
+        status, unfinished = GrowthStatus(droppable=self._droppable()), self._unfinished()
         if unfinished is None:
-            return GrowthStatus(refusal=self._refusal())
-        return GrowthStatus(cluster=unfinished.id, step=self._step, failure=self._failure)
+            return replace(status, refusal=self._refusal())
+        return replace(status, cluster=unfinished.id, step=self._step, failure=self._failure)
 
     def _unfinished(self) -> AddedCluster | None:
         return next((cluster for cluster in reversed(self._added) if not cluster.is_complete), None)
@@ -175,7 +179,7 @@ class Growth:
                 if cluster.is_complete and key in cluster.keys:
                     return cluster.id
             if not self._has_started:
-                raise GrowthError("the bank is starting or stopping; try again when it runs")
+                raise GrowthError(_NOT_RUNNING)
             try:
                 return self._note_key(key) if self._step else await self._begin_or_continue(key)
             except OSError as error:
@@ -186,7 +190,7 @@ class Growth:
         if is_new and (refusal := self._refusal() or self._lack_of_memory()):
             raise GrowthError(refusal)
         async with contextlib.AsyncExitStack() as held:
-            held.enter_context(self._experiments_kept_out())
+            held.enter_context(self._experiments_kept_out("new cluster", TITLE))
             admin = await held.enter_async_context(AdminClient(self._earlier_topology(), self._bank.secret))
             try:
                 _require_no_faults(admin.topology, await admin.statuses(timeout_s=_STATUS_TIMEOUT_S))
@@ -205,9 +209,9 @@ class Growth:
         return f"a further cluster needs about {needed >> 20} MiB of memory, and {free >> 20} MiB are free"
 
     @contextlib.contextmanager
-    def _experiments_kept_out(self) -> Iterator[None]:
+    def _experiments_kept_out(self, what: str, title: str) -> Iterator[None]:
         """An experiment has its own copy of the topology, and its own plans for the nodes."""
-        about = {"what": "new cluster", "title": TITLE, "path": ""}
+        about = {"what": what, "title": title, "path": ""}
         lock = experiment_lock.claim(self._bank.folder.path, about)
         if not isinstance(lock, experiment_lock.ExperimentLock):
             raise GrowthError(f"{lock['title']} uses the bank; wait until it is over, or cancel it")
@@ -245,6 +249,48 @@ class Growth:
         added_clusters.store(self._bank.folder, added)
         self._added = added
 
+    # --- the way back --------------------------------------------------------------------
+
+    def _droppable(self) -> tuple[ClusterId, ...]:
+        if self._why_no_start_over():
+            return ()
+        clusters = list(self._bank.topology.cluster_by_id)
+        return tuple(clusters[clusters.index(self._added[0].id) :])
+
+    def _why_no_start_over(self) -> str:
+        if self._users_file is not None or len(nodes_by_host(self._bank.topology)) > 1:
+            return (
+                "the bank runs from your topology file, which it does not edit. For a new bank, take the "
+                "added clusters out of that file, and start it with empty data folders"
+            )
+        return "" if self._added else "no cluster was added to this bank, so a plain reset is enough"
+
+    async def decide_start_over(self, bank: str, stop_nodes: Callable[[], None]) -> start_over.NewBank:
+        """``stop_nodes`` is called while experiments, backups, restores and resets are still kept out.
+
+        Raises:
+            GrowthError, StartOverError: nothing was done.
+        """
+        async with self._beginning:
+            if not self._has_started:
+                raise GrowthError(_NOT_RUNNING)
+            if refusal := self._why_no_start_over():
+                raise GrowthError(refusal)
+            if self._step:
+                raise GrowthError(f"cluster {self.status().cluster} is being added; wait until that is over")
+            topology = self._bank.topology
+            first = replace(topology, clusters=topology.clusters[: -len(self._droppable())], init=False)
+            try:
+                with self._experiments_kept_out("start over", START_OVER_TITLE):
+                    admin = AdminClient(topology, self._bank.secret)
+                    async with admin, admin.exclusive(START_OVER_TITLE):
+                        new_bank = start_over.decide(self._bank.folder, bank, first)
+                        self._has_started = False
+                        stop_nodes()
+            except ClientError as error:
+                raise GrowthError(str(error)) from error
+            return new_bank
+
     # --- the steps -----------------------------------------------------------------------
 
     def _start(self, held: contextlib.AsyncExitStack, earlier: AdminClient) -> None:
@@ -271,7 +317,7 @@ class Growth:
     def _fail(self, cluster: ClusterId, reason: str) -> None:
         self._failure = (
             f"adding cluster {cluster} has stopped: {reason}. "
-            "The next request to add a cluster completes it, as does the next start of the bank"
+            "Once all nodes are up, Add a cluster finishes it, as does the next start of the bank"
         )
         self._report(self._failure)
 

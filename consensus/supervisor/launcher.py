@@ -18,7 +18,7 @@ from consensus.protocol.naming import numbered
 from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import ports
-from consensus.supervisor.folder import DataFolder
+from consensus.supervisor.folder import DataFolder, FolderError
 from consensus.supervisor.forking import ForkServer
 from consensus.supervisor.process import Child, never_raising, start_program
 from consensus.supervisor.process_lifetime import CAN_ADOPT_ORPHANS, keep_exit_statuses
@@ -129,6 +129,10 @@ class LocalBank:
         keep_exit_statuses()
         self.folder.open()
         try:
+            if self.folder.start_over_path.exists():
+                raise FolderError(
+                    f"the bank in {self.data_dir} is starting over; `{project.command('run')}` completes that"
+                )
             self.folder.store_topology(self.topology)
             self.record_created_nodes()
             self.secret = self._environment.get(SECRET_VARIABLE) or self.folder.secret()

@@ -16,13 +16,13 @@ from typing import Any, Final
 
 import msgspec
 
-from consensus import renamed
+from consensus import project, renamed
 from consensus.protocol.naming import numbered
 from consensus.protocol.types import NodeId
 from consensus.supervisor import control_socket
 from consensus.supervisor.folder import DataFolder, FolderError
 from consensus.supervisor.growth import Growth
-from consensus.supervisor.launcher import PROJECT, READY_TIMEOUT_S, LocalBank, StartError
+from consensus.supervisor.launcher import PROJECT, READY_TIMEOUT_S, LocalBank, StartError, Status
 from consensus.supervisor.process import Child, Report, StartupProgress, never_raising
 
 DISK_FAILURE: Final = 3
@@ -33,6 +33,8 @@ _DELETION_POLL_S: Final = 0.2
 _NEW_NODE_RESTARTS_MAX: Final = 2
 """Starting the bank fails if a node that has no data yet still exits after this many restarts."""
 _SITE_STOP_TIMEOUT_S: Final = 5.0
+_SITE_ANSWER_TIMEOUT_S: Final = 10.0
+"""How long the site gets to tell its user that the bank starts over."""
 _REPORT_EVERY_S: Final = 5.0
 SITE_START_CPU_MAX_S: Final = 300.0
 """Starting the site fails once it has used this much CPU time. It normally needs about three seconds."""
@@ -255,6 +257,8 @@ class Supervisor:
         self._growth = Growth(bank, self, self._report, topology_file)
         self._background_tasks: list[asyncio.Task[None]] = []
         self._control_server: asyncio.Server | None = None
+        self._starts_over = asyncio.Event()
+        self._site_has_answered = asyncio.Event()
 
     async def start(self, timeout_s: float = READY_TIMEOUT_S) -> None:
         """Start the bank and the site; returns when both respond.
@@ -345,10 +349,17 @@ class Supervisor:
             ready_clusters = self.bank.clusters_with_leader(statuses)
             leaderless_clusters = sorted(self.bank.local_clusters() - ready_clusters)
             nodes_without_folder = self.bank.record_created_nodes()
-            if not leaderless_clusters and not nodes_without_folder:
+            if self._starts_over.is_set() or not (leaderless_clusters or nodes_without_folder):
                 return
-            if time.monotonic() > deadline:
-                if leaderless_clusters:
+            waits_for_init = self._waits_for_init(statuses)
+            if waits_for_init or time.monotonic() > deadline:
+                if waits_for_init:
+                    path = project.shell_path(self.bank.folder.topology_path)
+                    self._report(
+                        "the topology has `init: true`, so the nodes of this new bank wait until you run "
+                        f"`{project.command('init')} --topology {path}`"
+                    )
+                elif leaderless_clusters:
                     log_folder = self.bank.data_dir / "logs"
                     self._report(
                         f"no leader in {numbered('cluster', leaderless_clusters)}; "
@@ -365,6 +376,10 @@ class Supervisor:
                 self._report(progress_line)
                 last_progress_line = progress_line
             await asyncio.sleep(_POLL_S)
+
+    def _waits_for_init(self, statuses: Mapping[NodeId, Status]) -> bool:
+        unformed = {node for node, status in statuses.items() if status.get("formed") is False}
+        return unformed == self.bank.topology.nodes.keys()
 
     async def _record_folders_when_created(self) -> None:
         """Record each node's folder as soon as it exists.
@@ -404,6 +419,25 @@ class Supervisor:
             process.kill()
         return reason
 
+    async def until_start_over(self) -> None:
+        """Wait until the bank is to start over. The caller then stops it, and starts its folder again."""
+        await self._starts_over.wait()
+        if self.site_process is not None:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._site_has_answered.wait(), _SITE_ANSWER_TIMEOUT_S)
+
+    async def _start_over(self, bank: str) -> dict[str, Any]:
+        def kill_nodes() -> None:
+            """Before the answer, so that the old bank acknowledges no transfer after it."""
+            self._starts_over.set()
+            for process in self.processes.values():
+                try:
+                    process.kill()
+                except TimeoutError as error:  # it runs no more code, and this request can no longer fail
+                    self._report(str(error))
+
+        return msgspec.structs.asdict(await self._growth.decide_start_over(bank, kill_nodes))
+
     async def stop(self) -> None:
         await self._growth.interrupt()
         for task in self._background_tasks:
@@ -425,7 +459,7 @@ class Supervisor:
     def handle(self, request: dict[str, Any]) -> Any:
         """Execute a request from the control socket; returns the status of the node, or of all processes.
 
-        For ``grow``, it returns an awaitable of :meth:`Growth.begin`.
+        For ``grow`` and ``start-over``, it returns an awaitable of the added cluster or of the new bank.
 
         Raises:
             ValueError: the operation does not exist.
@@ -434,6 +468,12 @@ class Supervisor:
         op = request.get("op")
         if op == "status":
             return self.status()
+        if self._starts_over.is_set():
+            if op != "answered":
+                raise ValueError("the bank is starting over; try again when it runs")
+            return self._site_has_answered.set()
+        if op == "start-over":
+            return self._start_over(str(request.get("key", "")))
         if op == "grow":
             return self._growth.begin(str(request.get("key", "")))
         actions: dict[str, Callable[[SupervisedProcess], None]] = {
@@ -444,7 +484,9 @@ class Supervisor:
         }
         action = actions.get(op) if isinstance(op, str) else None
         if action is None:
-            raise ValueError(f"op: must be one of {', '.join(actions)}, grow or status, not {op!r}")
+            raise ValueError(
+                f"op: must be one of {', '.join(actions)}, grow, start-over or status, not {op!r}"
+            )
         node = request.get("node")
         if not isinstance(node, int) or node not in self.processes:
             raise LookupError(f"node: must be one of {sorted(self.processes)}, not {node!r}")

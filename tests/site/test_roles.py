@@ -30,6 +30,7 @@ ADMIN_PREFIXES: Final = ("/admin/", "/people/")
 CHANGED_BY_ADMINS: Final = {
     "/api/clusters/",
     "/shards/clusters/add/",
+    "/reset/start-over/",
     *(f"/{root}/clusters/1/{command}/" for root in ("api", "shards") for command in ("drain", "rejoin")),
 }
 """Here the other methods need an admin."""

@@ -306,12 +306,12 @@ EXEMPT_ROUTES = {
     "lessons", "lesson-delete", "verdict-next", "verdict-answer", "api-verdict-next",
     "api-partitions", "api-partition", "partitions", "partition", "partition-cancel", "by-hand",
     "sign-in", "sign-out", "tokens", "token-revoke", "cluster", "consensus-first", "consensus", "help",
-    "people", "person", "api-clusters", "cluster-add", "move-effect",
+    "people", "person", "api-clusters", "cluster-add", "start-over", "move-effect",
 }  # fmt: skip
 """Routes that need no scenario: they do not change the bank, or they treat a POST like a GET.
 
 ``verdict-next`` only lets a lab job continue. That job acts on the bank through other routes. The supervisor
-adds a cluster, and ``tests/process/test_growth.py`` kills it at each step.
+adds a cluster and starts over, and the tests ``test_growth.py`` and ``test_start_over.py`` kill it meanwhile.
 """
 
 

@@ -187,3 +187,13 @@ async def test_answers_with_further_members_are_declared(site, bank, checked) ->
     ]
     assert [answer.status for answer in answers] == [202, 503, 202, 422, 400, 400, 400, 200, 200]
     assert "columns" in answers[6].json
+
+
+async def test_a_body_is_required_unless_it_may_be_left_out(document: Any) -> None:
+    optional = {
+        path
+        for path, operations in document["paths"].items()
+        for operation in operations.values()
+        if not operation.get("requestBody", {"required": True})["required"]
+    }
+    assert optional == {"/api/clusters/{cluster}/fill/", "/api/reset/"}

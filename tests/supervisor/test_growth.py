@@ -10,11 +10,20 @@ from pathlib import Path
 
 import pytest
 
+from consensus.cli import init_command
 from consensus.client.admin_client import AdminClient
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import generate_hosts, with_new_cluster
-from consensus.supervisor import added_clusters, capacity, choice, control_socket, experiment_lock, growth
+from consensus.supervisor import (
+    added_clusters,
+    capacity,
+    choice,
+    control_socket,
+    experiment_lock,
+    growth,
+    ports,
+)
 from consensus.supervisor.added_clusters import AddedCluster
 from consensus.supervisor.control_socket import ControlError
 from consensus.supervisor.folder import DataFolder, FolderError
@@ -181,3 +190,17 @@ async def test_the_next_request_completes_an_adding_that_has_given_up(
         assert [status["clusters"] for status in statuses.values()] == [2] * 6
         assert sum(done in line for line in lines) == 1, "a node that has the cluster is left alone"
         assert not supervisor.bank.folder.stored_topology().init
+
+
+@pytest.mark.process
+async def test_a_grown_file_with_an_empty_folder_names_init(tmp_path: Path) -> None:
+    grown, lines = with_new_cluster(small_topology(1, 1, 10, 10), ["127.0.0.1"]), []
+    grown = topology_file.with_ports(grown, ports.free_ports(2))
+    supervisor = Supervisor(LocalBank(grown, tmp_path), report=lines.append)
+    await supervisor.start()
+    try:
+        assert lines[-1].endswith(f" init --topology {tmp_path / 'nodes.yaml'}`")
+        assert await asyncio.to_thread(init_command.main, {"topology": tmp_path / "nodes.yaml"}) == 0
+        await supervisor.bank.wait_ready()
+    finally:
+        await supervisor.stop()

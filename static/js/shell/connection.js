@@ -12,6 +12,9 @@ import { Recorded } from "../feed/recorded.js";
 
 const BADGE_UPDATE_MS = 200;
 
+/** A bank loses clusters only when it starts over as a new one. */
+const hasLostClusters = (before, now) => Object.keys(before.clusters).some((cluster) => !(cluster in now.clusters));
+
 /**
  * Open the recording of the live run. It supplies older events when the visitor seeks back, and the time bar's marks.
  */
@@ -38,8 +41,8 @@ export function startLive(path, { store, playback, narrate, openingQuery }) {
   let wasSignedOut = false;
   const live = new Live(url.href, {
     key: async (frame) => {
-      if (wasSignedOut) {
-        // Forms from the expired session would be rejected. Save what the visitor has typed, and reload.
+      if (wasSignedOut || hasLostClusters(store.head, frame.state)) {
+        // Forms from an expired session, or for the former bank, would be rejected. Save what was typed, and reload.
         saveDraft(true);
         location.reload();
         return;

@@ -20,7 +20,7 @@ from consensus.client.rest import RestApi
 from consensus.net import descriptors
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
-from consensus.supervisor import browser, capacity, choice, ports
+from consensus.supervisor import browser, capacity, choice, ports, start_over
 from consensus.supervisor.folder import DataFolder, FolderError, write_durably
 from consensus.supervisor.launcher import LocalBank, StartError
 from consensus.supervisor.process import never_raising
@@ -82,6 +82,14 @@ class Command(LightCommand):
         stop_requested = asyncio.Event()
         signals.on_stop(asyncio.get_running_loop(), stop_requested.set)
         stop_task = asyncio.create_task(stop_requested.wait())
+        await self._serve(supervisor, site_url, stop_task, open_browser=not options["no_open"])
+        while not stop_requested.is_set():  # the bank starts over
+            await self._serve(*self._prepare(options), stop_task, open_browser=False)
+
+    async def _serve(
+        self, supervisor: Supervisor, site_url: str, stop_task: asyncio.Task[Any], *, open_browser: bool
+    ) -> None:
+        """Run the bank until ``stop_task`` is done, or until the bank is to start over."""
         start_task = asyncio.create_task(supervisor.start())
         await asyncio.wait({start_task, stop_task}, return_when=asyncio.FIRST_COMPLETED)
         if not start_task.done():  # a signal arrived during the start
@@ -93,16 +101,18 @@ class Command(LightCommand):
         folder = supervisor.bank.folder
         assert folder.held is not None
         deletion = asyncio.create_task(supervisor.kill_once_deleted())
+        starting_over = asyncio.create_task(supervisor.until_start_over())
         try:
             token = os.environ.get("PAXOS_BANK_TOKEN") or folder.secret("token")
             url = f"{site_url}/?token={token}"
-            self._announce(supervisor.bank.topology, folder, url, open_browser=not options["no_open"])
-            await asyncio.wait({deletion, stop_task}, return_when=asyncio.FIRST_COMPLETED)
+            self._announce(supervisor.bank.topology, folder, url, open_browser=open_browser)
+            await asyncio.wait({deletion, starting_over, stop_task}, return_when=asyncio.FIRST_COMPLETED)
             if deletion.done():
                 raise CommandError(f"{deletion.result()}; the bank has stopped")
             self._report("stopping")
         finally:
             deletion.cancel()
+            starting_over.cancel()
             folder.held.remove(folder.url_path.name)
             folder.held.remove(BROWSER_PAGE)
             await supervisor.stop()
@@ -114,6 +124,8 @@ class Command(LightCommand):
         if running_pid is not None:
             raise StartError(f"the bank in {folder.path} is running already (process {running_pid})")
         sizes = choice.Sizes(*(options[name] for name in choice.Sizes._fields))
+        if start_over.complete(folder, self._report):
+            sizes = sizes._replace(clusters=None)  # it may count the clusters that were dropped
         # The topology comes from --config, from the data folder, or from the sizes given as options.
         topology = choice.choose(folder, options["config"], sizes, self._report)
         for warning in topology_file.warnings(topology):

@@ -1,0 +1,67 @@
+"""Replaces the live bank by a new one without the clusters that were added. The supervisor does the work.
+
+A site's topology can only grow, so the supervisor also replaces this process, once it has sent its answer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from typing import Any, Final
+
+import msgspec
+
+from bankweb.orchestration import processes
+from bankweb.orchestration.actions import run_logged
+from bankweb.rest.problems import Problem
+from bankweb.tasks import finish, start
+from consensus.protocol.types import ClusterId
+from consensus.supervisor.start_over import NewBank
+
+_log = logging.getLogger(__name__)
+
+_NO_SUPERVISOR: Final = (
+    "this bank's nodes are started on their hosts. For a new bank, take the added clusters out of the "
+    "topology file, start the nodes with empty data folders, and run `paxos-bank init`"
+)
+
+background_work: dict[str, Callable[[], object]] = {}
+"""Work that does not use the live bank, but would end with this process, and whether it is in progress."""
+
+
+def droppable() -> tuple[ClusterId, ...]:
+    """The clusters that starting over would drop, as of the last ``processes.refresh``."""
+    status = processes.growth()
+    return status.droppable if status else ()
+
+
+async def start_over(actor: str, bank: str) -> NewBank:
+    """``bank`` must be the present identity. When this returns, the nodes of that bank are dead."""
+    if not processes.has_supervisor():
+        raise Problem("conflict", _NO_SUPERVISOR)
+    for title, is_in_progress in background_work.items():
+        if is_in_progress():
+            raise Problem("conflict", f"{title} is in progress; wait until it is over, or cancel it")
+    request = asyncio.current_task()
+    assert request is not None
+    return await finish(_decide(actor, bank, request))
+
+
+async def _decide(actor: str, bank: str, request: asyncio.Task[Any]) -> NewBank:
+    logged: dict[str, Any] = {"old_bank": bank}
+
+    async def ask() -> None:
+        logged.update(await processes.ask_supervisor("start-over", key=bank))
+
+    await run_logged(actor, "start-over", logged, ask)
+    start(_allow_stop_after(request))
+    return msgspec.convert(logged, NewBank)
+
+
+async def _allow_stop_after(request: asyncio.Task[Any]) -> None:
+    await asyncio.wait([request])
+    try:
+        await processes.ask_supervisor("answered")
+    except Problem as problem:  # the supervisor has stopped waiting
+        _log.info("%s", problem)

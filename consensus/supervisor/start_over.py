@@ -1,0 +1,176 @@
+"""Replaces a local bank that has gained clusters by a new one with the topology that it had before.
+
+1. While the bank runs, :func:`decide` writes ``start-over.json``. That decides it. The record names the old
+   bank, and the identity, the incarnation and the topology of the new one.
+2. The supervisor stops the nodes and the site, and starts the bank as after any other stop.
+3. Before each start, :func:`complete` looks for the record. It gives each node of the new topology a new
+   folder, deletes those of the other nodes, writes the files that list nodes, and removes the record.
+
+No node runs while the record exists, so step 3 can be repeated after a kill at any point. A node's label
+changes last, and at once from the old identity to the new. So as long as the data folder holds either bank,
+some label says so, and any other bank that was put there meanwhile is left alone.
+"""
+
+from __future__ import annotations
+
+import secrets
+import shutil
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+
+from consensus.protocol import topology_file
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
+from consensus.storage import label
+from consensus.storage.errors import NewerData, StorageError, WrongFolder
+from consensus.storage.files import Files
+from consensus.storage.folder import NodeFolder
+from consensus.supervisor import added_clusters
+from consensus.supervisor.folder import DataFolder, FolderError, write_durably
+
+
+class StartOverError(ValueError):
+    """The message says why nothing was done."""
+
+
+class NewBank(msgspec.Struct, frozen=True):
+    bank: str
+    incarnation: int
+
+
+class _Record(msgspec.Struct, frozen=True):
+    format: Literal[1]
+    old_bank: str
+    new: NewBank
+    topology: str
+    """The text of the new ``nodes.yaml``."""
+
+
+def decide(folder: DataFolder, old_bank: str, topology: Topology) -> NewBank:
+    """Record that ``old_bank`` is to be replaced by a bank of ``topology``. No reset may run meanwhile.
+
+    Raises:
+        StartOverError: the folder holds another bank, or the record cannot be written.
+    """
+    try:
+        if (present := _banks_in(folder)) != {old_bank}:
+            named = " and ".join(sorted(present)) or "not known yet"
+            raise StartOverError(f"this bank's identity is {named}, not {old_bank!r}; nothing was done")
+        new = NewBank(secrets.token_hex(8), _highest_incarnation(folder) + 1)
+        record = _Record(1, old_bank, new, topology_file.dump(topology))
+        write_durably(folder.start_over_path, msgspec.json.encode(record) + b"\n")
+    except (OSError, StorageError) as error:
+        folder.start_over_path.unlink(missing_ok=True)  # only its sync may have failed
+        raise StartOverError(f"the bank cannot start over: {error}") from error
+    return new
+
+
+def complete(folder: DataFolder, report: Callable[[str], None]) -> bool:
+    """Carry out the record, if there is one. Returns whether the folder now holds a new bank.
+
+    Raises:
+        FolderError: the folder is in use, or cannot be written. The record stays for the next call.
+    """
+    if not folder.start_over_path.exists():
+        return False
+    folder.open()
+    try:
+        record = _load(folder)
+        is_recorded_bank = _holds_bank_of(record, folder)
+        if is_recorded_bank:
+            report(f"starting over: bank {record.new.bank} replaces bank {record.old_bank}")
+            _replace_bank(folder, record)
+        else:
+            report(f"bank {record.old_bank} was to start over, but is no longer here; nothing was deleted")
+        folder.start_over_path.unlink()
+        Files().sync_folder(folder.path)
+    except (OSError, StorageError) as error:
+        raise FolderError(f"starting over has stopped: {error}. The next start tries again") from error
+    finally:
+        folder.close()
+    return is_recorded_bank
+
+
+def _load(folder: DataFolder) -> _Record:
+    try:
+        return msgspec.json.decode(folder.start_over_path.read_bytes(), type=_Record)
+    except msgspec.DecodeError as error:
+        raise FolderError(
+            f"{folder.start_over_path} cannot be read ({error}); "
+            "for a new bank, delete it with created.json and the folders node-*"
+        ) from error
+
+
+def _holds_bank_of(record: _Record, folder: DataFolder) -> bool:
+    present, recorded = _banks_in(folder), {record.old_bank, record.new.bank}
+    if present & recorded and (others := present - recorded):
+        raise FolderError(f"a node's folder in {folder.path} is of bank {min(others)}; move it away")
+    return bool(present & recorded)
+
+
+def _replace_bank(folder: DataFolder, record: _Record) -> None:
+    topology = topology_file.parse(record.topology)
+    for node in topology.nodes:
+        _renew_node(folder, topology, node, record.new)
+    for node in _node_folders(folder).keys() - topology.nodes.keys():
+        _delete_node(folder, node)
+    write_durably(folder.topology_path, record.topology)
+    added_clusters.store(folder, [])
+    folder.store_created(set(topology.nodes))
+
+
+def _renew_node(folder: DataFolder, topology: Topology, node: NodeId, new: NewBank) -> None:
+    cluster = topology.cluster_by_node[node]
+    first_ballot = Ballot(1, cluster.first_leader)
+    with closing(NodeFolder(folder.path, node, first_ballot, topology.limits.segment_bytes)) as own:
+        if _bank_of(own.path) == new.bank:
+            return
+        _delete_data(own.path)
+        lives = {member.id: member.life for member in cluster.nodes if member.life}
+        own.files.close(own.begin(new.incarnation, learner=False, lives=lives).journal.current.fd)
+        own.relabel(label.Label(bank=new.bank, shape=label.shape_of(topology)))
+
+
+def _delete_node(folder: DataFolder, node: NodeId) -> None:
+    """Its lock is taken too, since the node of a supervisor that was just killed may still be running."""
+    with closing(NodeFolder(folder.path, node, BALLOT_NONE, segment_bytes=0)) as own:
+        _delete_data(own.path)
+    for path in list(own.path.iterdir()):
+        path.unlink()
+    if not own.path.is_symlink():
+        own.path.rmdir()
+
+
+def _delete_data(node_folder: Path) -> None:
+    """Only the label and the lock are not in subfolders."""
+    for path in filter(Path.is_dir, list(node_folder.iterdir())):
+        shutil.rmtree(path)
+
+
+def _node_folders(folder: DataFolder) -> dict[NodeId, Path]:
+    paths = {path.name.removeprefix("node-"): path for path in folder.path.glob("node-*") if path.is_dir()}
+    return {int(node): path for node, path in paths.items() if node.isdecimal()}
+
+
+def _banks_in(folder: DataFolder) -> set[str]:
+    return set(map(_bank_of, _node_folders(folder).values())) - {""}
+
+
+def _bank_of(node_folder: Path) -> str:
+    """Empty if the node has yet to learn its bank, or if its label is damaged."""
+    try:
+        return label.read(Files(), node_folder).bank
+    except NewerData:
+        raise
+    except WrongFolder:
+        return ""
+
+
+def _highest_incarnation(folder: DataFolder) -> int:
+    """The disks know it also while nodes are down."""
+    numbers = (path.name.removeprefix("incarnation-") for path in folder.path.glob("node-*/incarnation-*"))
+    return max(map(int, filter(str.isdecimal, numbers)), default=0)
