@@ -16,7 +16,7 @@ from bankweb.ledger.replicas import owner_of, replicas_of
 from bankweb.orchestration import cuts
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
-from bankweb.orchestration.nodes import best_node
+from bankweb.orchestration.nodes import best_node, cluster_row
 from bankweb.rest.bodies import Answer
 from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import INT64_MAX, Param, read_query
@@ -108,16 +108,25 @@ async def _from_owners(
     """Each cluster's part of the accounts ``first`` to ``last``, read until the parts make up the whole.
 
     They may not: an account that is moving has no owner for a moment, and the site hears of a move late.
+    After a move, a cluster without a leader may own none of them, so it is asked only if some are missing.
 
     Raises:
         Problem: a cluster cannot be reached, or a move does not end (503).
     """
     if first > last:
         return []
-    for attempt in range(WHOLE_ATTEMPTS):
-        owners = _possible_owners(first, last, may_have_moved=attempt > 0 or has_any_account_moved())
+
+    async def read_all(owners: list[tuple[Cluster, Bounds]]) -> list[Part]:
         nodes = [best_node(owner.id) for owner, _ in owners]
-        parts = await asyncio.gather(*(read(node, *owner) for node, owner in zip(nodes, owners, strict=True)))
+        return await asyncio.gather(*(read(node, *owner) for node, owner in zip(nodes, owners, strict=True)))
+
+    for attempt in range(WHOLE_ATTEMPTS):
+        may_have_moved = attempt > 0 or has_any_account_moved()
+        owners = _possible_owners(first, last, may_have_moved=may_have_moved)
+        spared = [owner for owner in owners if may_have_moved and not cluster_row(owner[0]).leader]
+        parts = await read_all([owner for owner in owners if owner not in spared])
+        if not is_whole(parts):
+            parts += await read_all(spared)
         if is_whole(parts):
             return parts
         await asyncio.sleep(WHOLE_PAUSE_S * attempt)

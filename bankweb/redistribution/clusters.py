@@ -18,8 +18,10 @@ from bankweb.orchestration.health import measuring
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import cluster_row
 from bankweb.redistribution.drains import drains
+from bankweb.redistribution.outage import outage
 from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import gatherer
+from bankweb.rest.problems import Problem
 from consensus.core.replica.inspect import LOCKS_MAX
 from consensus.protocol.types import ClusterId
 
@@ -29,6 +31,8 @@ _log = logging.getLogger(__name__)
 class Standing(NamedTuple):
     accounts: int
     state: schemas.ClusterState
+    is_known: bool
+    """If not, the site has just started, and the other two assume that no account has moved."""
 
 
 async def standings() -> dict[ClusterId, Standing]:
@@ -37,18 +41,38 @@ async def standings() -> dict[ClusterId, Standing]:
         await drains().read()
     except DatabaseError as error:  # an operator needs the clusters' rows and metrics all the more
         _log.warning("the drains are shown as they were last read: %s", error)
+    reports = _reports_with_data()
+    sizes = await _sizes()
+    is_known = bool(reports) and (_move_count() > 0 or not any(report.get("epoch") for report in reports))
     return {
-        cluster: Standing(accounts, await _state(cluster, accounts))
-        for cluster, accounts in (await _sizes()).items()
+        cluster: Standing(accounts, await _state(cluster, accounts), is_known)
+        for cluster, accounts in sizes.items()
     }
+
+
+def _reports_with_data() -> list[dict[str, Any]]:
+    """The last status of each node that had the state of the present incarnation."""
+    statuses, present = [view.status for view in connections().nodes.values()], connections().incarnation
+    return [
+        status
+        for status in statuses
+        if present and status.get("incarnation") == present and status.get("role") != "learner"
+    ]
+
+
+def _move_count() -> int:
+    return sum(gatherer().placement.epochs.values()) if _needs_placement() else 0
 
 
 async def rows() -> dict[ClusterId, schemas.ClusterStanding]:
     return {
         cluster: schemas.ClusterStanding(
-            **asdict(cluster_row(topology().cluster_by_id[cluster])), accounts=accounts, state=state
+            **asdict(cluster_row(topology().cluster_by_id[cluster])),
+            accounts=accounts,
+            state=state,
+            known=is_known,
         )
-        for cluster, (accounts, state) in (await standings()).items()
+        for cluster, (accounts, state, is_known) in (await standings()).items()
     }
 
 
@@ -93,18 +117,51 @@ async def _may_wait(cluster: ClusterId, decider: ClusterId) -> bool:
     locks, batches = await _ask_leader(cluster, "locks"), await _ask_leader(cluster, "batches")
     if locks is None or batches is None or len(locks["locks"]) >= LOCKS_MAX:
         return True
-    open_batches = [batch for batch in batches["arriving"] if batch["step"] in ("reserved", "installed")]
-    return decider in [lock["coordinator"] for lock in locks["locks"]] + [b["from"] for b in open_batches]
+    return decider in [lock["coordinator"] for lock in locks["locks"]] + _senders_in(batches)
 
 
-async def _ask_leader(cluster: ClusterId, command: str) -> Any:
+def _senders_in(batches: dict[str, Any]) -> list[ClusterId]:
+    """The sources of the batches whose arrival is open."""
+    return [batch["from"] for batch in batches["arriving"] if batch["step"] in ("reserved", "installed")]
+
+
+async def require_needless(dead: ClusterId) -> None:
+    """Raise a Problem (503) unless the other active clusters confirm that ``dead`` has no account.
+
+    The site's placement is not enough: ``dead`` may have flipped a batch, or have been given one, as it died.
+    """
+    others = topology().cluster_by_id.keys() - drains().closed - {dead}
+    if doubt := outage(others) or await _doubt_about(dead, others):
+        raise Problem(
+            "unavailable",
+            f"cluster {dead} is down, and {doubt}, so nothing was done; try again when it is back",
+        )
+
+
+async def _doubt_about(dead: ClusterId, others: set[ClusterId]) -> str:
+    unowned = topology().accounts
+    for other in sorted(others):
+        summary = await _ask_leader(other, "summary", **{"from": 1, "to": topology().accounts})
+        batches = await _ask_leader(other, "batches")
+        if summary is None or batches is None:
+            return f"no leader of cluster {other} answers"
+        if dead in _senders_in(batches) + [batch["to"] for batch in batches["leaving"]]:
+            return f"accounts are on their way between it and cluster {other}"
+        unowned -= summary["count"]
+    return "the other active clusters do not own all accounts" if unowned else ""
+
+
+async def _ask_leader(cluster: ClusterId, command: str, **arguments: Any) -> Any:
     leader = cluster_row(topology().cluster_by_id[cluster]).leader
-    return await connections().ask(leader, command) if leader else None
+    return await connections().ask(leader, command, **arguments) if leader else None
 
 
 @receiver(measuring)
 async def _measure(**_: Any) -> list[Metric]:
-    return list(_metrics(await standings()))
+    """A counter that fell to 0 and rose again would be taken for so many new moves."""
+    standing_by_cluster = await standings()
+    is_known = all(standing.is_known for standing in standing_by_cluster.values())
+    return list(_metrics(standing_by_cluster)) if is_known else []
 
 
 def _metrics(standing_by_cluster: dict[ClusterId, Standing]) -> Iterator[Metric]:
@@ -118,8 +175,7 @@ def _metrics(standing_by_cluster: dict[ClusterId, Standing]) -> Iterator[Metric]
             states.add_metric((str(cluster), state), standing.state == state)
     yield accounts
     yield states
-    moves = sum(gatherer().placement.epochs.values()) if _needs_placement() else 0
-    yield CounterMetricFamily("bank_account_moves", "Moves of accounts since the last reset.", moves)
+    yield CounterMetricFamily("bank_account_moves", "Moves of accounts since the last reset.", _move_count())
     execution = redistributions().execution
     waiting = execution.mover.remaining if execution else 0
     yield GaugeMetricFamily(

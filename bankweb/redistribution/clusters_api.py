@@ -41,7 +41,8 @@ class Drain(BankView):
     async def post(self, request: HttpRequest, cluster: int) -> schemas.RedistributionDetail:
         """Moves the cluster's accounts to their partners. From now on, the site moves no account into it.
 
-        It needs an admin. If accounts were left behind, a second request moves them.
+        It needs an admin. If accounts were left behind, a second request moves them. A cluster that is down
+        is closed only if the leaders of all other active clusters confirm that it has no account.
         """
         return documents.detail(await steering.drain(cluster, actor_of(request)))
 
@@ -58,7 +59,7 @@ class Rejoin(BankView):
 
 
 class Fill(BankView):
-    @documented("Fill a cluster", body=schemas.FillOptions, errors=(404, 409, 503))
+    @documented("Fill a cluster", body=schemas.FillOptions, is_body_optional=True, errors=(404, 409, 503))
     async def post(self, request: HttpRequest, cluster: int) -> schemas.RedistributionDetail:
         """Moves whole groups of accounts to the cluster until it has its share. The body may be left out."""
         options = read_body(request, schemas.FillOptions) if read_bytes(request) else schemas.FillOptions()

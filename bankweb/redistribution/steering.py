@@ -18,7 +18,7 @@ from bankweb.benchmarks.service import benchmarks, places_accounts, placing_acco
 from bankweb.decisions import carry_out_decision
 from bankweb.identity import action_log
 from bankweb.orchestration.bank import topology
-from bankweb.redistribution import records
+from bankweb.redistribution import clusters, records
 from bankweb.redistribution.drains import drains
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.outage import outage
@@ -67,7 +67,10 @@ async def fill(cluster: ClusterId, actor: str, *, dry_run: bool = False) -> Redi
 
 
 async def drain(cluster: ClusterId, actor: str) -> Redistribution:
-    """Close ``cluster``, and move its accounts away. A second call moves those that are left."""
+    """Close ``cluster``, and move its accounts away. A second call moves those that are left.
+
+    A cluster that is down can be closed only if it has no account.
+    """
     _require_cluster(cluster)
     await _prepare()
     # A site that has just started has not taken them up yet. They may have moves into this cluster.
@@ -76,7 +79,10 @@ async def drain(cluster: ClusterId, actor: str) -> Redistribution:
             "conflict", f"redistribution {unfinished[0].key} is {unfinished[0].status}; one at a time"
         )
     _require_another_active(cluster)
-    _require_all_up()
+    if outage({cluster}):
+        await clusters.require_needless(cluster)
+    else:
+        _require_all_up()
     row, moves = await _planned(DRAIN, cluster, actor)
     _require_another_active(cluster)
     _require_no_replay()

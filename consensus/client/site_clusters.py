@@ -26,11 +26,15 @@ MAYBE_DONE: Final = (500, 504)
 
 
 class ClusterState(msgspec.Struct, frozen=True):
-    """``state`` is ``active``, ``draining`` or ``drained``."""
+    """``state`` is ``active``, ``draining`` or ``drained``.
+
+    ``known`` is false until a node has told the site where the accounts are.
+    """
 
     id: ClusterId
     accounts: int
     state: str
+    known: bool = True
 
 
 class Progress(msgspec.Struct, frozen=True):

@@ -20,6 +20,8 @@ class Node(FakeWorker):
         self.answers |= {
             "move": self.move,
             "map": lambda after: {"rows": [[a, *row] for a, row in nodes.moved.items()], "next": None},
+            "summary": self.summary,
+            "accounts": self.accounts,
             "wal": {"unfinished": []},
             "locks": {"locks": []},
             "batches": {"leaving": [], "arriving": []},
@@ -29,6 +31,16 @@ class Node(FakeWorker):
     def status(self):
         own = {"cluster": self.node, "incarnation": self.nodes.incarnation, "epoch": len(self.nodes.moved)}
         return super().status | own
+
+    def _own(self, first, last):
+        return [account for account in range(first, last + 1) if self.nodes.owner(account) == self.node]
+
+    def summary(self, **bounds):
+        count = len(self._own(bounds["from"], bounds["to"]))
+        return {"count": count, "min": 10, "max": 10, "total": 10 * count}
+
+    def accounts(self, after, limit):
+        return {"accounts": [[account, 10, 0, 0] for account in self._own(after + 1, ACCOUNTS)[:limit]]}
 
     def move(self, accounts, to, **_):
         if self.nodes.is_stuck:
