@@ -46,3 +46,13 @@ def a_bulk_is_sent_again_to_another_cluster(patch):
             host.give_up(pending)
 
     _before_release(patch, withdraw)
+
+
+def a_rerouted_payment_counts_as_never_sent(patch):
+    """If the new owner does not take it either, it is called refused, although the former may have paid."""
+
+    def forget_attempts(host, channel, pending):
+        if pending.bulk is None and host.clusters_of(pending.item.legs)[0] != channel.id:
+            pending.unanswered = 0
+
+    _before_release(patch, forget_attempts)

@@ -2,6 +2,7 @@
 
 from consensus.client.bulk_call import Call
 from consensus.core.bank.twophase_state import TwoPhaseState
+from consensus.net.wire import Wire
 from consensus.redistribution.mover import Mover
 from consensus.supervisor import backup
 
@@ -57,3 +58,8 @@ def a_checkpoint_forgets_who_is_in_a_convoy(patch):
         cross.in_convoy.clear()
 
     patch.setattr(TwoPhaseState, "rebuild_indexes", rebuild_without_members)
+
+
+def unsent_messages_get_the_new_incarnation(patch):
+    """A bulk from before a restore then runs in the restored bank."""
+    patch.setattr(Wire, "begin_incarnation", lambda wire, number: setattr(wire, "incarnation", number))

@@ -6,7 +6,9 @@ from itertools import pairwise
 
 from consensus.node.missed_moves import ROUND_S
 from consensus.redistribution.mover import AccountMove, Mover
+from tests.virtual.bank import until
 from tests.virtual.books import current_payment
+from tests.virtual.plan import HELD_BACK_MAX
 
 CUT_S = 4
 CHECKED_ACCOUNTS = 6
@@ -44,6 +46,8 @@ async def abandon_a_cluster(world, operators, struck_s):
     for node in source.members:
         bank.kill(node)
     world.seen["fault dead_former_owner"] += 1
+    if plan.new_owner_dies and operators.owners[world.traffic.hub] != source.id:
+        await _lose_majority(world, operators.owners[world.traffic.hub], struck_s)
     if random.random() < 0.5:  # its nodes forget where the accounts went
         restarted = random.choice(others)
         struck_s[restarted.id] = bank.loop.now
@@ -53,20 +57,76 @@ async def abandon_a_cluster(world, operators, struck_s):
     await asyncio.sleep(max(plan.load_s, 4 * ROUND_S))
     if not plan.evicts:
         await _check_service(world, operators.owners, source.id, leaving, random)
+        await _check_forgetting(world, operators.owners, source.id, random)
     for node in source.members:
         bank.start(node)
 
 
-async def _check_service(world, owners, dead, left, random):
-    """A new client reads and pays among the moved accounts, unless the dead cluster keeps them locked."""
-    bank, books = world.bank, world.books
+def kill_a_majority_with_its_leader(bank, cluster):
+    """The others still tell clients which accounts the cluster holds. Returns the dead nodes."""
+    members, leader = bank.topology.cluster_by_id[cluster].members, bank.leader(cluster)
+    dead = sorted(members, key=lambda node: leader is None or node != leader.me)[: len(members) // 2 + 1]
+    for node in dead:
+        bank.kill(node)
+    return dead
+
+
+async def _lose_majority(world, cluster, struck_s):
+    """For as long as a client waits for an answer."""
+    bank = world.bank
+    struck_s[cluster] = bank.loop.now
+    dead = kill_a_majority_with_its_leader(bank, cluster)
+    world.seen["fault dead_new_owner"] += 1
+    await asyncio.sleep(bank.topology.timings.client_deadline_ms / 1e3)
+    for node in dead:
+        bank.start(node)
+    await until(lambda: bank.leader(cluster), every_s=0.01)
+
+
+def _locked_by(bank, coordinator):
     states = [node.replica.machine.state for node in bank.nodes.values()]
-    locked = {
+    return {
         account
         for state in states
         for account, tx in state.cross.locks.items()
-        if state.cross.prepared[tx].coordinator == dead
+        if state.cross.prepared[tx].coordinator == coordinator
     }
+
+
+async def _pay(client, books, sender, receiver):
+    single = books.new_single(client.new_tx_id(), [(sender, -1), (receiver, 1)])
+    books.answer(single, result := await client.submit(single.legs, tx_id=single.id))
+    return result
+
+
+async def _check_forgetting(world, owners, dead, random):
+    """While a coordinator waits for the dead cluster, another participant still forgets old attempts."""
+    bank, locked = world.bank, _locked_by(world.bank, dead)
+    free = {cluster: account for account, cluster in owners.items() if account not in locked}
+    if len(living := sorted(free.keys() - {dead})) < 2:
+        return
+    first, second = random.sample(living, 2)
+    async with bank.client() as client:
+        if dead in free:
+            await _pay(client, world.books, free[first], free[dead])
+        await _pay(client, world.books, free[first], free[second])
+        old_slot = bank.leader(first).replica.applied
+        await asyncio.sleep(2 * bank.topology.timings.twopc_ms / 1e3)  # these attempts are decided by then
+        for _ in range(bank.setup.constants[HELD_BACK_MAX] // 2 + 3):  # each takes two slots or more
+            await _pay(client, world.books, free[first], free[second])
+    waits = bank.leader(first).replica.machine.state.cross.unfinished.values()
+    if any(each.commit and {dead, second} <= set(each.participants) for each in waits):
+        world.seen["commit shared with a dead cluster"] += 1
+        return
+    records = bank.leader(second).replica.machine.state.cross.finished.values()
+    old = [each for each in records if each.coordinator == first and each.attempt_slot <= old_slot]
+    assert not old, f"cluster {second} still remembers {len(old)} old attempts of cluster {first}"
+    world.seen["forgot beside a dead cluster"] += any(dead in each.participants for each in waits)
+
+
+async def _check_service(world, owners, dead, left, random):
+    """A new client reads and pays among the moved accounts, unless the dead cluster keeps them locked."""
+    bank, books, locked = world.bank, world.books, _locked_by(world.bank, dead)
     usable = [account for account in sorted(left) if owners[account] != dead and account not in locked]
     accounts = random.sample(usable, min(len(usable), CHECKED_ACCOUNTS))
     if not (pairs := list(pairwise(accounts))):
@@ -78,8 +138,7 @@ async def _check_service(world, owners, dead, left, random):
             )
     async with bank.client() as client:
         for sender, receiver in pairs:
-            single = books.new_single(client.new_tx_id(), [(sender, -1), (receiver, 1)])
-            books.answer(single, result := await client.submit(single.legs, tx_id=single.id))
+            result = await _pay(client, books, sender, receiver)
             is_served = result.final and result.reason != UNAVAILABLE
             assert is_served, f"a moved account cannot pay: {result}"
     async with bank.client() as client:

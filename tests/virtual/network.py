@@ -35,7 +35,7 @@ class Network:
         for end in ends:
             end.protocol.pause_writing()
         try:
-            yield
+            yield ends
         finally:
             for end in ends:
                 self.loop.call_soon(end.protocol.resume_writing, context=end.context)

@@ -12,6 +12,7 @@ from consensus.redistribution.mover import AccountMove, BankResetError, Mover
 from consensus.supervisor import backup, backup_file
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.verification.checker.history import AUDIT, BACKUP
+from tests.virtual.bank import until
 
 RESET = None
 """In place of a backup's path: a reset is like a restore of the new bank."""
@@ -26,6 +27,9 @@ class Operators:
         accounts = range(1, self._topology.accounts + 1)
         self.owners = {account: self._topology.initial_owner(account).id for account in accounts}
         self.backups = []
+        self.saved_ns = {RESET: 0}
+        """When each backup was complete."""
+        self._last_backup = None
         self._folder = self._bank.folder / "backups"
         self._folder.mkdir()
         self._bank.platter.sync_tree(self._folder)
@@ -126,9 +130,30 @@ class Operators:
         await backup.save(admin, path, report=lambda line: None)
         self._bank.platter.cut_power(self._folder)
         self.backups.append(path)
+        self.saved_ns[path] = time.monotonic_ns()
         rows = backup_file.read(path).accounts()
         values = {account: (version, balance) for account, balance, version in rows}
         self._world.books.saw(BACKUP, began_ns, values)
+
+    async def restore_past_unsent_frames(self):
+        """Back up while the payer works, and restore that while its messages wait in their queues."""
+        async with self._bank.admin() as admin:
+            while self._last_backup is None:
+                await self._until_a_payment_ends()  # so that the backup has the payer's sessions
+                with self._may_fail_under_faults("backup"):
+                    await self.back_up(admin)
+                    self._last_backup = self.backups[-1]
+        await self._until_a_payment_ends()
+        with self._bank.network.full_buffers("payer") as ends:
+            await self.restore(self._last_backup)
+            self._world.seen["restore past unsent frames"] += any(end.protocol._queue for end in ends)
+            await asyncio.sleep(self._random.uniform(0, 0.05))
+
+    async def _until_a_payment_ends(self):
+        seen = self._world.seen
+        count = seen["payment complete"]
+        await asyncio.sleep(0.01)
+        await until(lambda: seen["payment complete"] > count or not self._world.is_open, every_s=0.002)
 
     async def restore(self, saved):
         """Repeat the command until it succeeds, as its errors advise."""

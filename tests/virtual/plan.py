@@ -8,11 +8,12 @@ from dataclasses import dataclass, replace
 from random import Random
 
 from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX, LEGS_MAX, SESSIONS_MAX
-from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
+from consensus.simulation.small_limits import HELD_BACK_CHOICES, SESSION_LIMIT_NAMES
 from tests.virtual.bank import Setup
 from tests.virtual.faults import KINDS
 
 WIDE_ACCOUNTS = "consensus.protocol.messages.bulk:WIDE_ACCOUNTS"
+HELD_BACK_MAX = "consensus.core.context:HELD_BACK_MAX"
 THRESHOLDS = {
     "consensus.core.bank.bulk:ARRAYS_MIN": (1, 8),
     WIDE_ACCOUNTS: (2, 8),
@@ -62,6 +63,10 @@ class Plan:
     """One in ten transactions of a teller has more than two legs, and up to so many."""
     rush: int = 0
     """So many transfers to one receiver arrive at once, and wide transactions queue behind them."""
+    restores_past_unsent_frames: bool = False
+    """Whether a last restore happens while a payer, whose sessions are in the backup, cannot send."""
+    new_owner_dies: bool = False
+    """Whether the hub's new cluster loses its majority when the former one dies."""
 
     @property
     def sessions_max(self):
@@ -79,8 +84,17 @@ def draw_plan(seed):
         return _as_rush(plan, random.choice((1_000, 1_000, 2_500)), faults)
     plan = replace(plan, legs_max=random.choice((3, 3, LEGS_MAX)))
     if plan.moves and plan.wave_wait_s is None and random.random() < 0.25:
-        return replace(plan, faults=("dead_former_owner",), has_bad_saves=False)
-    return plan
+        plan = replace(plan, faults=("dead_former_owner",), has_bad_saves=False)
+    return _with_silences(plan, Random(f"silences {seed}"))
+
+
+def _with_silences(plan, random):
+    plan.setup.constants[HELD_BACK_MAX] = random.choice(HELD_BACK_CHOICES[HELD_BACK_MAX])
+    return replace(
+        plan,
+        restores_past_unsent_frames=plan.backups and random.random() < 0.5,
+        new_owner_dies="dead_former_owner" in plan.faults and random.random() < 0.5,
+    )
 
 
 def _draw_load(seed):

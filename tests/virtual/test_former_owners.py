@@ -11,7 +11,7 @@ from consensus.node.missed_moves import ROUND_S, START_ROUNDS
 from consensus.protocol.messages.client import Level
 from tests.sweeps import sweep
 from tests.virtual.bank import Setup, on_virtual_bank, until
-from tests.virtual.former_owners import move
+from tests.virtual.former_owners import kill_a_majority_with_its_leader, move
 
 SETUP = Setup(accounts=30)
 """Cluster 1 begins with the accounts 1 to 10, cluster 2 with 11 to 20, and cluster 3 with the rest."""
@@ -130,6 +130,28 @@ async def test_a_payment_that_ran_before_its_payer_moved_does_not_run_again(bank
     assert (await paying).outcome == "committed"
     async with bank.client() as client:
         assert await client.balance(1) == 95
+
+
+@on_virtual_bank(SETUP)
+async def test_a_payment_that_ran_is_not_called_refused_when_the_new_owner_is_down_too(bank):
+    async def pay_without_hearing_the_answer():
+        async with bank.client() as client:
+            await client.ready()
+            bank.network.cut([1, 2, 3], ["teller"], 60)
+            return await client.transfer(1, 2, 5)
+
+    paying = bank.process("teller").spawn(pay_without_hearing_the_answer())
+    await until(lambda: bank.leader(1).replica.machine.state.accounts[1].version)
+    await move(bank, {1: 2}, source=1)
+    await until(lambda: all(1 in bank.nodes[node].replica.machine.state.accounts for node in (4, 5, 6)))
+    kill(bank)
+    dead = kill_a_majority_with_its_leader(bank, 2)
+    result = await paying
+    assert (result.outcome, result.clusters[0]) == ("unknown", 2)
+    for node in dead:
+        bank.start(node)
+    async with bank.client() as client:
+        assert (await client.resolve(result.id, payer=1)).outcome == "committed"
 
 
 @on_virtual_bank(SETUP)

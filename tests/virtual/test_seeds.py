@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.mutations import disks, history, rerouting, restarts, scheduler, users
+from tests.mutations import disks, history, rerouting, restarts, scheduler, two_phase, users
 from tests.sweeps import sweep
 from tests.virtual.bank import Setup
 from tests.virtual.books import Books
@@ -106,6 +106,18 @@ DETECTIONS = {
     rerouting.a_bulk_is_sent_again_to_another_cluster: (
         "went from version|the answers do not explain",
         lambda plan: "dead_former_owner" in plan.faults and plan.payers,
+    ),
+    rerouting.a_rerouted_payment_counts_as_never_sent: (
+        "went from version|the answers do not explain|the history has what did not commit",
+        lambda plan: plan.new_owner_dies and plan.tellers,
+    ),
+    restarts.unsent_messages_get_the_new_incarnation: (
+        "has outlived incarnation|stays .* on a healthy bank|the answers do not explain",
+        lambda plan: plan.restores_past_unsent_frames,
+    ),
+    two_phase.one_number_serves_all_participants: (
+        "still remembers",
+        lambda plan: "dead_former_owner" in plan.faults and plan.setup.clusters > 2,
     ),
     disks.a_file_is_renamed_without_a_sync: ("is damaged", lambda plan: "kill" in plan.faults),
     disks.a_new_name_is_not_synced: ("has lost|the history lacks", lambda plan: "kill" in plan.faults),

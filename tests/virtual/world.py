@@ -12,9 +12,17 @@ import msgspec
 import pytest
 
 from consensus.client import bulk_call
+from consensus.client.bulks import decode_progress
 from consensus.client.formation import form
 from consensus.client.reopened import may_be_reopened
-from consensus.client.results import FORGOTTEN, REFUSED, SESSION_EXPIRED, UNKNOWN, cluster_of_ballot
+from consensus.client.results import (
+    COMMITTED,
+    FORGOTTEN,
+    REFUSED,
+    SESSION_EXPIRED,
+    UNKNOWN,
+    cluster_of_ballot,
+)
 from consensus.core.bank.machine import Machine
 from consensus.core.bank.origin import Origin
 from consensus.supervisor.audit import audit
@@ -97,7 +105,11 @@ class World:
             self._first_incarnation = self.bank.leader(1).replica.incarnation
             backups = [*self._operators.backups, RESET] if self.plan.backups else []
             for saved in self.random("restores").sample(backups, min(2, len(backups))):
-                await self._restore(saved)
+                await self._restore(saved, partial(self._operators.restore, saved))
+                self._check_undone(saved)
+            if self.plan.restores_past_unsent_frames:
+                await self._restore("stalled", self._operators.restore_past_unsent_frames, 4 * RESTORE_LOAD_S)
+                self._check_undone(self._operators.backups[-1])
         return Report(self.books.digest(), +self.seen, self.bank.counters(), self.waits.shares)
 
     def _programs(self):
@@ -181,14 +193,11 @@ class World:
         random, only_copies = self.random("statements"), self._faults.only_copies
         self.seen += await check_statements(self.bank, self.books, random, only_copies)
 
-    async def _restore(self, saved):
-        programs = {
-            "payer": partial(self._customers.payer, saved),
-            "restorer": partial(self._operators.restore, saved),
-        }
+    async def _restore(self, payer_name, restorer, load_s=RESTORE_LOAD_S):
+        programs = {"payer": partial(self._customers.payer, payer_name), "restorer": restorer}
         if self.plan.moves:
             programs["mover"] = self._operators.move_until_restored
-        await self._load(programs, RESTORE_LOAD_S)
+        await self._load(programs, load_s)
 
         async def resolve(payment):
             current_payment.set(payment)
@@ -202,6 +211,14 @@ class World:
         self.books.check_balances(balances, lambda single: outcomes[single.id])
         await check_after_restore(self.bank, balances, self.random("statements"), self._faults.only_copies)
         await self._exports.check()
+
+    def _check_undone(self, saved):
+        """A call that began after the backup, but before the restore, has left nothing in this bank."""
+        saved_ns, present = self._operators.saved_ns[saved], self.bank.leader(1).replica.incarnation
+        for payment in self.books.payments:
+            if payment.began_ns > saved_ns and COMMITTED in payment.statuses:
+                began_in = decode_progress(payment.progress).incarnation
+                assert began_in == present, f"payment {payment.number} has outlived incarnation {began_in}"
 
     async def _singles_after_restore(self, client, admin):
         """The outcomes by id, found as the site does: by the clusters' origins, or else by a resolve."""
