@@ -183,7 +183,7 @@ async def _claim_and_reset(actor: str, scenario: str) -> str:
             await run_logged(actor, "reset", {"incarnation": incarnation}, operation, scenario)
     except BankBusyError as error:
         raise Problem("conflict", str(error)) from None
-    return f"The bank was reset (incarnation {incarnation})."
+    return "The bank was reset: every account has its initial balance again."
 
 
 async def _reset(running_nodes: list[NodeId], incarnation: int) -> None:

@@ -69,7 +69,7 @@ class Outage:
             )
         return (
             f"cluster {self._cluster.id} has no majority "
-            f"({format_node_names(reachable_nodes)} of {format_node_names(members)})"
+            f"(of its {len(members)} nodes, only {format_node_names(reachable_nodes)} can be reached)"
         )
 
 

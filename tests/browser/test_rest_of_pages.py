@@ -164,7 +164,7 @@ def test_reset_asks_for_confirmation_and_then_restores_balances(visit: Visit) ->
     page.get_by_role("button", name="Reset everything").click()
     expect(page.locator("#stage")).to_be_visible()
     expect(page.locator(".toast")).to_have_count(1)
-    expect(page.locator("#toasts > .toast")).to_contain_text("The bank was reset (incarnation")
+    expect(page.locator("#toasts > .toast")).to_contain_text("The bank was reset: every account")
     assert api_get(visitor, "/api/accounts/762/")["balance"] == 10
 
 

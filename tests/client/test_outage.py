@@ -62,7 +62,7 @@ async def test_reads_without_a_majority_are_refused_with_that_reason(
     fail_nodes_2_and_3(bank)
     result = await client.read([12], level, versions=[1], deadline_s=LONG_DEADLINE_S)
     assert (result.outcome, result.reason) == ("refused", "no_majority")
-    assert result.detail == "cluster 1 has no majority (n1 of n1–n3)"
+    assert result.detail == "cluster 1 has no majority (of its 3 nodes, only n1 can be reached)"
     assert (await client.read([12], Level.EVENTUAL)).outcome == "ok"
 
 
@@ -90,7 +90,7 @@ async def test_transfer_and_resolve_report_the_missing_majority(bank: FakeBank, 
     fail_nodes_2_and_3(bank)
     result = await client.transfer(1, 2, 3, deadline_s=0.8)
     assert (result.outcome, result.reason) == ("refused", "no_majority")
-    assert result.detail == "cluster 1 has no majority (n1 of n1–n3)"
+    assert result.detail == "cluster 1 has no majority (of its 3 nodes, only n1 can be reached)"
     resolution = await client.resolve(TxId(bytes(16), 7), payer=1, deadline_s=0.8)
     assert (resolution.outcome, resolution.reason, resolution.detail) == (
         "unknown",
@@ -105,7 +105,10 @@ def test_lost_majority_is_reported_only_after_every_node_had_time_to_answer() ->
     outage.record_probe(now=10.0)
     outage.record_answer(node=4, minority=(4, 5), now=10.0)
     assert outage.no_majority_message(10.1) == "", "the others may be about to answer"
-    assert outage.no_majority_message(10.3) == "cluster 2 has no majority (n4, n5 of n4–n8)"
+    assert (
+        outage.no_majority_message(10.3)
+        == "cluster 2 has no majority (of its 5 nodes, only n4, n5 can be reached)"
+    )
     outage.record_answer(node=8, minority=(6, 7, 8), now=10.3)
     assert outage.no_majority_message(10.3) == "cluster 2 has no majority (n4–n8 do not reach each other)"
     outage.record_answer(node=8, minority=(), now=10.4)

@@ -33,7 +33,7 @@ async def test_reads_are_refused_with_no_majority_until_a_node_recovers(running_
         for level in (Level.LINEARIZABLE, Level.LEASE):
             read_result = await client.read([12], level, deadline_s=LONG_DEADLINE_S)
             assert (read_result.outcome, read_result.reason) == ("refused", "no_majority")
-            assert read_result.detail == "cluster 1 has no majority (n1 of n1–n3)"
+            assert read_result.detail == "cluster 1 has no majority (of its 3 nodes, only n1 can be reached)"
         assert (await client.read([12], Level.EVENTUAL)).values[12] == (1, 101)  # (version, balance)
         await running_bank.call(3, "recover")
         await running_bank.leader()
