@@ -201,13 +201,13 @@ FAULTS: Final = (
             "dies",
             Words(
                 "Kill a node's process",
-                "Its process is killed and stays down until Restart.",
+                "Crashes it. Only what is on its disk survives.",
                 "Killing",
                 "is killed and stays down until restart",
             ),
             Words(
                 "Start a node's process",
-                "Its process starts again from its disk.",
+                "It starts again from its disk.",
                 "Restarting",
                 "is being started",
                 "If the process is still running, it is stopped first.",
@@ -229,13 +229,13 @@ FAULTS: Final = (
             "freezes",
             Words(
                 "Pause a node's process",
-                "Its process is suspended without noticing it.",
+                "Freezes it. It keeps its memory, and messages wait for it.",
                 "Pausing",
                 "is paused",
             ),
             Words(
                 "Resume a paused process",
-                "Its process continues where it was suspended.",
+                "It continues where it was frozen.",
                 "Resuming",
                 "is running again",
                 "Sends SIGCONT to the process.",
@@ -255,7 +255,7 @@ FAULTS: Final = (
             "drops off the network",
             Words(
                 "Fail a node (F)",
-                "It stops sending and receiving messages. It keeps its data.",
+                "Disconnects it. It keeps its memory, but messages are lost.",
                 "Disconnecting",
                 "is cut off from all others; it keeps its data",
             ),

@@ -8,15 +8,18 @@ from django import template
 
 from bankweb.observatory.templatetags.words import lag_of
 from bankweb.orchestration import processes
-from consensus.protocol.faults import NODE_ACTIONS, NodeAction
+from consensus.protocol.faults import ENDING, NODE_ACTIONS, NodeAction
 from consensus.protocol.messages.node_status import LISTED, Figure
 
 register = template.Library()
 
 
 @register.simple_tag
-def node_actions() -> list[NodeAction]:
-    return [action for name, action in NODE_ACTIONS.items() if processes.is_offered(name)]
+def node_actions(state: str) -> list[NodeAction]:
+    """The action that brings back a node in this ``state`` is the first."""
+    remedy = ENDING.get("killed" if state == "down" else state)
+    offered = [action for name, action in NODE_ACTIONS.items() if processes.is_offered(name)]
+    return sorted(offered, key=lambda action: (action != remedy, not action.begins))
 
 
 @register.simple_tag

@@ -5,6 +5,9 @@ import { attribute, fields, findAll, show, text } from "../base/dom.js";
 import { ballot, count } from "../base/format.js";
 import { actionsFor, lagOf, leaderSentence, rangeWords, stateWord } from "../feed/select.js";
 
+const ORDER = ["fail", "kill", "pause", "recover", "restart", "resume"];
+const REMEDIES = { down: "restart", failed: "recover", paused: "resume" };
+
 /** @returns {(view: object) => void} */
 export function startNodes() {
   const clusters = findAll("[data-cluster-row]").map((element) => ({ id: element.dataset.clusterRow, parts: fields(element) }));
@@ -24,6 +27,7 @@ export function startNodes() {
 
 function showNode(view, node, { element, parts, forms }) {
   const word = stateWord(view, node);
+  const hasChanged = element.dataset.state !== node.up;
   attribute(element, "data-state", node.up);
   text(parts["state-tag"], word);
   attribute(parts["state-tag"], "class", `tag${word === "leader" ? " tag-good" : ""}${["up", "unknown"].includes(node.up) ? "" : " tag-bad"}`);
@@ -31,8 +35,15 @@ function showNode(view, node, { element, parts, forms }) {
   text(parts.follows, node.leader ? `n${node.leader}` : "no node");
   for (const name of FIGURES) text(parts[name], count(name === "lag" ? lagOf(view, node) : (node[name] ?? 0)));
   parts.watermark.style.setProperty("--share", node.watermark / Math.max(1, node.watermark, view.clusters[node.cluster].watermark));
+  if (hasChanged) showActions(node, element, forms);
+}
+
+/** What brings a node back stands first, and then the faults. */
+function showActions(node, element, forms) {
   const actions = actionsFor(node);
-  const losesFocus = forms.some((form) => !form.hidden && !actions.includes(form.dataset.act) && form.contains(document.activeElement));
+  const rankOf = ({ dataset: { act } }) => (act === REMEDIES[node.up] ? -1 : ORDER.indexOf(act));
+  const hadFocus = forms.some((form) => form.contains(document.activeElement));
   for (const form of forms) show(form, actions.includes(form.dataset.act));
-  if (losesFocus) element.focus({ preventScroll: true });
+  forms[0]?.parentElement.append(...forms.toSorted((a, b) => rankOf(a) - rankOf(b)));
+  if (hadFocus) element.focus({ preventScroll: true });
 }
