@@ -57,7 +57,7 @@ from bankweb.observatory.browser import FRAMES_AHEAD_MAX as FRAMES_AHEAD_MAX
 from bankweb.observatory.browser import QUEUE_FRAMES_MAX as QUEUE_FRAMES_MAX
 from bankweb.observatory.browser import Browser as Browser
 from bankweb.observatory.recordings import AlwaysOn
-from bankweb.orchestration import disks, processes
+from bankweb.orchestration import disks, growth, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.experiments import experiments
@@ -206,8 +206,12 @@ class LiveFeed(Listener):
     def on_disconnect(self, node: NodeId) -> None:
         self._published_statuses.pop(node, None)
         # A paused process loses its connection because it answers no pings, but it does not count as down.
-        if processes.state(node) != "paused":
-            self.on_event({"k": "node.down", "n": node, "why": connections().nodes[node].disconnect_reason})
+        if processes.state(node) == "paused":
+            return
+        event = {"k": "node.down", "n": node, "why": connections().nodes[node].disconnect_reason}
+        if growth.progress() and processes.state(node) != "killed":
+            event |= {"why": "it restarts while a cluster is added", "planned": True}
+        self.on_event(event)
 
     def on_topology(self) -> None:
         """Begin a new run, because a recording has one topology. Only the added clusters start empty."""

@@ -100,7 +100,7 @@ def _category(event: Mapping[str, Any]) -> str:
     """
     kind = event["k"]
     if kind in FAULT_KINDS:
-        return "fault"
+        return "" if event.get("planned") else "fault"
     if kind == "paxos.leader":
         return "election" if event["leader"] == event["n"] else ""
     if kind == "experiment":

@@ -192,9 +192,11 @@ KINDS: Final[dict[str, Kind]] = {
     ),
     # Processes and faults.
     **{
-        kind: Kind(_NODE, {"why": "text"} if kind in (*RETURN_KINDS, "node.down") else {}, notable=True)
-        for kind in ("node.up", "node.down", *(action.event for action in NODE_ACTIONS.values()))
+        kind: Kind(_NODE, {"why": "text"} if kind in RETURN_KINDS else {}, notable=True)
+        for kind in ("node.up", *(action.event for action in NODE_ACTIONS.values()))
     },
+    # A `planned` stop is no fault: the nodes restart in turn while a cluster is added.
+    "node.down": Kind(_NODE, {"why": "text", "planned": "flag"}, notable=True),
     # Faults of the link from node `a` to node `b`; here, `b` is not a ballot. `what` describes the fault.
     "link.cut": Kind(_LINK, {"delay": "number", "loss": "number", "what": "text"}, notable=True),
     "link.heal": Kind(_LINK, notable=True),

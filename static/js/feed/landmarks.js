@@ -28,7 +28,7 @@ export const MARK_WORDS = {
  * events are marked: one when the election starts, and one when the candidate wins.
  */
 export function markOf(event) {
-  const cls = CLASS_OF[event.k] ?? "";
+  const cls = event.planned ? "" : (CLASS_OF[event.k] ?? "");
   if (cls !== "election") return cls;
   // `b` is a ballot, [round, node]. `n` is the reporting node.
   const candidate = event.k === "paxos.ballot" ? event.b[1] : event.leader;

@@ -17,6 +17,8 @@ const SECOND_US = 1_000_000;
 const IDLE_LINK_US = 1_500_000;
 /** How long a candidacy counts as an election in progress. */
 const CANDIDACY_US = 3 * SECOND_US;
+/** A planned restart that takes longer than this counts as a fault. */
+const RESTART_US = 20 * SECOND_US;
 /** Seconds that the current metrics are averaged over. */
 const AVERAGE_SECONDS = 5;
 
@@ -53,7 +55,7 @@ export function lagOf(state, node) {
 }
 
 /** Whether a node is up and, judging by the known faults, can reach a majority of its cluster (itself included). */
-function reachesMajority(state, node) {
+export function reachesMajority(state, node) {
   const members = Object.values(state.nodes).filter(({ cluster }) => cluster === node.cluster);
   const isCut = ({ id }) => [faultOf(state, node.id, id), faultOf(state, id, node.id)].includes("cut");
   const reachable = members.filter((other) => !OUT_STATES.has(other.up) && !isCut(other));
@@ -84,10 +86,16 @@ export function isElecting(state, cluster) {
   return cluster.election !== null && state.ts - cluster.election.ts < CANDIDACY_US;
 }
 
+/** Whether a node is down only for its turn to restart, as while a cluster is added, and nobody has acted on it since. */
+export function isRestarting(state, { id, up }) {
+  const last = up === "down" && state.feed.findLast(({ k, n, args }) => (k === "node.down" ? n : k === "ctl" && args?.node) === id);
+  return Boolean(last?.planned) && state.ts - last.ts < RESTART_US;
+}
+
 /** Sentences for the active faults. */
 export function activeFaults(state) {
   const nodes = Object.values(state.nodes)
-    .filter((node) => OUT_STATES.has(node.up))
+    .filter((node) => OUT_STATES.has(node.up) && !isRestarting(state, node))
     .map((node) => `n${node.id} ${node.up}`);
   const links = Object.values(state.cuts).map(({ a, b }) => `n${a} → n${b} ${faultOf(state, a, b)}`);
   return [...nodes, ...links];
@@ -187,19 +195,27 @@ export function clusterOf(state, account) {
   return newOwner ?? Object.values(state.clusters).find((cluster) => cluster.first <= account && account <= cluster.last);
 }
 
-/** A cluster's range of accounts, or once some have moved, their number: "2,972 accounts, 12 moved in". */
-export function rangeWords(state, { id, first, last }) {
+/** How many accounts a cluster has `owned`, `movedIn` and `movedOut`; null if more have moved than the state lists. */
+export function holdingsOf(state, { id, first, last }) {
   const moved = Object.keys(state.owners ?? {});
-  if (moved.length >= OWNERS_MAX) return "accounts redistributed";
+  if (moved.length >= OWNERS_MAX) return null;
   let [movedIn, movedOut] = [0, 0];
   for (const account of moved) {
     const isHere = state.owners[account][0] === id;
     if (first <= account && account <= last) movedOut += !isHere;
     else movedIn += isHere;
   }
-  if (movedOut + movedIn === 0) return first <= last ? `accounts ${first}–${last}` : "began without accounts";
-  const owned = Math.max(0, last - first + 1) - movedOut + movedIn;
-  return owned ? `${count(owned)} accounts, ${count(movedIn)} moved in` : "no accounts";
+  return { owned: Math.max(0, last - first + 1) - movedOut + movedIn, movedIn, movedOut };
+}
+
+/** A cluster's range of accounts, or once some have moved, their number: "2,972 accounts, 12 moved in". */
+export function rangeWords(state, cluster) {
+  const holdings = holdingsOf(state, cluster);
+  if (!holdings) return "accounts redistributed";
+  const { owned, movedIn, movedOut } = holdings;
+  if (owned === 0) return "no accounts";
+  if (movedOut + movedIn === 0) return `accounts ${cluster.first}–${cluster.last}`;
+  return `${count(owned)} account${owned === 1 ? "" : "s"}, ${count(movedIn)} moved in`;
 }
 
 /**

@@ -1,6 +1,6 @@
 /** Scenes of a real bank, from its trace: at rest, and at one instant. storyscene.js has those of beats. */
 
-import { CLASSES, faultOf, hasMajority, leaderOf, linkRates } from "../feed/select.js";
+import { CLASSES, faultOf, hasMajority, isRestarting, leaderOf, linkRates, reachesMajority } from "../feed/select.js";
 import { ballotText, isBetweenClusters, isHousekeeping, writeMessage, writeValue } from "./notation.js";
 import { UNKNOWN, advance, inTimeOrder, worldOf } from "./world.js";
 
@@ -135,6 +135,13 @@ export function newestSlots(_, nodes) {
 export const faultsOf = (cuts) =>
   Object.fromEntries(Object.values(cuts).map(({ a, b }) => [`${a}>${b}`, faultOf({ cuts }, a, b)]));
 
+/** Why a node takes no part in a cluster that goes on, if its state does not say so. */
+function absenceOf(state, node) {
+  if (isRestarting(state, node)) return { note: "restarts", isPlanned: true };
+  const isCutOff = node.up === "up" && hasMajority(state, node.cluster) && !reachesMajority(state, node);
+  return isCutOff ? { note: "cut off", tone: "bad" } : {};
+}
+
 /** The bank at a state of reducer.js, with the exact message rates on its links. */
 export function restScene(state) {
   const clusters = clustersOf(state, worldOf(state), newestSlots);
@@ -142,12 +149,14 @@ export function restScene(state) {
     const leader = leaderOf(state, cluster.id);
     cluster.note = hasMajority(state, cluster.id) ? "" : "no majority";
     cluster.tone = cluster.note && "bad";
+    cluster.isLastFree = true;
     for (const node of cluster.nodes) {
       // A deposed leader may not know it yet.
       if (state.src === "judged") node.timer = null;
       else if (node.id === leader) Object.assign(node, { role: "leader", timer: null, note: "leader" });
       else if (node.role === "leader") node.role = "follower";
       else if (node.state === "up" && node.role !== "follower") node.note = node.role;
+      if (state.src !== "judged") Object.assign(node, absenceOf(state, state.nodes[node.id]));
     }
   }
   const rates = Object.entries(linkRates(state)).map(([link, row]) => [

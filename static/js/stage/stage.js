@@ -29,7 +29,8 @@
  * @typedef {object} Cluster
  * @property {number} id
  * @property {Node[]} nodes
- * @property {number[]} slots the columns of the logs; those up to `last` are preferred. Without any, there are no logs
+ * @property {number[]} slots the columns of the logs; those up to `last` are preferred, which at rest `isLastFree`. Without
+ *   any, there are no logs
  * @property {number[]} [own] the slots that matter; the others recede
  * @property {number} [slot] the slot in hand, which is framed; in red and with these words if there is a `mark`
  * @property {Record<number, {ballot?: number[], by: number[], rival?: object}>} [chosen] the slots that a majority has accepted in one
@@ -41,7 +42,7 @@
  * @property {string} [holds] which accounts it has
  *
  * @typedef {object} Node
- * @property {string} state "up" or a fault
+ * @property {string} state "up" or a fault; `isPlanned` if it is only down for a planned restart
  * @property {number | null} [timer] the share of the election timeout that is left, which is `timerMs`
  * @property {number[]} [votes] those that it has heard of, for the slot or ballot in hand; `counts` says what they have
  *   done, if the role does not

@@ -71,6 +71,8 @@ function titleOf(node, gauge) {
   return facts.filter(Boolean).join(", ") + ring;
 }
 
+const isInTrouble = ({ state, isPlanned, tone, isHurt }) => (state !== "up" && !isPlanned) || tone === "bad" || isHurt;
+
 function nodeOf(node, size, { isOpen }, { layout, pick }) {
   const { x, y, r } = layout.nodes.get(node.id);
   const isUp = node.state === "up";
@@ -85,6 +87,7 @@ function nodeOf(node, size, { isOpen }, { layout, pick }) {
     "data-lead": flag(node.role === "leader" && isUp),
     "data-hue": node.hue,
     "data-tone": node.tone,
+    "data-planned": flag(node.isPlanned),
   };
   return group(
     node.id,
@@ -102,7 +105,7 @@ function nodeOf(node, size, { isOpen }, { layout, pick }) {
         note.x - x,
         note.y - y + note.font * 0.3,
         note.text,
-        classes("centred strong halo", { "is-bad": !isUp || node.tone === "bad" || node.isHurt }),
+        classes("centred strong halo", { "is-bad": isInTrouble(node) }),
         note.font,
       ),
   );
