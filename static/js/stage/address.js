@@ -10,9 +10,10 @@ export const isTracedMove = ({ batch }) => batch % 8 === 1;
 
 /** The subject that an event belongs to; "" if it has none. */
 export function followWordOf(event, state) {
-  const cluster = state.nodes[event.k === "link.heal" ? event.a : event.n]?.cluster;
+  const ofLink = { "link.cut": "cut", "link.heal": "heal" }[event.k];
+  const cluster = state.nodes[ofLink ? event.a : event.n]?.cluster;
   if (!cluster || state.src === "judged") return "";
-  if (event.k === "link.heal") return state.nodes[event.b]?.cluster === cluster ? `heal:${cluster}@${event.ts}` : "";
+  if (ofLink) return state.nodes[event.b]?.cluster === cluster ? `${ofLink}:${cluster}@${event.ts}` : "";
   if (event.k?.startsWith("mig.") && "batch" in event) return followWordOfMove({ ...event, from: cluster });
   const name = subjectNameOf(event, cluster);
   return name && `${name}@${event.ts}`;
@@ -38,6 +39,7 @@ export function parseFollowWord(word) {
     ["slot", { cluster: first, slot: rest[0] }],
     ["election", { cluster: first, ballot: rest }],
     ["node", { node: first, since: ts }],
+    ["cut", { cluster: first, cut: ts }],
     ["heal", { cluster: first, healed: ts }],
     ["move", { move: id }],
     ["read", { read: id }],

@@ -1,5 +1,6 @@
 /** Turns a trace into beats: scenes of about a second, each with one sentence. This is a pure function. */
 
+import { reachesMajority } from "../feed/select.js";
 import { captionOf } from "./captions.js";
 import { withConvoyOf } from "./convoys.js";
 import { MINOR } from "./nodemoves.js";
@@ -44,6 +45,8 @@ class Teller {
   repeated = new Set();
   /** The leader whose silence has been shown. */
   silenced = 0;
+  /** The nodes that were shown to find no majority. */
+  stranded = new Set();
   /** Those who learn in the beat at this position, if it has nothing else. */
   learners = null;
 
@@ -59,21 +62,36 @@ class Teller {
       const isSilent = events.every(({ k }) => k !== "msg.send" && k !== "msg.drop");
       // A late message that changes nothing lands with the next beat, and stragglers share one.
       const isLate = moves[0].kind === "receive" && isSilent && !events.includes(run.story.closing);
-      if (!isLate && !this.#isRepetition(moves[0])) this.#tellMoves(moves, events, isSilent);
+      if (!isLate && !this.#isInVain(moves[0]) && !this.#isRepetition(moves[0]))
+        this.#tellMoves(moves, events, isSilent);
     }
     return beats;
   }
 
   #add(kind, heads, events) {
+    // The two directions of a link that is cut share a beat.
+    if (kind === "link.cut" && "cut" in this.run.story.subject && this.beats.at(-1)?.kind === kind) this.beats.pop();
     this.beats.push(beatOf(this.run, { kind, heads, events }, this.beats.at(-1), this.fold));
   }
 
   #tellSilence({ kind, head }) {
     if (kind !== "timeout" || !head.silent || head.silent === this.silenced || this.beats.at(-1)?.kind === "timeout")
       return;
+    const { world } = this.run;
+    if (world.nodes[head.n].role === "candidate" || !reachesMajority(world, world.nodes[head.n])) return;
     this.silenced = head.silent;
     this.run.forgetStrays();
     this.#add("silence", [head], []);
+  }
+
+  /** A node without a majority times out and asks for votes again and again. Only its first timeout is shown. */
+  #isInVain({ kind, head }) {
+    if (kind !== "timeout" && head.m !== "prevote") return false;
+    const { world } = this.run;
+    if (reachesMajority(world, world.nodes[head.n])) return false;
+    const isTold = this.stranded.has(head.n);
+    if (kind === "timeout") this.stranded.add(head.n);
+    return isTold;
   }
 
   /** A message that is repeated until it is answered is shown once. */

@@ -4,6 +4,7 @@ import { VERBS } from "../base/declared.js";
 import { count } from "../base/format.js";
 import { CAPTIONS as SHARED, MOVE_STEPS } from "../base/vocabulary.js";
 import { inWords } from "../base/words.js";
+import { reachesMajority } from "../feed/select.js";
 import { ballotText, filled, isBetweenClusters } from "./notation.js";
 import { clusterOf, list, membersOf, names, rangeText, sent, slotsText, they, valueWords } from "./phrases.js";
 import { promise, proposeView } from "./takeover.js";
@@ -278,6 +279,29 @@ function heal({ head, story, world }) {
   return `${what}.${missed > 0 ? ` Meanwhile, n${node.id} has missed ${count(missed)} slot${missed > 1 ? "s" : ""}.` : ""}`;
 }
 
+function tell(moment) {
+  const { head, flying } = moment;
+  const isAsking = flying.some(({ send, lost }) => send.m === "tx.prepare" && send.n === head.n && !lost);
+  const sends = `n${head.n} sends the decision to ${others(moment, sent(moment, "tx.decision"))}.`;
+  return isAsking ? `${sends} Its request for a vote has not even arrived yet.` : sends;
+}
+
+function timeout(moment) {
+  const { head, world } = moment;
+  const node = world.nodes[head.n];
+  if (!reachesMajority(world, node)) return `n${head.n} finds no majority, so it cannot be elected. It keeps trying.`;
+  const when = node.triesAgain ? " again" : head.since_ms && ` after ${count(head.since_ms)} ms`;
+  const asks = sent(moment, "prevote").length > 0 ? " It first asks whether the others would vote for it." : "";
+  return `n${head.n}'s timer runs out${when || ""}.${asks}`;
+}
+
+function cut({ head, world }) {
+  const ends = [head.a, head.b].map((id) => world.nodes[id]);
+  const leader = ends.find((node) => node?.role === "leader" && node.up === "up" && !reachesMajority(world, node));
+  if (leader) return `The leader, n${leader.id}, is cut off from the majority. Nobody tells the others.`;
+  return `The link from n${head.a} to n${head.b} is ${head.what ?? "cut"}.`;
+}
+
 const CAPTIONS = {
   request,
   query: ({ head }) => filled(SHARED.asks_index, { node: head.n }),
@@ -294,17 +318,14 @@ const CAPTIONS = {
   chosen,
   applied,
   vote,
-  tell: (moment) => `n${moment.head.n} sends the decision to ${others(moment, sent(moment, "tx.decision"))}.`,
+  tell,
   reply,
   learn: ({ heads }) =>
     `${they(heads, "learn")} what is chosen. ${new Set(heads.map(({ n }) => n)).size > 1 ? "Their copies follow" : "Its copy follows"} the leader's.`,
   fault,
   silence: ({ head }) =>
     `Silence. No heartbeat comes from n${head.silent}, and each follower's election timer runs down.`,
-  timeout: (moment) =>
-    `n${moment.head.n}'s timer runs out${moment.head.since_ms ? ` after ${count(moment.head.since_ms)} ms` : ""}.${
-      sent(moment, "prevote").length > 0 ? " It first asks whether the others would vote for it." : ""
-    }`,
+  timeout,
   prevote: ({ heads, head, world }) => {
     const willing = heads.filter(({ granted }) => granted);
     if (willing.length === 0 && world.nodes[head.n].promises.length > 0)
@@ -356,7 +377,7 @@ const CAPTIONS = {
       ? `n${head.n} has installed the snapshot in place of ${rangeText(snapshot)}${slot > snapshot.last ? `, and its log is chosen up to slot ${slot}` : ""}.`
       : `n${head.n} fills its log: it is chosen up to slot ${slot}.`;
   },
-  "link.cut": ({ head }) => `The link from n${head.a} to n${head.b} is ${head.what ?? "cut"}.`,
+  "link.cut": cut,
   "link.heal": heal,
   resend,
   send: (moment) => {

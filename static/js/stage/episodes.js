@@ -38,7 +38,7 @@ export function subjectBeats({ state, events }, subject) {
   const kept = [];
   let attempts = new Map();
   for (const beat of beats) {
-    const key = beat.caption.replace(/[\d,]+ ms/, "");
+    const key = beat.caption.replace(/(after )?[\d,]+ ms|again(?=\.)/, "");
     const first = attempts.get(key);
     if (first) {
       first.repeats += 1;
@@ -172,7 +172,7 @@ function keepInSight(cluster, accounts, { own, last, accounts: earlier = [] } = 
     .filter((account) => account.cluster === cluster.id)
     .map((account) => ({ was: wasOf(account), ...account }));
   cluster.accounts = [...cards, ...earlier.filter(({ id }) => accounts.every((account) => account.id !== id))];
-  if (own && cluster.slots.includes(last)) Object.assign(cluster, { own, last });
+  if (own && cluster.slots.includes(last)) Object.assign(cluster, { own, last, isLastFree: false });
 }
 
 /** Cards for `balances[account][node]`: one for each account, or one for each balance if its replicas differ. */

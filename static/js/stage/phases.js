@@ -18,6 +18,7 @@ const PHASES = {
   catchup: "Catch up",
   snapshot: "Snapshot",
   "caught up": "Catch up",
+  "link.cut": "Fault",
   "link.heal": "Heal",
   query: "Confirm",
   confirm: "Confirm",

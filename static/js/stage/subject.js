@@ -5,6 +5,7 @@
  * - `{cluster, slot}`: one round of Paxos;
  * - `{cluster, ballot}`: an election, from the fault that caused it;
  * - `{node, since}`: a node's first fault or return from the time `since` on, and what follows from it;
+ * - `{cluster, cut}`: the first link that gets a fault from the time `cut` on, and the election if it cuts off the leader;
  * - `{cluster, healed}`: links that work again from the time `healed` on, and the node that catches up;
  * - `{move}`: a batch of a migration, as "<source>.<number>", and one transfer that meets it;
  * - `{read}`: a read.
@@ -14,7 +15,7 @@
 
 import { AFTERMATH_US, move, read, slot, transaction } from "./operations.js";
 import { rivalsOf } from "./rivals.js";
-import { election, faultOrReturn, heal } from "./upheavals.js";
+import { cut, election, faultOrReturn, heal } from "./upheavals.js";
 import { FAULTS, RETURNS, advance, reporterOf, worldOf } from "./world.js";
 
 const ELECTION_MESSAGES = new Set(["prevote", "prepare", "promise", "newview", "nack"]);
@@ -28,7 +29,7 @@ const UPHEAVALS = new Set([
   "link.cut",
   "link.heal",
 ]);
-const FINDERS = { tx: transaction, slot, ballot: election, node: faultOrReturn, healed: heal, move, read };
+const FINDERS = { tx: transaction, slot, ballot: election, node: faultOrReturn, cut, healed: heal, move, read };
 
 /** Of a snapshot's many chunks, the first request and the last answer stand for all. */
 const isStepOfCatchingUp = (event) => "first" in event || "checkpoint" in event || (event.done ?? event.chunk === 0);

@@ -1,10 +1,13 @@
 /** Finds elections, faults and returns in a trace, for subject.js. */
 
 import { compareBallots } from "../feed/fold/ballots.js";
+import { reachesMajority } from "../feed/select.js";
 import { FAULTS, RETURNS, advance, reporterOf, worldOf } from "./world.js";
 
 /** How long before an election its cause is looked for, and the least time that is waited for its winner. */
 export const ELECTION_US = 3_000_000;
+/** The site cuts the two directions of a link one after the other, within this time. */
+const BOTH_WAYS_US = 1_000_000;
 
 export function election(trace, { cluster, ballot }) {
   const own = trace.events.filter((event) => trace.clusterAt(event) === cluster);
@@ -41,7 +44,7 @@ function untilNewView({ state, events, led, clusterAt }, cluster, from) {
   const again = own.filter(({ k }) => k === "timer.fire")[1];
   const world = worldOf(state);
   for (const event of events) advance(world, event);
-  const mayGoOn = 2 * nodes.filter((id) => world.nodes[id].up === "up").length > nodes.length;
+  const mayGoOn = nodes.some((id) => reachesMajority(world, world.nodes[id]));
   return {
     clusters: [cluster],
     from,
@@ -76,6 +79,21 @@ export function faultOrReturn(trace, { node, since }) {
   const back = own.find(({ k }) => RETURNS.has(k));
   if (!back) return { clusters: [cluster], from: first.ts, to: first.ts, isOver: true };
   return { ...catchUp(trace, cluster, back, () => node), from: first.ts };
+}
+
+/** A link that gets a fault, with its other direction. If that leaves the leader without a majority, an election follows. */
+export function cut(trace, { cluster, cut: since }) {
+  const { state, events, clusterAt } = trace;
+  const cuts = events.filter((event) => event.k === "link.cut" && event.ts >= since && clusterAt(event) === cluster);
+  if (cuts.length === 0) return null;
+  const [first] = cuts;
+  const back = cuts.find(({ a, b, ts }) => a === first.b && b === first.a && ts - first.ts < BOTH_WAYS_US);
+  const to = (back ?? first).ts;
+  const world = worldOf(state);
+  for (const event of events) if (event.ts <= to) advance(world, event);
+  const isCutOff = (node) => node.role === "leader" && node.up === "up" && !reachesMajority(world, node);
+  if ([first.a, first.b].some((id) => isCutOff(world.nodes[id]))) return untilNewView(trace, cluster, first.ts);
+  return { clusters: [cluster], from: first.ts, to, isOver: true };
 }
 
 export function heal(trace, { cluster, healed }) {

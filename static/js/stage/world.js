@@ -169,7 +169,9 @@ const HANDLERS = {
     choose(node, status.watermark ?? 0, world);
   },
   "timer.fire"(node, event) {
-    if (event.name === "election") Object.assign(node, { role: "candidate", leader: 0, promises: [] });
+    if (event.name !== "election") return;
+    // The event's `since_ms` counts from the last heartbeat, so it is the timer's length only the first time.
+    Object.assign(node, { triesAgain: node.role === "candidate", role: "candidate", leader: 0, promises: [] });
   },
   "paxos.ballot"(node, event) {
     const stands = event.b[1] === node.id && "why" in event;
