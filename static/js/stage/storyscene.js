@@ -47,7 +47,11 @@ function lettersIn(story, { cluster, log, chosen }, slot) {
     : [];
 }
 
-function describeMessage(send, { story, world, events }) {
+/** A request for a vote is old news once the decision follows it. */
+const isSuperseded = ({ m, n, to }, flying) =>
+  m === "tx.prepare" && flying.some(({ send }) => send.m === "tx.decision" && send.n === n && send.to === to);
+
+function describeMessage(send, { story, world, events, flying }) {
   const sender = world.nodes[send.n];
   const isLate = send.m === "promise" && world.nodes[send.to].role === "leader";
   const letterIn = (slot) => lettersIn(story, sender, slot)[0];
@@ -55,7 +59,7 @@ function describeMessage(send, { story, world, events }) {
     ...contentOf(send, story),
     tx: send.m.startsWith("accept") ? letterIn(send.s) : letterOf(story, send.tx),
     letterIn,
-    isOld: (isLate || !events.includes(send)) && !isBetweenClusters(send.m),
+    isOld: isBetweenClusters(send.m) ? isSuperseded(send, flying) : isLate || !events.includes(send),
     showsBallots: hasElection(story, ({ n }) => world.nodes[n]?.cluster === sender.cluster),
   };
 }

@@ -151,8 +151,14 @@ function arcOf({ from, to, label, fault, isHealed }, index, { scene, layout, pic
     mark("path", "hit", { class: "hit", d: curve(way) }),
     mark("path", "line", { class: label ? "arc" : "line", d: curve(way) }),
     arcNote(fault, isHealed, middle, layout),
-    label && index === 0 && !layout.isPhone && arcLabel(label, scene.arcs, layout),
+    label && index === 0 && !layout.isPhone && !hasCrossing(scene) && arcLabel(label, scene.arcs, layout),
   );
+}
+
+/** Two messages that cross on an arc stand one above the other, in the place of its label. */
+function hasCrossing({ messages = [] }) {
+  const between = messages.filter(({ look, lost }) => look === "twopc" && !lost);
+  return between.some((a) => between.some((b) => a.from === b.to && a.to === b.from));
 }
 
 function arcNote(fault, isHealed, { x, y }, { isPhone }) {

@@ -23,6 +23,8 @@ const BRACKET_WIDTH = 8;
 /** A cell that is taller has two lines. */
 const ONE_LINE_MAX = 44;
 const LABEL_MIN = 30;
+/** The labels of entries that are a step of some transaction or batch, and do not say whose. */
+const STEP = /^(prepare|commit|abort|freeze|copy|flip|activate|rollback|drop)\b/;
 const STATES = { chosen: "known to be chosen" };
 
 export function logOf(cluster, log, pick) {
@@ -104,7 +106,9 @@ function slotTitleOf(cluster, slot, progress, holdings) {
 const frameOf = ({ slot: current, mark: remark }, slot) =>
   classes("slot-frame", { "is-marked": slot === current && remark, "is-current": slot === current && !remark });
 
-function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
+const isInHand = ({ slot: current, own }, slot) => slot === current || own?.includes(slot);
+
+function columnOf(cluster, { x, y, row, column, font, slots, namesUpkeep }, index, pick) {
   const slot = slots[index];
   const first = firstSlotOf(cluster, slot);
   const gap = row > 40 ? 8 : 4;
@@ -121,6 +125,8 @@ function columnOf(cluster, { x, y, row, column, font, slots }, index, pick) {
     height: row - gap,
     font,
     isAlone: cluster.nodes.length === 1,
+    isOther,
+    namesUpkeep: namesUpkeep || isInHand(cluster, slot),
   };
   return group(
     slot,
@@ -182,8 +188,15 @@ function cellOf(node, cell, place, size) {
     (cell?.more > 0 || /^[\d,]+ [a-z]+$/.test(cell?.label)) &&
       box("behind", 3, -2.5, size.width - 6, size.height, 5, "behind"),
     box("box", 0, 0, size.width, size.height, 5),
-    cell && contentOf(cell, size),
+    cell && contentOf(asWritten(cell, size), size),
   );
+}
+
+/** Housekeeping has its word only in its tooltip, and another transaction's step must not pass for the subject's. */
+function asWritten(cell, { isOther, namesUpkeep }) {
+  const { state, isMinor, txs = [], label } = cell;
+  if (isMinor && state !== "conflict" && !namesUpkeep) return { state, label: " " };
+  return isOther && txs.length === 0 && STEP.test(label) ? { state, label: "other" } : cell;
 }
 
 function titleOf({ state, label, title, txs = [], ballotNote, more, replaced, isUnwritten }) {

@@ -35,6 +35,7 @@ export function longLogOf(scene, { top, width, height, opened }, pick) {
       column: (width - left - 12) / perLine,
       font: row < 27 ? 13 : row < 50 || isNarrow ? 14 : 17,
       isAtFoot: true,
+      namesUpkeep: true,
     };
     return mark(
       "g",

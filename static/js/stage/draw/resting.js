@@ -112,9 +112,9 @@ function sized(message, scene, layout) {
 /** 1 if a message between clusters goes to the right, and -1 if to the left. */
 const headingOf = (look, way, { isPhone }) => (look === "twopc" && !isPhone ? Math.sign(way[3].x - way[0].x) : 0);
 
-function isDot({ isQuiet, isOld, isHeld, isCrowded, home, to }, { isByHand }, layout) {
+function isDot({ isQuiet, isOld, isHeld, isCrowded, isLocal, home, to }, { isByHand }, layout) {
   if (isQuiet || isHeld) return !isHeld;
-  if (isOld) return isByHand ? isCrowded && home.panel.width < 700 : isCrowded || home.panel.width < 440;
+  if (isOld) return isByHand ? isCrowded && home.panel.width < 700 : !isLocal || isCrowded || home.panel.width < 440;
   return isCrowded && layout.nodes.get(to).cluster.nodes.some(({ id, state }) => id === to && state === "down");
 }
 
