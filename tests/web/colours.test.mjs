@@ -27,4 +27,13 @@ for (const [theme, name] of ["light", "dark"].entries()) {
       });
     });
   });
+
+  test(`none of the first six clusters has the hue of the followed transfer in the ${name} theme`, () => {
+    const hueAfter = (start) => {
+      const [, a, b] = oklab(/#(\w+), #(\w+)/.exec(tokens.slice(tokens.indexOf(start)))[theme + 1]);
+      return (Math.atan2(b, a) * 180) / Math.PI;
+    };
+    for (const cluster of [1, 2, 3, 4, 5, 6])
+      assert.ok(Math.abs(hueAfter(`--c${cluster}:`) - hueAfter('[data-tint="1"]')) > 25, `cluster ${cluster}`);
+  });
 }

@@ -4,7 +4,7 @@ import { ballotText, deedText, isHousekeeping, writeMessage } from "../stage/not
 
 const CARGO_MAX = 2;
 /** In a lone cluster, the ballots of each node have a colour. */
-const BALLOT_HUES = [1, 2, 3, 5, 7];
+const BALLOT_HUES = [1, 2, 3, 4, 7];
 /** In the variants in which participants ask each other. */
 const BETWEEN_PEERS = {
   "tx.pending": { label: "don’t know", short: "don’t know", meaning: "This participant has no decision to pass on." },
@@ -40,6 +40,7 @@ export function dress(scene, rooms = []) {
     ...scene,
     clusters: scene.clusters.map((cluster, index) => ({
       ...cluster,
+      hue: cluster.id, // a re-enactment has only some of the bank's clusters
       cardRoom: rooms[index],
       showsBallots: styleOf(cluster, scene).showsBallots,
       nodes: cluster.nodes.map((node) => dressNode(node, cluster, styles.get(node.id))),

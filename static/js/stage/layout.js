@@ -16,6 +16,8 @@ const NARROWEST = { width: 440, scale: 0.85 };
 const LOWEST = { height: 500, scale: 0.58 };
 const GAP = 14;
 const OPEN_WIDTH_MIN = 228;
+/** A narrower cluster has no room beside its first node to say which accounts it holds. */
+const HOLDINGS_BESIDE_WIDTH = 340;
 const STRIP = 64;
 const STRIP_ON_PHONE = 46;
 /** The room above the clusters, for requests and for two-phase commit. */
@@ -235,7 +237,8 @@ function uprightPanel(cluster, box, cardCount, isLeft) {
   const row = clamp(21, (box.height * 0.235) / length, length === 1 ? 56 : 38);
   const logHeight = cluster.slots?.length > 0 ? 34 + length * row + 10 : 0;
   const hasCardRow = needsCardRow(cluster, box, cardCount);
-  const ring = { x: box.x, y: box.y + (box.width < 300 ? 44 : 8), width: box.width };
+  const { headHeight, isBelowHoldings } = headRoomOf(cluster, box);
+  const ring = { x: box.x, y: box.y + headHeight, width: box.width };
   ring.height = box.y + box.height - logHeight - ring.y - (hasCardRow ? CARD.height + (length === 1 ? QUEUE : 10) : 0);
   const font = box.width > 480 && row > 28 ? 16 : 13;
   const log = logOf(
@@ -254,7 +257,13 @@ function uprightPanel(cluster, box, cardCount, isLeft) {
     ...place,
     r: Math.min(place.r, rMax),
   }));
-  return { places, log: { ...log, isAtFoot: true }, cards, hasCornerCard };
+  return { places, log: { ...log, isAtFoot: true }, cards, hasCornerCard, isBelowHoldings };
+}
+
+/** In a narrow cluster, the ring begins below the name, and below the words on which accounts it holds. */
+function headRoomOf({ holds }, { width }) {
+  if (holds && width < HOLDINGS_BESIDE_WIDTH) return { headHeight: 66, isBelowHoldings: true };
+  return { headHeight: width < 300 ? 44 : 8, isBelowHoldings: false };
 }
 
 function needsCardRow({ hasCardRow, nodes }, { width }, cardCount) {
@@ -327,13 +336,16 @@ function ringOf(length, { x, y, width, height }) {
   }));
 }
 
-/** The columns end at `cluster.last`, unless `cluster.slot` would then be out of sight. */
-function logOf({ slots = [], last = slots.at(-1), slot, showsBallots }, { x, y, width }, row, font) {
+/**
+ * The columns end at `cluster.last`, unless `cluster.slot` would then be out of sight. If that `isLastFree`, a narrow log
+ * has no column to spare for it.
+ */
+function logOf({ slots = [], last = slots.at(-1), isLastFree, slot, showsBallots }, { x, y, width }, row, font) {
   const names = font * 2.4;
   // A low cell has its ballot beside its label.
   const least = font * 7.6 + (showsBallots && row <= TWO_LINES_ROW ? BALLOT_WIDTH : 0);
   const fitting = clamp(width > 300 && showsBallots ? 2 : 1, Math.floor((width - names) / least), 6);
-  const end = Math.max(fitting, slots.indexOf(last) + 1);
+  const end = Math.max(fitting, slots.indexOf(last) + (isLastFree && fitting < 3 ? 0 : 1));
   const start = slots.includes(slot)
     ? clamp(slots.indexOf(slot) + 1 - fitting, end - fitting, slots.indexOf(slot))
     : end - fitting;

@@ -41,12 +41,25 @@ const headOf = (name, { id, note, tone }, { chosen }) => [
   words("note", 16, 49, note || (chosen === id && "‹ all clusters"), classes("note", { "is-bad": tone }), 14),
 ];
 
+function linesOf(holds, width, isOneLine) {
+  if (widthOf(holds, 14) < width) return [holds];
+  return isOneLine ? [holds.split(", ")[0]] : holds.split(holds.includes(", ") ? ", " : /(?<=^\w+) /);
+}
+
 /** Which accounts it holds: below its name and clear of the first node, or beside the name in a folded row. */
-function holdingsOf({ id, holds, note }, { x, height, isOpen, isRow, places: [first] }, { chosen }) {
+function holdingsOf({ id, holds, note }, panel, { chosen }) {
+  const {
+    x,
+    width,
+    height,
+    isOpen,
+    isRow,
+    isBelowHoldings,
+    places: [first],
+  } = panel;
   if (!isOpen && (!isRow || first.x < ROW_WORDS_WIDTH)) return null;
   const left = isOpen ? 16 : 104;
-  const fits = x + left + widthOf(holds, 14) < first.x - first.r;
-  const lines = fits ? [holds] : holds.split(holds.includes(", ") ? ", " : /(?<=^\w+) /);
+  const lines = linesOf(holds, (isBelowHoldings ? width - 8 : first.x - first.r - x) - left, isBelowHoldings);
   const top = isOpen ? (note || chosen === id ? 66 : 49) : height / 2 + 13 - 8 * lines.length;
   return lines.map((line, row) => words(`holds ${row}`, left, top + 16 * row, line, "note", 14));
 }
