@@ -50,7 +50,6 @@ async def cluster(request: HttpRequest) -> HttpResponse:
         "clusters": cluster_rows(),
         "form": form_with_values(request.GET),
         "outcome": await history.find(request.GET.get("tx", "")),
-        "ambient": ambient().row(),
         "link_faults": LINK_ARGUMENTS,
         "hosts": hosts.host_rows(),
         "exposed": hosts.exposed_nodes(),
@@ -199,7 +198,7 @@ def _is_recorded(recording_id: str, tx: str) -> bool:
 
 @require_POST
 async def ambient_switch(request: HttpRequest) -> HttpResponse:
-    """``/ambient/``: turns the site's background traffic on or off, then redirects to ``/``."""
+    """``/ambient/``: turns the site's background traffic on or off, then returns to the map or the stage."""
     turn_on = request.POST.get("on") == "1"
     try:
         await ambient().switch(on=turn_on, actor=actor_of(request))
@@ -207,5 +206,5 @@ async def ambient_switch(request: HttpRequest) -> HttpResponse:
     except StoreError as error:
         messages.error(request, str(error))
     if request.headers.get("HX-Request"):
-        return render(request, "partials/ambient.html", {"ambient": ambient().row()})
-    return redirect("cluster")
+        return render(request, "partials/toasts.html")
+    return redirect("shards" if request.POST.get("next") == "shards" else "cluster")

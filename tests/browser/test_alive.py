@@ -20,17 +20,17 @@ Visit = Callable[..., Visitor]
 
 
 def test_ambient_traffic_is_labelled_and_has_a_switch(visit: Visit) -> None:
-    page = visit().open_live_page("/?view=figures")
+    page = visit().open_live_page()
     switch = page.get_by_role("switch", name="Ambient traffic")
     expect(switch).to_have_attribute("aria-checked", "false")
     switch.click()
-    expect(page.locator("[data-ambient]")).to_have_text("10 transfers/s")
+    expect(page.locator("[data-ambient]")).to_have_text("10 a second")
+    expect(page.get_by_text("the site's own payments")).to_be_in_viewport()
     open_view(page, "Events")
     page.get_by_role("button", name="Transfers").click()
     expect(page.locator("[data-feed-list] .tag", has_text="ambient").first).to_be_visible()
     page.get_by_role("button", name="All", exact=True).click()
     expect(page.locator("[data-feed-list] .tag", has_text="ambient")).to_have_count(0)
-    open_view(page, "Figures")
     switch.click()
     expect(page.locator("[data-ambient]")).to_have_text("off")
     expect(page.locator(".toast").last).to_contain_text("off, and stays off")

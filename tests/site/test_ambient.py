@@ -84,7 +84,7 @@ async def test_switch_works_by_rest_and_by_form_and_survives_a_restart(
     assert not after_restart.switched_on
     await site.sign_in()
     response = await site.form("/ambient/", on="1", headers={"hx-request": "true"})
-    assert 'aria-checked="true"' in response.text
+    assert "Ambient traffic is on" in response.text
     assert ambient().switched_on
     response = await site.form("/ambient/", on="0")
     assert (response.status, response.headers["location"]) == (302, "/")

@@ -55,6 +55,6 @@ export function start(shell) {
       if (caption !== stage.calmCaption) stage.sayWhenCalm(caption);
     }
     if (shown === "events") feed.update(view, store.paused);
-    ambient?.showAmbient(view);
+    ambient?.showAmbient(store.head);
   });
 }

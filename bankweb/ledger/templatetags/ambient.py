@@ -1,0 +1,16 @@
+"""The label of the ambient traffic, with its switch."""
+
+from __future__ import annotations
+
+from django import template
+from django.template.loader import render_to_string
+
+from bankweb.ledger.ambient import ambient
+
+register = template.Library()
+
+
+@register.simple_tag(takes_context=True)
+def ambient_switch(context: template.Context) -> str:
+    shared = {name: context.get(name) for name in ("csrf_token", "page", "role")}
+    return render_to_string("partials/ambient.html", {**shared, "ambient": ambient().row()})
