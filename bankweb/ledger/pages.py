@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 from typing import Any, Final
 from urllib.parse import urlencode
 
 from django.contrib import messages
+from django.db import Error as DatabaseError
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import reverse
@@ -21,6 +23,7 @@ from bankweb.ledger.history import look_up
 from bankweb.ledger.models import UNFINISHED
 from bankweb.ledger.records import Record
 from bankweb.ledger.schemas import KeptTransaction
+from bankweb.ledger.steps import steps
 from bankweb.observatory import recording_pages, recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import hosts, processes
@@ -29,6 +32,7 @@ from bankweb.rest.problems import Problem
 from bankweb.rest.snippets import post_snippets
 from bankweb.store import StoreError
 from bankweb.tasks import start
+from consensus.client.results import REFUSED, UNKNOWN
 from consensus.protocol.faults import LINK_ARGUMENTS
 from consensus.trace.events import TraceError
 
@@ -106,7 +110,7 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
     return_page = "cluster" if request.POST.get("next") == "cluster" else "transactions"
     is_htmx = bool(request.headers.get("HX-Request"))
     form = TransferForm(request.POST)
-    sent_transaction = None
+    sent_transaction = refused_transaction = None
     if form.is_valid():
         record = Record(form.transfer(), "form", actor_of(request))
         try:
@@ -115,6 +119,7 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
             )
         except Problem as problem:
             form.add_error(None, problem.detail)
+            refused_transaction = await _refused_by_bank(problem)
         else:
             start(clips.keep(sent_transaction.id, live_feed().run))
             if not is_htmx:
@@ -124,8 +129,14 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
             same_values = {name: form.cleaned_data[name] for name in ("sender", "receiver", "amount")}
             form = TransferForm(initial=same_values)
     template = "partials/stage_transfer.html" if is_htmx else "unsent.html"
-    context = {"form": form, "outcome": sent_transaction}
+    context = {"form": form, "outcome": sent_transaction or refused_transaction}
     return render(request, template, context, status=200 if sent_transaction else 422)
+
+
+async def _refused_by_bank(problem: Problem) -> KeptTransaction | None:
+    with contextlib.suppress(DatabaseError):  # the form's error says the same
+        return await history.find(str(problem.extra.get("id", "")))
+    return None
 
 
 def _message_level(outcome: str) -> int:
@@ -139,8 +150,11 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
     Some transactions, such as those of scenarios, are not in the site's database but only in its current
     recording of trace events. For those, the view redirects to the transaction's steps in that recording.
 
-    ``?part=clip`` is the transaction's clip (:mod:`.clips`), or 204 if it has none.
+    ``?part=clip`` is the transaction's clip (:mod:`.clips`), or 204 if it has none. ``?part=outcome`` is the
+    line that the stage shows of it, or 204 while its outcome is unknown.
     """
+    if request.GET.get("part") == "outcome":
+        return await _outcome(request, tx_id)
     await processes.refresh()
     details = await look_up(tx_id)
     if details is None:
@@ -159,9 +173,20 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
         except FileNotFoundError:
             return HttpResponse(status=204)
         return HttpResponse(clip, "application/json", headers={"Content-Encoding": "gzip"})
-    return render(
-        request, "transaction.html", {"transaction": details, "snippets": snippets(request, details)}
-    )
+    is_without_steps = details.outcome == REFUSED and not (await steps().find(details.id)).steps
+    context = {
+        "transaction": details,
+        "has_steps": not is_without_steps,
+        "snippets": snippets(request, details),
+    }
+    return render(request, "transaction.html", context)
+
+
+async def _outcome(request: HttpRequest, tx_id: str) -> HttpResponse:
+    found = await history.find(tx_id)
+    if found is None or found.outcome == UNKNOWN:
+        return HttpResponse(status=204)
+    return render(request, "partials/outcome.html", {"transaction": found})
 
 
 async def shelf(request: HttpRequest) -> HttpResponse:

@@ -26,7 +26,7 @@ def test_form_shows_a_validation_error_a_commit_and_an_abort(visit: Visit) -> No
 
     start_transfer(page, "101", "102")
     expect(page.locator("[data-result=committed]")).to_contain_text(
-        re.compile(r"101\s+then held \d+\s+102\s+then held \d+")
+        re.compile(r"left\s+\d+\s+in account\s+101\s+and\s+\d+\s+in account\s+102")
     )
     back_to_live(page)
 

@@ -16,6 +16,7 @@ const NOT_RECORDED =
 /** @param {{store: import("../feed/store.js").Store, narrate: Function, moves: import("../feed/playback.js").PlaybackControls}} shell */
 export async function start(shell) {
   const root = find("[data-steps]");
+  if (!root) return;
   show(root, true);
   const stage = new BankStage(shell, { rests: false });
   startStageViews(stage);
