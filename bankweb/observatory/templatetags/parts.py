@@ -15,7 +15,7 @@ from django.urls import reverse
 from django.utils.html import format_html, format_html_join
 from django.utils.safestring import SafeString
 
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration.nodes import cluster_rows
 
 register = template.Library()
 
@@ -85,19 +85,25 @@ def miniature(
     """A bank as the stage draws it, without logs and messages. The nodes in ``hit`` are drawn as down.
 
     ``clusters`` has the ids of each cluster's nodes, or is a number of clusters with ``nodes`` each. Without
-    it, the live bank's clusters are drawn. ``notes`` has a word to pin on some of the nodes. ``first`` is the
-    number of the first cluster.
+    it and ``hit``, the live bank is drawn as it is now. ``notes`` has a word to pin on some of the nodes.
+    ``first`` is the number of the first cluster.
     """
+    leaders = None
     if not clusters:
-        clusters = [cluster.members for cluster in topology().clusters]
+        rows = cluster_rows()
+        clusters = [[node.id for node in row.nodes] for row in rows]
+        if hit is None:
+            leaders = {row.leader for row in rows}
+            hit = [node.id for row in rows for node in row.nodes if node.state != "up"]
     elif isinstance(clusters, int):
         clusters = [range(index * nodes + 1, (index + 1) * nodes + 1) for index in range(clusters)]
     drawn = clusters[:CLUSTERS_DRAWN_MAX]
     return {
         "width": GROUND_WIDTH * len(drawn),
         "first": first,
+        "is_live": leaders is not None,
         "grounds": [
-            (GROUND_WIDTH * index, _ring(members, hit or (), notes or {}))
+            (GROUND_WIDTH * index, _ring(members, leaders or members[:1], hit or (), notes or {}))
             for index, members in enumerate(drawn)
         ],
     }
@@ -109,7 +115,9 @@ def example_clusters(count: int) -> list[tuple[int, list[range]]]:
     return [(index + 1, [range(3 * index + 1, 3 * index + 4)]) for index in range(count)]
 
 
-def _ring(members: Sequence[int], hit: Collection[int], notes: Mapping[int, str]) -> list[dict[str, Any]]:
+def _ring(
+    members: Sequence[int], leaders: Collection[int], hit: Collection[int], notes: Mapping[int, str]
+) -> list[dict[str, Any]]:
     radius = RING_RADIUS if len(members) > 1 else 0
     return [
         {
@@ -118,7 +126,7 @@ def _ring(members: Sequence[int], hit: Collection[int], notes: Mapping[int, str]
             "x": round(-radius * math.sin(2 * math.pi * index / len(members)), 1),
             "y": round(-radius * math.cos(2 * math.pi * index / len(members)), 1) + 8 * (len(members) == 3),
             "r": min(16, 80 // len(members)),
-            "state": "down" if node in hit else "leader" if index == 0 else "up",
+            "state": "down" if node in hit else "leader" if node in leaders else "up",
         }
         for index, node in enumerate(members)
     ]

@@ -1,7 +1,8 @@
 /**
  * Keeps the server-rendered parts of a live page up to date. A part has an id and the attribute `data-fresh`. The page is
  * fetched again while a part is in sight, and when a node comes or goes; the parts that differ get their new content.
- * A part with `data-fresh="topology"` changes only when the bank has gained a cluster.
+ * A part with `data-fresh="nodes"` changes only with the nodes' states and leaders, and one with `data-fresh="topology"`
+ * only when the bank has gained a cluster.
  */
 
 import { find, findAll } from "../base/dom.js";
@@ -16,6 +17,11 @@ const CONTROLS = "a[href], button, input, select, summary";
 const contentOf = (part) => part.innerHTML.replaceAll(/name="csrfmiddlewaretoken" value="\w+"/g, "");
 const addressNow = () => location.pathname + location.search;
 const wordsOf = (control) => `${control.id} ${control.getAttribute("href")} ${control.textContent}`;
+
+const statesOf = ({ nodes }) =>
+  Object.values(nodes)
+    .map(({ up, role }) => `${up} ${role === "leader"}`)
+    .join();
 
 function isInSight(part) {
   const { top, bottom, height } = part.getBoundingClientRect();
@@ -45,6 +51,9 @@ export class FreshParts {
 
   /** @param {() => boolean} isConnected the header says when the site cannot be reached, so nothing is asked then */
   start(store, isConnected) {
+    store.subscribe(() => {
+      this.shown.nodes ||= statesOf(store.head);
+    });
     repeat(
       async () => {
         if (isConnected()) await this.#refresh(store.head);
@@ -55,14 +64,13 @@ export class FreshParts {
   }
 
   async #refresh(head) {
-    const nodes = Object.values(head.nodes)
-      .map(({ up }) => up)
-      .join();
+    const nodes = statesOf(head);
     const bank = { clusters: Object.keys(head.clusters).length, nodes };
-    this.shown.nodes ||= nodes;
     const hasGrown = bank.clusters > this.shown.clusters;
-    const parts = () => findAll(hasGrown ? "[data-fresh]" : '[data-fresh=""]');
-    if (!parts().some((part) => hasGrown || nodes !== this.shown.nodes || isInSight(part))) return;
+    const hasChanged = hasGrown || nodes !== this.shown.nodes;
+    const isDue = { "": true, nodes: hasChanged, topology: hasGrown };
+    const parts = () => findAll("[data-fresh]").filter(({ dataset }) => isDue[dataset.fresh]);
+    if (!parts().some((part) => hasChanged || isInSight(part))) return;
     const [address, began] = [addressNow(), performance.now()];
     const response = await fetch(address, { headers: { "X-Refresh": "parts" } });
     if (!response.ok) throw new Error(`the site answered ${response.status}`);
