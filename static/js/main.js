@@ -13,8 +13,9 @@ import { RECORDED_MARKS_MAX } from "./feed/landmarks.js";
 import { PlaybackControls, numberParam } from "./feed/playback.js";
 import { withNodeNames, narrator, notability } from "./feed/narrate.js";
 import { startDrafts } from "./shell/drafts.js";
-import { isDrained, watchDrained } from "./shell/drained.js";
+import { watchDrained } from "./shell/drained.js";
 import { closeDrawer } from "./shell/drawer.js";
+import { startErrors, watchRecovery } from "./shell/errors.js";
 import { present, showBadge, showChecks, showDisks, showFaults, showHeld, startFrame } from "./shell/frame.js";
 import { FreshParts } from "./shell/fresh.js";
 import { startKeyboard } from "./shell/keyboard.js";
@@ -149,12 +150,6 @@ function startActions() {
       copyLink(button);
     } else actions[button.dataset.do]?.();
   });
-  document.addEventListener("htmx:responseError", (event) => {
-    toast(`The site answered ${event.detail.xhr.status}. Nothing was changed by this click.`, "bad");
-  });
-  document.addEventListener("htmx:sendError", () => {
-    toast("The site cannot be reached. The bank may still be running; try again.", "bad");
-  });
   if (livePath || replayUrl) startKeyboard(actions);
   return actions;
 }
@@ -167,6 +162,7 @@ async function start() {
   const freshParts = new FreshParts();
   startFrame();
   startToasts();
+  startErrors();
   startPending();
   startTheme(() => themeListeners.forEach((listener) => listener()));
   startDrafts(() => live?.status() === "signed-out", toast);
@@ -194,7 +190,7 @@ async function start() {
     timeBar?.update();
     if (!view.run) return;
     showFaults(view, store.live);
-    showChecks(view, (cluster) => isDrained(store, cluster));
+    showChecks(store);
     showDisks(view);
     showExperiments(view, store.live);
   });
@@ -203,6 +199,7 @@ async function start() {
     const isConnected = () => live.status() === "live";
     freshParts.start(store, isConnected);
     watchDrained(store, isConnected);
+    watchRecovery(store);
     await connection.firstDrawing(store);
     return;
   }

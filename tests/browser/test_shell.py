@@ -185,7 +185,7 @@ def test_bar_is_small_and_gives_way_to_a_presentation(visit: Visit) -> None:
 
 SHOW_CHECKS_JS = """async (checks) => {
   const { showChecks } = await import("bank/shell/frame.js");
-  showChecks({ nodes: {}, clusters: {}, checks });
+  showChecks({ isConnected: true, view: { nodes: {}, clusters: {}, checks } });
   const chip = document.querySelector("[data-checks-chip]");
   return [chip.dataset.state, chip.textContent];
 }"""

@@ -4,9 +4,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { begin, foldAll } from "../../static/js/feed/reducer.js";
+import { restCaption } from "../../static/js/panels/restcaption.js";
 import { followWordOf, parseFollowWord } from "../../static/js/stage/address.js";
 import { Awaited } from "../../static/js/stage/awaited.js";
 import { beatsOf } from "../../static/js/stage/beats.js";
+import { panelOf } from "../../static/js/stage/draw/clusters.js";
+import { noteOf } from "../../static/js/stage/draw/nodes.js";
+import { widthOf } from "../../static/js/stage/marks.js";
 import { layOut, overlap } from "../../static/js/stage/layout.js";
 import { marksOf } from "../../static/js/stage/drawing.js";
 import { reenactmentOf } from "../../static/js/stage/reenactment.js";
@@ -214,6 +218,94 @@ test("an election is played although the site noticed the death only after it", 
   const events = ELECTION.map((event) => (event.k === "node.down" ? { ...event, ts: 900_000 } : event));
   assert.deepEqual(kindsOf(beatsOf(bank(), events, KILL)), ["silence", "timeout", "stand", "promise", "elected", "fault"]);
 });
+
+const timeout = (n, ts, more) => ({ k: "timer.fire", n, ts, name: "election", since_ms: 51_000 + ts / 1_000, ...more });
+const cut = (from, to, ts) => [{ k: "link.cut", a: from, b: to, ts, loss: 1 }, { k: "link.cut", a: to, b: from, ts: ts + 10, loss: 1 }];
+
+test("a node without a majority says so once, and the age of the outage is not called its timer", () => {
+  const outage = foldAll(bank(), [{ k: "node.down", n: 1, ts: 1 }, { k: "node.down", n: 2, ts: 2 }]);
+  const attempts = [1, 2, 3, 4].map((round) => timeout(3, round * 200_000, { silent: 1 }));
+  const request = { k: "tx.submit", n: 3, ts: 100, tx: "t", from: 7, to: 12, amt: 2 };
+  const { beats } = beatsOf(outage, numbered([request, ...attempts, { k: "tx.reply", n: 3, ts: 900_000, tx: "t", outcome: "aborted" }]), { tx: "t" });
+  assert.deepEqual(kindsOf({ beats }), ["request", "timeout", "reply"]);
+  assert.match(beats[1].caption, /^n3 finds no majority/);
+});
+
+test("only a node's first timeout has the length of its timer", () => {
+  const events = [...ELECTION.slice(0, 3), { ...ELECTION[3], ts: 100_000, since_ms: 100 }, ...ELECTION.slice(3)];
+  const captions = play(numbered(events), KILL).filter(({ kind }) => kind === "timeout").map(({ caption }) => caption);
+  assert.deepEqual(captions, ["n3's timer runs out after 100 ms.", "n3's timer runs out again."]);
+});
+
+test("cutting off the leader plays its election, and any other cut is one beat", () => {
+  const cuts = [...cut(1, 2, 10), ...cut(1, 3, 1_000)];
+  const { subject } = parseFollowWord(followWordOf(cuts[2], bank()));
+  const beats = play(numbered([...ELECTION.slice(0, 2), ...cuts, ...ELECTION.slice(3), LATER]), subject);
+  assert.deepEqual(kindsOf({ beats }), ["link.cut", "silence", "timeout", "stand", "promise", "elected"]);
+  assert.match(beats[0].caption, /leader, n1, is cut off/);
+  const harmless = beatsOf(bank(), numbered([...cut(1, 3, 1_000), LATER]), subject);
+  assert.deepEqual([kindsOf(harmless), harmless.isOver], [["link.cut"], true]);
+});
+
+const down = (...ids) => ids.map((n) => ({ k: "node.down", n, ts: n }));
+const PAUSE = { k: "node.pause", n: 5, ts: 20 };
+for (const [events, sentence] of [
+  [down(2), "n2 is down. Cluster 1 carries on with a majority, led by n1."],
+  [[...down(2, 8), PAUSE], "n2 and n8 are down. n5 is paused. Clusters 1, 2 and 3 carry on with a majority."],
+  [[...down(2, 3), PAUSE], "Cluster 1 has no majority. It decides nothing until a node is back. n5 is paused."],
+  [down(2, 3, 8, 9), "Clusters 1 and 3 have no majority, so they decide nothing."],
+  [[...down(1), PAUSE], "Cluster 1 has no leader at the moment. n1 is down. n5 is paused."],
+  [[...cut(3, 1, 1), ...cut(3, 2, 2), ...cut(4, 5, 3)], "n3 is cut off. Link n4 ↔ n5: cut. Clusters 1 and 2 carry on with a majority."],
+  [[...cut(1, 4, 1), ...cut(1, 7, 2)], "2 links have faults."],
+  [[{ ...down(2)[0], planned: true }], "A cluster is being added. The nodes restart in turn to learn of it, and now n2 does."],
+]) {
+  test(`at rest, the sentence names every fault: ${sentence}`, () => {
+    assert.equal(restCaption({ view: foldAll(bank(3), events), isConnected: true }), sentence);
+  });
+}
+
+const textsIn = (marks) => all(marks).filter(({ tag }) => tag === "text").map(({ children }) => children[0]);
+const drawn = (scene, width = 1240) => marksOf(scene, layOut(scene, width, 540), new Set());
+
+test("a decision that follows the request for a vote has the words on the arc", () => {
+  const events = numbered([
+    { k: "tx.submit", n: 1, ts: 100, tx: "t", from: 7, to: 112, amt: 500 }, ...message(1, 4, "tx.prepare", 110, 90_000, { tx: "t" }),
+    { k: "tx.apply", n: 1, ts: 400, tx: "t", outcome: "aborted", why: "insufficient_funds" },
+    ...message(1, 4, "tx.decision", 500, 90_100, { tx: "t" }),
+  ]);
+  const { scene } = beatsOf(bank(2), events, { tx: "t" }).beats.find(({ kind }) => kind === "tell");
+  assert.deepEqual(scene.messages.filter(({ look }) => look === "twopc").length, 2);
+  assert.deepEqual(textsIn(drawn(scene)).filter((text) => /\w[?!]$/.test(text)), ["abort!"]);
+});
+
+test("in a replay, the cells of others name no step, and housekeeping has words only in its tooltip", () => {
+  const other = (s, value) => [1, 2, 3].map((n) => ({ k: "paxos.accepted", n, ts: 110 + s, s, b, value, txs: ["u"] }));
+  const marks = drawn(play(numbered([...ROUND.map((event) => (event.s ? { ...event, s: 3 } : event)), ...other(1, "commit"), ...other(2, "session")])).at(-1).scene);
+  assert.deepEqual(textsIn(marks).filter((text) => /commit$|session|other/.test(text)).slice(0, 3), ["other", "other", "other"]);
+  assert.ok(!textsIn(marks).includes("session"));
+  assert.ok(all(marks).some(({ tag, children }) => tag === "title" && children[0].includes("session")));
+});
+
+for (const count of [1, 2, 3, 4, 5, 6]) {
+  test(`at rest, ${count} clusters each show their newest entry, and no words of a cluster's head touch its first node's`, () => {
+    const entries = Array.from({ length: 3 * count }, (_, index) => ({ ...accepted(index + 1, 5), b: [1, index - (index % 3) + 1] }));
+    const scene = { ...restScene(foldAll(bank(count), entries)), hasBand: true };
+    for (const [index, cluster] of scene.clusters.entries()) cluster.holds = ["no accounts", "3,025 accounts, 1,012 moved in"][index % 2];
+    for (const width of [780, 990, 1240, 1320, 440]) {
+      const layout = layOut(scene, width, 540);
+      for (const cluster of scene.clusters.filter(({ id }) => layout.panels.get(id).isOpen)) {
+        const panel = layout.panels.get(cluster.id);
+        assert.ok(panel.log.slots.includes(1), `the log at ${width}`);
+        const head = all(panelOf(cluster, panel, { scene, layout, pick: () => ({}) }).slice(0, 1)).filter(({ tag }) => tag === "text");
+        const boxes = head.map(({ attributes: { x, y, "font-size": size }, children: [text] }) =>
+          ({ x: panel.x + x + widthOf(text, size) / 2, y: panel.y + y - 5, width: widthOf(text, size), height: size }));
+        const [{ x, y, r }] = panel.places;
+        assert.equal(overlap(noteOf(cluster.nodes[0], layout), boxes), 0, `the note at ${width}`);
+        assert.equal(overlap({ x, y, width: 1.8 * r, height: 1.8 * r }, boxes), 0, `the node at ${width}`);
+      }
+    }
+  });
+}
 
 const MISHAPS = {
   "nothing": (store) => store.applyFrame({ events: ELECTION }),

@@ -57,6 +57,11 @@ export class Live {
     return this.now() - this.lastMessageAt > STALE_MS ? "stale" : "live";
   }
 
+  /** Whether the page once heard from the site, and no longer does. The short wait for a keyframe does not count. */
+  isLost() {
+    return this.lastMessageAt !== null && (this.phase === "signed-out" || this.now() - this.lastMessageAt > STALE_MS);
+  }
+
   connect() {
     this.sentSample = this.sample;
     const socket = new this.Socket(`${this.url}?sample=${this.sample}`);

@@ -44,6 +44,8 @@ export class Store {
     });
     /** False in a recording, which has no live state to return to. */
     this.live = true;
+    /** False while the connection is lost. `head` is then only the last state that was heard of. */
+    this.isConnected = true;
     /** How many events, other than `agg`, have arrived since the pause. */
     this.eventsSincePause = 0;
     /** How many events this page has not received, because the site dropped them or reported a gap. */

@@ -2,24 +2,24 @@
  * The stage on a page of the site. At rest it shows the store's view. It follows a subject (../stage/subject.js) in
  * beats when asked to, by a click on an element with `data-follow`, or by the URL's parameter `follow`. Both hold the
  * subject as a word: "tx:<id>", "slot:<cluster>.<slot>", "election:<cluster>.<round>.<node>", "node:<id>",
- * "heal:<cluster>", "move:<source>.<batch>" or "read:<id>", then "@" and any time at which the subject is under way.
+ * "cut:<cluster>", "heal:<cluster>", "move:<source>.<batch>" or "read:<id>", then "@" and any time at which the subject
+ * is under way.
  */
 
 import { VERBS } from "../base/declared.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, show } from "../base/dom.js";
-import { count } from "../base/format.js";
 import { Paced } from "../base/paced.js";
-import { figures, hasMajority, leaderOf, rangeWords } from "../feed/select.js";
+import { rangeWords } from "../feed/select.js";
 import { Awaited, recordedBeats } from "../stage/awaited.js";
 import { clockOf } from "../stage/player.js";
 import { instantScene, restScene } from "../stage/scene.js";
 import { Stage } from "../stage/stage.js";
 import { followWordOf } from "../stage/address.js";
-import { isDrained } from "../shell/drained.js";
 import { placeBeside, toggleDrawer } from "../shell/drawer.js";
 import { fallbackText, markSlowMotion } from "../shell/frame.js";
 import { replayActions } from "./replay.js";
+import { isOffline, restCaption } from "./restcaption.js";
 import { toast } from "../shell/toasts.js";
 
 /** At rest the logs move on at most this often, so that they can be read. A change of a node is drawn sooner. */
@@ -106,7 +106,7 @@ export class BankStage {
       this.wordToOpen = "";
     }
     const { cuts, nodes } = view;
-    const key = JSON.stringify([cuts, Object.values(nodes).map(({ up, role }) => [up, role]), store.held, store.paused && view.q]);
+    const key = JSON.stringify([cuts, Object.values(nodes).map(({ up, role }) => [up, role]), store.held, store.paused && view.q, store.isConnected]);
     if (key !== this.restKey) this.changes.update(view, store.paused);
     else this.paced.update(view);
     this.restKey = key;
@@ -122,6 +122,7 @@ export class BankStage {
     const scene = around ? instantScene(around.state, around.events, event) : restScene(view);
     if (!around && view.src !== "judged") for (const cluster of scene.clusters) cluster.holds = rangeWords(view, view.clusters[cluster.id]);
     const caption = opening || this.#captionOf(event ?? (store.held && view.feed.at(-1)));
+    if (isOffline(store)) scene.rates = {};
     const hasBand = Boolean(find("#transfer", this.root));
     this.stage.show({ ...scene, hasBand, hasForm: hasBand && !store.held }, this.pending?.caption ?? caption);
     attribute(this.root, "data-still", store.paused ? "" : null);
@@ -179,7 +180,8 @@ export class BankStage {
   }
 
   /**
-   * Play what is about to happen on the live bank, or say why it cannot be played.
+   * Play what is about to happen on the live bank, or say why it cannot be played. What takes only one beat, such as a
+   * follower's death, is not played, since the live picture shows it.
    * @param {(event: object) => boolean} isFirst recognizes the subject's first event
    */
   async expect(caption, isFirst) {
@@ -198,7 +200,11 @@ export class BankStage {
       if (this.pending !== pending) return;
       isFinal = wasOver || Boolean(problem) || (waitedMs > PATIENCE_MS[1] && !isBehind);
       wasOver = isOver && !mayGoOn;
-      if (beats.length === 0 || (!isFinal && waitedMs < PATIENCE_MS[0])) continue;
+      if (isFinal && isOver && beats.length === 1 && !this.player.isOpen) {
+        this.close();
+        return;
+      }
+      if (beats.length < (isFinal ? 1 : 2) || (!isFinal && waitedMs < PATIENCE_MS[0])) continue;
       if (isFinal && !isOver) beats.at(-1).note ||= `Its end had not reached the site after ${PATIENCE_MS[1] / 1e3} s.`;
       if (this.player.isOpen) this.player.extend(beats, !isFinal);
       else this.stage.play(beats, { grows: !isFinal });
@@ -230,28 +236,4 @@ export class BankStage {
     this.player.play(false);
     return toast("This is a replay. “What if?” lets you interfere with it; “Back to live” leads to the real bank.");
   }
-}
-
-/** Traffic above this many transactions a second is a load, not the site's own background. */
-const LOAD_PER_S = 50;
-
-function restCaption(store, calmCaption) {
-  const { view } = store;
-  const clusters = Object.values(view.clusters);
-  if (view.src === "judged") return "The nodes of the program under test.";
-  const down = clusters.filter(({ id }) => !hasMajority(view, id));
-  const stalled = down.find(({ id }) => !isDrained(store, id));
-  if (down.length > 0 && !stalled) return `Cluster ${down[0].id} is down. It is drained, so no account is affected.`;
-  if (stalled) {
-    const isCut = 2 * stalled.nodes.filter((id) => view.nodes[id].up === "up").length > stalled.nodes.length;
-    return `Cluster ${stalled.id} has no majority. It decides nothing until ${isCut ? "its links work again" : "a node is back"}.`;
-  }
-  const leaderless = clusters.find(({ id }) => !leaderOf(view, id));
-  if (leaderless) return `Cluster ${leaderless.id} has no leader at the moment.`;
-  const absent = Object.values(view.nodes).find(({ up }) => up !== "up" && up !== "unknown");
-  if (absent) return `n${absent.id} is ${absent.up}. Cluster ${absent.cluster} carries on with a majority, led by n${leaderOf(view, absent.cluster)}.`;
-  if (calmCaption) return calmCaption;
-  const { committed } = figures(view);
-  if (committed > LOAD_PER_S) return `About ${count(Number(committed.toPrecision(2)))} transactions a second. The logs show a sample of the slots.`;
-  return `${clusters.length > 1 ? "Each cluster agrees" : "The cluster agrees"} on one log.`;
 }

@@ -2,6 +2,7 @@
 
 import { ACTIONS, FAULTS, RETURNS } from "../base/declared.js";
 import { find, text } from "../base/dom.js";
+import { holdingsOf, isRestarting, leaderOf, reachesMajority } from "../feed/select.js";
 import { closeDrawer } from "../shell/drawer.js";
 import { toast } from "../shell/toasts.js";
 
@@ -15,10 +16,10 @@ export function startStageActions({ store, actions, moves }, stage) {
   /** The node that the button acts on. It restarts a dead node first, so that it never takes a cluster's majority. */
   const target = () => {
     const { nodes, clusters } = store.head;
-    const ids = Object.values(clusters).map(({ id }) => id);
-    const cluster = stage.stage.picture.opened ?? Object.values(nodes).find(fault.isOut)?.cluster ?? ids[0];
-    const dead = clusters[cluster]?.nodes.find((id) => fault.isOut(nodes[id]));
-    return dead ? { node: dead, act: fault.undo } : { node: clusters[cluster]?.leader, act: fault.act };
+    const isOut = (node) => fault.isOut(node) && !isRestarting(store.head, node);
+    const cluster = stage.stage.picture.opened ?? Object.values(nodes).find(isOut)?.cluster ?? firstWithAccounts(store.head);
+    const dead = clusters[cluster]?.nodes.find((id) => isOut(nodes[id]));
+    return dead ? { node: dead, act: fault.undo } : { node: leaderOf(store.head, cluster), act: fault.act };
   };
   let shown = null;
   const showTarget = () => {
@@ -34,6 +35,8 @@ export function startStageActions({ store, actions, moves }, stage) {
     else toast("The cluster has no leader at the moment.", "warn");
   };
 
+  keepFormTrue(store);
+
   let awaited = null;
   document.addEventListener("htmx:beforeRequest", ({ target: form }) => {
     const expected = store.head.run && expectationOf(form, store.head);
@@ -43,15 +46,51 @@ export function startStageActions({ store, actions, moves }, stage) {
     stage.expect(...expected);
     awaited = { form, pending: stage.pending };
   });
-  // A request that is refused has no events to wait for.
+  // A request that is refused or never sent has no events to wait for.
+  const giveUp = (form) => form === awaited?.form && stage.pending === awaited.pending && stage.close();
   document.addEventListener("htmx:beforeOnLoad", ({ target: form, detail: { xhr } }) => {
-    const isRefused = xhr.status >= 400 || xhr.responseText.includes("toast-error");
-    if (isRefused && form === awaited?.form && stage.pending === awaited.pending) stage.close();
+    if (xhr.status >= 400 || xhr.responseText.includes("toast-error")) giveUp(form);
+  });
+  document.addEventListener("htmx:sendError", ({ target: form }) => giveUp(form));
+}
+
+/** Counting the accounts goes through all that have moved, so it is done once for each state of the owners. */
+const firstByOwners = new WeakMap();
+
+function firstWithAccounts(head) {
+  const first = firstByOwners.get(head.owners) ?? Object.values(head.clusters).find((each) => holdingsOf(head, each)?.owned !== 0)?.id;
+  firstByOwners.set(head.owners, first);
+  return first;
+}
+
+/** The outcome beside the form is that of its last transfer, until a reset undoes it. A refusal goes with its cause. */
+function keepFormTrue(store) {
+  const dropOutcome = () => find("#outcome").replaceChildren();
+  const dropRefusal = () => find("#transfer [data-refused]")?.remove();
+  document.addEventListener("htmx:beforeRequest", ({ target }) => {
+    if (!target.matches("[data-transfer]")) return;
+    dropOutcome();
+    dropRefusal();
+  });
+  document.addEventListener("recovered", dropRefusal);
+  let incarnation = 0;
+  store.subscribe(() => {
+    if (incarnation > 0 && store.head.inc > incarnation) dropOutcome();
+    incarnation = store.head.inc || incarnation;
   });
 }
 
+/** Whether the link form is about to cut the last link that a leader needs for its majority. */
+function cutsOffLeader({ elements: { source, target, cut } }, head) {
+  const [a, b] = [Number(source.value), Number(target.value)];
+  const after = { ...head, cuts: { ...head.cuts, [`${a}>${b}`]: { a, b, loss: 1 } } };
+  const leader = head.nodes[leaderOf(head, head.nodes[a].cluster)];
+  return !cut.disabled && Boolean(leader) && !reachesMajority(after, leader);
+}
+
 /** The sentence to show meanwhile, and the test for the first event that a form causes; null if there is none. */
-function expectationOf(form, { nodes, cuts }) {
+function expectationOf(form, head) {
+  const { nodes, cuts } = head;
   if (form.matches("[data-transfer]")) {
     const [from, to] = ["sender", "receiver"].map((name) => Number(form.elements[name].value));
     return ["Sending your transfer…", (event) => event.k === "tx.submit" && event.keep && event.from === from && event.to === to];
@@ -60,6 +99,7 @@ function expectationOf(form, { nodes, cuts }) {
     const node = Number(form.closest("[data-drawer]").dataset.drawer);
     return [`${ACTIONS[form.dataset.act].doing} n${node}…`, ({ k, n }) => n === node && (k in FAULTS || RETURNS.has(k))];
   }
+  if (form.matches("[data-link-form]")) return cutsOffLeader(form, head) ? ["Cutting off the leader…", ({ k }) => k === "link.cut"] : null;
   if (!form.closest("#faults")) return null;
   if (Object.values(nodes).some(({ up }) => up !== "up")) return ["Healing…", ({ k }) => RETURNS.has(k)];
   const isInside = ({ a, b }) => nodes[a].cluster === nodes[b].cluster;

@@ -62,20 +62,27 @@ export function startLive(path, { store, playback, narrate, openingQuery }) {
       if (isFirstKeyframe) openMoment(playback, openingQuery);
     },
     frame: (frame) => store.applyFrame(frame),
-    history: ({ text }) => toast(text, "bad"),
+    history: ({ text }) => toast(text, "bad", { isLasting: true }),
     // The header shows how many events were skipped.
     gap: (frame) => store.gap(frame),
   });
   store.onEvents((events) => playback.marks.add(events));
   const announce = startAnnouncements(narrate);
+  const showConnection = () => {
+    showBadge(store, live);
+    if (store.isConnected !== live.isLost()) return;
+    store.isConnected = !live.isLost();
+    document.documentElement.toggleAttribute("data-offline", !store.isConnected);
+    store.wake();
+  };
   store.subscribe((view) => {
     live.watch(store.sample);
-    showBadge(store, live);
+    showConnection();
     showHeld(store, narrate);
     if (!view.run) return;
     announce(view);
   });
-  setInterval(() => showBadge(store, live), BADGE_UPDATE_MS);
+  setInterval(showConnection, BADGE_UPDATE_MS);
   document.addEventListener("visibilitychange", () => {
     // The visitor may have signed in again in another tab.
     if (document.hidden || live.status() !== "signed-out") return;

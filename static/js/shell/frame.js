@@ -4,6 +4,7 @@ import { OUT_STATES } from "../base/declared.js";
 import { attribute, find, icon, make, show, text } from "../base/dom.js";
 import { age, ago, count } from "../base/format.js";
 import { activeFaults, hasMajority } from "../feed/select.js";
+import { isDrained } from "./drained.js";
 
 const MODE_LABELS = { live: "LIVE", replay: "REPLAY", sim: "SIMULATED" };
 /** What each check means, by its name. */
@@ -17,6 +18,9 @@ const MEANINGS = {
 const REPLICAS_CHECK = "replicas agree";
 const NO_MAJORITY = "Transfers on its accounts wait or are refused until a majority is back. Nothing that was decided is lost.";
 const DRAINED_DOWN = "It is drained, so payments, reads and moves among the others go on. Audits and backups wait for it.";
+const NO_CONNECTION = "The site does not answer, so nothing is checked, and this page may be out of date. It keeps trying.";
+/** The sentence below a live picture while the connection is lost. */
+export const OFFLINE_CAPTION = "No connection to the bank. This is how it was when it last answered.";
 const ICONS = { holds: "check", unchecked: "unknown", stalled: "warn", broken: "failed" };
 /** The length of the faults' texts that fits into the bar. */
 const FAULT_LETTERS_MAX = 36;
@@ -151,7 +155,7 @@ export function showDisks(view) {
 }
 
 /** One row for each invariant, and one more if a cluster has no majority. */
-function checkRows(view, isDrained) {
+function checkRows(view, isIdle) {
   const inactive = Object.values(view.nodes).filter(({ up }) => OUT_STATES.has(up)).map(({ id }) => `n${id}`);
   const rows = Object.entries(view.checks).filter(([name]) => name !== DISKS_CHECK).map(([name, { ok, detail }]) => {
     const without = name === REPLICAS_CHECK && inactive.length ? `, without ${inactive.join(", ")}` : "";
@@ -161,15 +165,17 @@ function checkRows(view, isDrained) {
     if (!(name in view.checks)) rows.push({ name, state: "unchecked", label: name, meaning, detail: "not checked yet" });
   }
   const down = Object.values(view.clusters).map(({ id }) => id).filter((id) => !hasMajority(view, id));
-  const [idle, stalled] = [down.filter(isDrained), down.filter((id) => !isDrained(id))].map((ids) => ids.join(", "));
+  const [idle, stalled] = [down.filter(isIdle), down.filter((id) => !isIdle(id))].map((ids) => ids.join(", "));
   if (idle) rows.unshift({ name: "drained", state: "stalled", label: `cluster ${idle} down, no account affected`, meaning: DRAINED_DOWN });
   if (stalled) rows.unshift({ name: "majority", state: "stalled", label: `no majority in cluster ${stalled}`, meaning: NO_MAJORITY });
   return rows;
 }
 
 /** The chip names the first check that does not hold, and opens the list of all. */
-export function showChecks(view, isDrained = () => false) {
-  const rows = checkRows(view, isDrained);
+export function showChecks(store) {
+  const rows = store.isConnected
+    ? checkRows(store.view, (cluster) => isDrained(store, cluster))
+    : [{ name: "connection", state: "stalled", label: "no connection", meaning: NO_CONNECTION }];
   const list = find("[data-checks]");
   const key = JSON.stringify(rows);
   if (list.dataset.shown === key) return;

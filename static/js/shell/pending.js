@@ -9,6 +9,8 @@ const NOTICE = "The site is working on it…";
 /** An htmx request triggered by one of these events comes from the visitor. Other requests are background updates. */
 const USER_EVENTS = new Set(["click", "submit", "change"]);
 
+export const isFromUser = ({ detail }) => USER_EVENTS.has(detail.requestConfig?.triggeringEvent?.type);
+
 let noticeTimer = 0;
 /** The button that submitted a form. It is disabled until the response arrives. */
 let pressedButton = null;
@@ -63,7 +65,6 @@ export function startPending() {
     beginWaiting();
     if (event.submitter) disableButton(event.submitter);
   });
-  const isFromUser = ({ detail }) => USER_EVENTS.has(detail.requestConfig?.triggeringEvent?.type);
   document.addEventListener("htmx:beforeRequest", (event) => isFromUser(event) && beginWaiting());
   document.addEventListener("htmx:afterRequest", (event) => isFromUser(event) && endWaiting());
   // A page restored from the back/forward cache would still look busy.

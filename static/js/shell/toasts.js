@@ -1,24 +1,33 @@
-/** Shows toasts (short pop-up messages). Errors stay, and all others disappear after a few seconds. */
+/** Shows toasts (short pop-up messages). Errors stay as long as errors.js says, and all others disappear after a few seconds. */
 
-import { find, icon, make } from "../base/dom.js";
+import { find, findAll, icon, make } from "../base/dom.js";
 
 const VISIBLE_MS = 6_000;
 const TOASTS_MAX = 4;
 
-/** @param {"info"|"good"|"warn"|"bad"} tone */
-export function toast(message, tone = "info") {
+/**
+ * @param {"info"|"good"|"warn"|"bad"} tone
+ * @param {{isLasting?: boolean}} [options] a lasting error stays true, so only the visitor dismisses it
+ */
+export function toast(message, tone = "info", { isLasting = false } = {}) {
   const button = make("button", { class: "icon-button", type: "button", "data-do": "dismiss" });
   button.append(icon("close"), make("span", { class: "unseen" }, "Dismiss"));
-  find("#toasts").append(make("div", { class: `toast toast-${tone}`, "data-toast": "" }, make("p", {}, message), button));
+  const element = make("div", { class: `toast toast-${tone}`, "data-toast": isLasting ? "lasting" : "" }, make("p", {}, message), button);
+  find("#toasts").append(element);
+  return element;
 }
 
 const isError = (element) => /toast-(bad|error)/.test(element.className);
+
+export function dropErrors() {
+  for (const element of findAll('#toasts > [data-toast=""]').filter(isError)) element.remove();
+}
 
 /** Limit the number and the lifetime of all toasts, including server-rendered ones. */
 export function startToasts() {
   const box = find("#toasts");
   const prune = () => {
-    // An error stays until it is dismissed, so once is enough.
+    // An error stays, so once is enough.
     const said = new Set();
     for (const element of [...box.children]) {
       const message = find("p", element)?.textContent;

@@ -1,0 +1,53 @@
+/**
+ * An error is true of the moment in which it arose. It stays until the visitor does something else, or until the bank
+ * recovers from a trouble that may have caused it. The document then gets the event "recovered".
+ */
+
+import { activeFaults, leaderOf } from "../feed/select.js";
+import { isFromUser } from "./pending.js";
+import { dropErrors, toast } from "./toasts.js";
+
+/** Report the requests of htmx that fail, and drop errors at the visitor's next action. */
+export function startErrors() {
+  const onAction = ({ target }) => {
+    if (target.closest("button, [data-pick]") && !target.closest("[data-toast]")) dropErrors();
+  };
+  document.addEventListener("click", onAction, { capture: true });
+  /** The error of an update in the background. It goes when one succeeds. */
+  let failedUpdate = null;
+  const report = (event, cause, effect) => {
+    if (isFromUser(event)) toast(`${cause} ${effect}`, "bad");
+    else if (!failedUpdate?.isConnected) failedUpdate = toast(`${cause} This page may be out of date.`, "bad");
+  };
+  document.addEventListener("htmx:responseError", (event) => {
+    report(event, `The site answered ${event.detail.xhr.status}.`, "Nothing was changed by this click.");
+  });
+  document.addEventListener("htmx:sendError", (event) => {
+    report(event, "The site cannot be reached.", "The bank may still be running; try again.");
+  });
+  document.addEventListener("htmx:afterRequest", ({ detail }) => detail.successful && failedUpdate?.remove());
+}
+
+/** A name for everything that may make a request fail now. */
+function troublesOf({ head, isConnected }) {
+  const clusters = Object.values(head.clusters).map(({ id }) => id);
+  return [
+    !isConnected && "connection",
+    activeFaults(head).length > 0 && "faults",
+    ...clusters.map((id) => !leaderOf(head, id) && `leader ${id}`),
+    ...Object.entries(head.checks).map(([name, { ok }]) => !ok && name),
+    ...(head.experiments ?? []).map(({ path }) => `experiment ${path}`),
+  ].filter(Boolean);
+}
+
+export function watchRecovery(store) {
+  let before = [];
+  store.subscribe(() => {
+    const now = troublesOf(store);
+    if (before.some((trouble) => !now.includes(trouble))) {
+      dropErrors();
+      document.dispatchEvent(new Event("recovered"));
+    }
+    before = now;
+  });
+}
