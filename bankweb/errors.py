@@ -57,9 +57,9 @@ def not_found(request: HttpRequest, exception: Any = None) -> HttpResponse:
     # A view raises Http404 with a message, but Django's URL resolver raises it with a dict of URL patterns.
     has_message = exception and exception.args and isinstance(exception.args[0], str)
     detail = str(exception.args[0]) if has_message else ""
-    return _error_response(
-        request, "not_found", detail or ("there is nothing at this address" if is_api(request) else "")
-    )
+    if not detail and is_api(request):
+        detail = "there is nothing at this address; /api/docs/ lists the routes"
+    return _error_response(request, "not_found", detail)
 
 
 def internal(request: HttpRequest) -> HttpResponse:

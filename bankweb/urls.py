@@ -9,7 +9,7 @@ from bankweb import account_pages, errors
 from bankweb.ending import end_experiment
 from bankweb.identity.roles import open_to_operators, open_to_viewers
 from bankweb.manual.views import manual
-from bankweb.rest.docs import Docs, Schema
+from bankweb.rest.docs import Docs, Root, Schema
 
 urlpatterns: list[URLPattern | URLResolver] = [
     path("api/", include("bankweb.ledger.api_urls")),
@@ -19,6 +19,7 @@ urlpatterns: list[URLPattern | URLResolver] = [
     path("api/", include("bankweb.benchmarks.api_urls")),
     path("api/", include("bankweb.observatory.api_urls")),
     path("api/", include("bankweb.lab.api_urls")),
+    path("api/", open_to_viewers(Root.as_view()), name="api-root"),
     path("api/schema/", open_to_viewers(Schema.as_view()), name="api-schema"),
     path("api/docs/", open_to_viewers(Docs.as_view()), name="api-docs"),
     path("", include("bankweb.observatory.urls")),

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from functools import cache
+from http import HTTPStatus
 from typing import Any
 
+from django.urls import reverse
 from drf_spectacular.generators import SchemaGenerator
 from drf_spectacular.renderers import (
     OpenApiJsonRenderer,
@@ -57,6 +59,15 @@ def _openapi_document() -> dict[str, Any]:
     """The OpenAPI document. It is cached, because it takes a second to compute and never changes."""
     document: dict[str, Any] = SchemaGenerator().get_schema(request=None, public=True)
     return document
+
+
+class Root(APIView):
+    """Sends a browser to the documentation, and names it to a client that follows no redirects."""
+
+    @extend_schema(exclude=True)
+    def get(self, request: Request) -> Response:
+        links = {"docs": reverse("api-docs"), "schema": reverse("api-schema")}
+        return Response(links, status=HTTPStatus.FOUND, headers={"Location": links["docs"]})
 
 
 class Docs(APIView):

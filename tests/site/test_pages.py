@@ -249,6 +249,12 @@ async def test_every_route_of_the_schema_is_listed_and_has_a_page(browser: Site)
     assert (await browser.get("/api/docs/?route=nothing")).status == 404
 
 
+async def test_the_root_of_the_api_points_to_its_documentation(browser: Site) -> None:
+    root, elsewhere = await browser.get("/api/"), await browser.get("/api/nothing/")
+    assert (root.status, root.headers["location"], root.json["docs"]) == (302, "/api/docs/", "/api/docs/")
+    assert elsewhere.status == 404 and "/api/docs/" in elsewhere.json["detail"]
+
+
 def _transfer_form_values(page: str) -> dict[str, str]:
     """The value of each input of the transfer form on ``page``, by input name."""
     form = page.split('id="transfer"')[1].split("</form>")[0]

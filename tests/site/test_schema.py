@@ -45,6 +45,7 @@ def test_document_is_generated_without_warnings(
 async def test_every_rest_route_is_documented(site: Site, document: Any) -> None:
     documented_paths = {re.sub(r"{\w+}", "1", path) for path in document["paths"]}
     assert {route.path for route in routes() if route.is_rest} == documented_paths | {
+        "/api/",
         "/api/docs/",
         "/api/schema/",
     }

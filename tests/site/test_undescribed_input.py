@@ -18,7 +18,7 @@ WITHOUT_BODY = [
 
 def operations() -> Iterator[tuple[str, str]]:
     for route in routes():
-        if route.is_rest and route.name not in ("api-schema", "api-docs"):
+        if route.is_rest and route.name not in ("api-root", "api-schema", "api-docs"):
             for method in ("get", *UNSAFE_METHODS):
                 if hasattr(route.view.cls, method):
                     yield method.upper(), route.path
