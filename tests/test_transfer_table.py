@@ -111,6 +111,12 @@ def test_refusal_names_the_line(text, line, fact):
     assert refusal.value.line == line
 
 
+@pytest.mark.parametrize("above", ["", "Rent", "sender,receiver,amount"])
+def test_commands_in_brackets_are_refused_as_such(above):
+    with pytest.raises(TableError, match="line 2: is a command in brackets"):
+        transfers(f"{above}\n(1,2,5)\n(2,3,4)\n".encode())
+
+
 def test_table_keeps_the_lines_and_cells_of_its_file():
     table = read(b'Wages\n\nNote;To;From;Amount;Status\n"a\nb";2;1;3,00;committed\n\nc;5;4;6; \n', 2)
     assert (table.lines, table.places, table.separator) == ([4, 7], (2, 1, 3), ";")

@@ -24,7 +24,7 @@ from consensus.protocol.topology import Topology
 from consensus.spreadsheets import COMPRESSED_MAGICS, ZIP, repair_legacy_encoding
 from consensus.supervisor.temporary_bank import to_stderr
 from consensus.text_files import DECOMPRESSION_ERRORS, read_start
-from consensus.text_files.rows import quote_cell
+from consensus.text_files.rows import printable, quote_cell
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
@@ -205,8 +205,8 @@ def describe_reading(trace: Trace) -> list[str]:
     column_mapping = ", ".join(f"{field}={columns[field]}" for field in TRANSFER_FIELDS if field in columns)
     lines = [
         f"{trace.source}: {trace.transfers:,} transfers",
-        f"  columns: {', '.join(trace.names)}",
-        f"  read as: {column_mapping}",
+        f"  columns: {printable(', '.join(trace.names))}",
+        f"  read as: {printable(column_mapping)}",
         f"  amounts in {unit}" + (f", times in {trace.times}" if trace.times else ""),
     ]
     if "amount" not in columns:
@@ -218,7 +218,7 @@ def describe_reading(trace: Trace) -> list[str]:
             "  column 3 is sorted, so it is read as times; for amounts, add --columns from=1,to=2,amount=3"
         )
     if trace.clock:  # the name of a separate column with the time of day
-        lines.append(f"  times of day: {trace.clock}")
+        lines.append(f"  times of day: {printable(trace.clock)}")
     if trace.ignored_zone:
         zone = quote_cell(trace.ignored_zone)
         lines.append(f"  the times in {zone} are read as written: a change of the clocks is not noticed")

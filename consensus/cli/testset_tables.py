@@ -5,10 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 from rich.console import Console
+from rich.markup import escape
 from rich.table import Table
 
 from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import CommandResult, SetReport
+from consensus.text_files.rows import printable
 
 OUTCOME_STYLES = {
     "committed": "green",
@@ -33,7 +35,7 @@ def show_set(console: Console, report: SetReport) -> None:
     show_views(console, report.views)
     show_performance(console, report.performance)
     for note in report.notes:
-        console.print(f"[yellow]note:[/yellow] {note}")
+        console.print(f"[yellow]note:[/yellow] {escape(note)}")
 
 
 def _listed_commands(commands: list[CommandResult]) -> list[CommandResult]:
@@ -55,7 +57,7 @@ def _command_table(commands: list[CommandResult]) -> Table:
         )
         style = OUTCOME_STYLES.get(command.resolved or command.outcome, "")
         table.add_row(
-            command.command,
+            printable(command.command),
             command.level or "",
             f"[{style}]{outcome}[/{style}]" if style else outcome,
             command.reason or "",

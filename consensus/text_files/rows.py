@@ -21,3 +21,8 @@ class RowError(ValueError):
 
 def quote_cell(cell: str) -> str:
     return repr(repair_legacy_encoding(cell)[:60])
+
+
+def printable(text: str) -> str:
+    """Text from a file as one line, without the control characters that a terminal would obey."""
+    return " ".join("".join(c if c.isprintable() else " " for c in repair_legacy_encoding(text)).split())

@@ -22,6 +22,7 @@ ROW_SEPARATORS_MAX: Final = 1_000_000
 """They are counted before a row is split, so those inside quotes count too."""
 
 _QUOTED_OR_BRACKETED: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')
+_COMMENT_LINE: Final = re.compile(r"^(?:#+|//) +\w.*", re.MULTILINE)
 _NO_TABLES: Final = {
     "a web page": re.compile(r"\s*<(?:!doctype html|html|head|meta|body|table)\b", re.IGNORECASE),
     "XML": re.compile(r"\s*<\?xml\b"),
@@ -53,14 +54,14 @@ def dialect_of(text: str) -> tuple[str, int]:
     """The separator, and the offset of the first row: 0, or that after a first line like ``sep=;``.
 
     Without such a line, the separator is the character that splits the most lines into three or more cells,
-    outside quotes and brackets. On a tie, the more frequent character wins.
+    outside quotes, brackets and comments. On a tie, the more frequent character wins.
     """
     sample = text[:SAMPLE_CHARACTERS]
     first_line = sample.partition("\n")[0]
     separator, is_stated = separator_of(first_line)
     if is_stated:
         return separator, len(first_line) + 1
-    lines = _QUOTED_OR_BRACKETED.sub("", sample).split("\n")
+    lines = _COMMENT_LINE.sub("", _QUOTED_OR_BRACKETED.sub("", sample)).split("\n")
 
     def score(candidate: str) -> tuple[int, int]:
         counts_per_line = [line.count(candidate) for line in lines]

@@ -2,6 +2,7 @@
 
 It knows the headers and the notations of numbers that a replay knows. Unlike a replay, it never scales,
 renumbers, skips or reorders: every row below the header is one transfer, or the whole file is refused.
+A typed list may also have three values on each line, with spaces between them, and comments at its top.
 """
 
 from __future__ import annotations
@@ -21,9 +22,10 @@ from consensus.spreadsheets import NoTextError, repair_legacy_encoding, whole_nu
 from consensus.text_files import number_formats, tables, workbooks
 from consensus.text_files.headers import COMMON_NAMES, GUESSED_NAMES, HEADER_LINES, normalise
 from consensus.text_files.numbers import CHARS_MAX, Numbers
-from consensus.text_files.rows import RowError, quote_cell
+from consensus.text_files.rows import RowError, printable, quote_cell
 from consensus.text_files.sheet_view import PLAIN, View
 from consensus.text_files.totals import row_of_totals
+from consensus.text_files.typed_lists import COMMENT, IN_BRACKETS, first_in_brackets, letter_account
 from consensus.text_files.workbooks import Row
 
 WORKBOOK_TYPE: Final = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
@@ -39,6 +41,7 @@ _LISTED_MAX: Final = 8
 _OWN_NAMES: Final = {"from": ("sender", "from"), "to": ("receiver", "to"), "amount": ("amount",)}
 """A column with one of these names counts even if another has a usual name for the same field."""
 _FIELDS: Final = tuple(names[0] for names in _OWN_NAMES.values())
+_INITIALS: Final = {"s": "sender", "r": "receiver"}
 _CURRENCY: Final = r"[$€£¥₹₩₺₽₪]|USD|EUR|GBP|CHF|JPY|CNY|INR|CAD|AUD|SEK|NOK|DKK|PLN|CZK"
 """Other letters beside an amount may scale it, or give it a sign: 12 MIO, 12 DR."""
 _ACCOUNT_SUFFIX: Final = "(?:account|acct)?(?:id|no|number)?"
@@ -84,6 +87,8 @@ class TransferTable:
         header: the titles of the columns; empty if the file has none.
         rows: the cells of each transfer as they are written, one for each column.
         places: the columns of sender, receiver and amount.
+        titles: the rows above the header, or the comments above a table without one.
+        header_line: 0 if there is no header.
     """
 
     senders: list[int]
@@ -95,6 +100,8 @@ class TransferTable:
     places: tuple[int, int, int]
     separator: str
     remarks: list[Remark]
+    titles: list[Row]
+    header_line: int
 
     def column(self, name: str) -> list[str] | None:
         titles = [normalise(title) for title in self.header]
@@ -116,41 +123,52 @@ class TransferTable:
                 raise TableError(f"the {cause}; show what is to be paid, and delete the rest", lines[0])
 
 
-def read(data: bytes, rows_max: int) -> TransferTable:
+def read(data: bytes, rows_max: int, *, allows_letters: bool = False) -> TransferTable:
     """A header names the columns, and others are then ignored. Without one, there are just these three.
+
+    ``allows_letters`` lets accounts be letters, as in test sets.
 
     Raises:
         TableError: the file cannot be read, is ambiguous, or does not have 1 to ``rows_max`` transfers.
     """
     rows, separator, remarks, view = _filled_rows(data, HEADER_LINES + rows_max + 1)
     try:
-        return _table_of(rows, separator, remarks, view, rows_max)
+        rows = _split_at_spaces(rows, separator)
+        return _table_of(rows, separator, remarks, view, rows_max, allows_letters)
     except TableError as error:
         error.is_of_transfers = _begins_like_transfers(rows)
         raise
 
 
 def _table_of(
-    rows: list[Row], separator: str, remarks: list[Remark], view: View | None, rows_max: int
+    rows: list[Row],
+    separator: str,
+    remarks: list[Remark],
+    view: View | None,
+    rows_max: int,
+    allows_letters: bool,
 ) -> TransferTable:
-    first, places = _find_columns(rows)
-    header, body = rows[first - 1].cells if first else [], rows[first:]
+    titles, header_row, body, places = _find_layout(rows)
+    header = header_row.cells if header_row else []
     if not 1 <= len(body) <= rows_max:
         raise TableError(f"must have 1 to {rows_max:,} transfers, but has {'more' if body else 'none'}")
+    if 0 in places:
+        _refuse_brackets(body[:HEADER_LINES])
     width = max(_filled_width(header), max(places) + 1)
     _check_shape(body, header, places, width, separator)
-    if first > 1:
-        remarks.append(_title_remark(rows[: first - 1]))
-    senders, receivers, amounts = _parse_columns(body, places)
+    if titles:
+        lines = [row.number for row in titles]
+        remarks.append(title_remark(lines, " ".join(titles[0].cells), "header" if header else "list"))
+    senders, receivers, amounts = _parse_columns(body, places, allows_letters)
     total = row_of_totals([row.cells for row in body], (senders, receivers, amounts), places)
     if total is not None:
         cause = "is a row of totals: it sums the other rows, and looks unlike them"
         raise TableError(f"{cause}; delete it, or pay it separately if it is a transfer", body[total].number)
     if view is not None:
-        if first:
-            _refuse_hidden_rival(rows[first - 1], places, view)
+        if header_row:
+            _refuse_hidden_rival(header_row, places, view)
         _check_formats(body, places)
-        remarks += _hidden_remarks(rows[:first][-1:], body, places, view)
+        remarks += _hidden_remarks([header_row] if header_row else [], body, places, view)
     return TransferTable(
         senders,
         receivers,
@@ -161,6 +179,8 @@ def _table_of(
         places=places,
         separator=separator or ",",
         remarks=remarks,
+        titles=titles,
+        header_line=header_row.number if header_row else 0,
     )
 
 
@@ -204,6 +224,32 @@ def _text_rows(file: io.BytesIO) -> tuple[Iterator[Row], str]:
     return (Row(line, list(map(shared, cells)), is_hidden=False) for cells, line in rows), separator
 
 
+def _split_at_spaces(rows: list[Row], separator: str) -> list[Row]:
+    """Rows like ``1 2 5`` get three cells. No other number of values will do, since 1 200 may be one."""
+
+    def split(row: Row) -> Row:
+        if _is_comment(row):
+            return row
+        return row._replace(cells=(separator or " ").join(filter(str.strip, row.cells)).split())
+
+    top = [row for row in rows[:HEADER_LINES] if not _is_comment(row)]
+    has_spaced_row = any(_filled_count(row) == 1 and _may_be_transfer(split(row).cells) for row in top)
+    if not has_spaced_row or any(_filled_count(row) >= len(_FIELDS) for row in top):
+        return rows
+    rows = list(map(split, rows))
+    for row in itertools.dropwhile(lambda row: _is_comment(row) or not _may_be_transfer(row.cells), rows):
+        if _is_comment(row):
+            raise TableError("is a comment; a table may have those only at its top", row.number)
+        if len(row.cells) != len(_FIELDS):
+            values = "one value" if len(row.cells) == 1 else f"{len(row.cells)} values"
+            raise TableError(f"has {values}, but needs three: sender, receiver and amount", row.number)
+    return rows
+
+
+def _is_comment(row: Row) -> bool:
+    return COMMENT.match("".join(row.cells).lstrip()) is not None
+
+
 def _filled_width(cells: Sequence[str]) -> int:
     return next((place for place in range(len(cells), 0, -1) if cells[place - 1].strip()), 0)
 
@@ -234,17 +280,29 @@ def _check_shape(
 # --- the header ----------------------------------------------------------------------------------
 
 
-def _find_columns(rows: list[Row]) -> tuple[int, tuple[int, int, int]]:
-    """The index of the first transfer, and the columns of sender, receiver and amount."""
-    above = list(itertools.takewhile(lambda row: not _may_be_transfer(row.cells), rows[:HEADER_LINES]))
-    if not above:
-        margin = next(place for place, cell in enumerate(rows[0].cells) if cell.strip()) if rows else 0
-        for line, cells, *_ in rows:
-            if any(map(str.strip, cells[:margin])):
-                raise TableError("begins further left than the first row; name the columns in a header", line)
-        return 0, (margin, margin + 1, margin + 2)
+class _Layout(NamedTuple):
+    """``places`` are the columns of sender, receiver and amount."""
+
+    titles: list[Row]
+    header: Row | None
+    body: list[Row]
+    places: tuple[int, int, int]
+
+
+def _find_layout(rows: list[Row]) -> _Layout:
+    top = rows[:HEADER_LINES]
+    above = list(itertools.takewhile(lambda row: not _may_be_transfer(row.cells), top))
     candidates = [[_columns_for(field, row.cells) for field in _OWN_NAMES] for row in above]
-    index = max(range(len(above)), key=lambda at: (sum(map(bool, candidates[at])), _filled_count(above[at])))
+    if not any(map(all, candidates)):
+        _refuse_brackets(top)
+        comments = list(itertools.takewhile(_is_comment, top))
+        body = rows[len(comments) :]
+        if not body or _may_be_transfer(body[0].cells) or _is_mistyped_transfer(body[0]):
+            return _layout_without_header(comments, body)
+    index = max(
+        range(len(above)),
+        key=lambda at: (sum(map(bool, candidates[at])), _filled_count(above[at]), not _is_comment(above[at])),
+    )
     line, header, *_ = above[index]
     for names, found in zip(_OWN_NAMES.values(), candidates[index], strict=True):
         if len(found) != 1:
@@ -253,7 +311,37 @@ def _find_columns(rows: list[Row]) -> tuple[int, tuple[int, int, int]]:
             has = f"{len(found)}: " if found else "only "
             raise TableError(f"the header needs one column {wanted}, but has {has}{_joined(titles)}", line)
     (sender,), (receiver,), (amount,) = candidates[index]
-    return index + 1, (sender, receiver, amount)
+    return _Layout(rows[:index], rows[index], rows[index + 1 :], (sender, receiver, amount))
+
+
+def _refuse_brackets(rows: list[Row]) -> None:
+    if line := first_in_brackets((row.number, ",".join(row.cells)) for row in rows):
+        raise TableError(IN_BRACKETS, line)
+
+
+def _layout_without_header(comments: list[Row], body: list[Row]) -> _Layout:
+    for line, cells, *_ in comments:
+        if names_another_order(",".join(cells)):
+            raise TableError("names the columns in another order; make it a header, not a comment", line)
+    margin = next(place for place, cell in enumerate(body[0].cells) if cell.strip()) if body else 0
+    for line, cells, *_ in body:
+        if any(map(str.strip, cells[:margin])):
+            raise TableError("begins further left than the first row; name the columns in a header", line)
+    return _Layout(comments, None, body, (margin, margin + 1, margin + 2))
+
+
+def names_another_order(line: str) -> bool:
+    """Whether it is a header like ``(receiver, sender, amount)``, but not in the order of a plain list."""
+    titles = [title for title in map(str.strip, re.split(r"[,;:|#/()\[\]\t]", line.lower())) if title]
+    if titles and len(titles[-1].split()) == len(_FIELDS) and len(titles) < len(_FIELDS):
+        titles = titles[-1].split()
+    titles = [_INITIALS.get(title, title) for title in titles]
+    places = [found[0] for field in _OWN_NAMES if (found := _columns_for(field, titles))]
+    return places != sorted(places)
+
+
+def is_header(cells: list[str]) -> bool:
+    return all(_columns_for(field, cells) for field in _OWN_NAMES)
 
 
 def _begins_like_transfers(rows: list[Row]) -> bool:
@@ -271,11 +359,21 @@ def _filled_count(row: Row) -> int:
 
 def _may_be_transfer(cells: list[str]) -> bool:
     """Such a row is never left out as a title, not even if one of its three numbers is mistyped."""
-    is_number = [
-        bool(_NUMBER.fullmatch(cell) or whole_number(cell)) for cell in map(str.strip, cells) if cell
-    ]
-    is_header = all(_columns_for(field, cells) for field in _OWN_NAMES)
-    return sum(is_number) >= (2 if any(is_number[:1]) else 3) and not is_header
+    filled = [cell for cell in map(str.strip, cells) if cell]
+    is_number = list(map(_is_number, filled))
+    if len(filled) == len(_FIELDS) and all(map(letter_account, filled[:2])) and is_number[2]:
+        return True
+    return sum(is_number) >= (2 if any(is_number[:1]) else 3) and not is_header(cells)
+
+
+def _is_mistyped_transfer(row: Row) -> bool:
+    """A first row with three cells is no header if one is a number, and none is the name of a column."""
+    has_name = any(_columns_for(field, row.cells) for field in _OWN_NAMES)
+    return _filled_count(row) == len(_FIELDS) and any(map(_is_number, row.cells)) and not has_name
+
+
+def _is_number(cell: str) -> bool:
+    return bool(_NUMBER.fullmatch(cell.strip()) or whole_number(cell.strip()))
 
 
 def _columns_for(field: str, header: list[str]) -> list[int]:
@@ -285,10 +383,9 @@ def _columns_for(field: str, header: list[str]) -> list[int]:
     ]
 
 
-def _title_remark(rows: list[Row]) -> Remark:
-    lines = [row.number for row in rows]
-    title = " ".join(" ".join(rows[0].cells).split())
-    return Remark("title", lines, f"Left out above the header: {_listed('line', lines)} ({title:.60}).")
+def title_remark(lines: list[int], first_title: str, above: str) -> Remark:
+    text = f"Left out above the {above}: {_listed('line', lines)} ({printable(first_title[:1_000]):.60})."
+    return Remark("title", lines, text)
 
 
 # --- what a sheet shows --------------------------------------------------------------------------
@@ -357,10 +454,14 @@ def _column_name(place: int) -> str:
 # --- numbers -------------------------------------------------------------------------------------
 
 
-def _parse_columns(body: list[Row], places: tuple[int, int, int]) -> tuple[list[int], ...]:
+def _parse_columns(
+    body: list[Row], places: tuple[int, int, int], allows_letters: bool
+) -> tuple[list[int], ...]:
     texts = [
         [cells[place].strip() if place < len(cells) else "" for place in places] for _, cells, *_ in body
     ]
+    if allows_letters and letter_account(texts[0][0]):
+        _replace_letters(body, texts)
     notation = _Notation({text for row in texts for text in row if not text.isdecimal()})
     columns: tuple[list[int], ...] = ([], [], [])
     for row, row_texts in zip(body, texts, strict=True):
@@ -373,6 +474,15 @@ def _parse_columns(body: list[Row], places: tuple[int, int, int]) -> tuple[list[
                 advice = "; delete this row if it is a total or a note" if is_sum and len(body) > 1 else ""
                 raise TableError(f"{field}: {error}{advice}", row.number) from None
     return columns
+
+
+def _replace_letters(body: list[Row], texts: list[list[str]]) -> None:
+    for row, row_texts in zip(body, texts, strict=True):
+        for place, field in enumerate(_FIELDS[:2]):
+            if (account := letter_account(row_texts[place])) is None:
+                cause = f"accounts are the letters A to J here, not {quote_cell(row_texts[place])}"
+                raise TableError(f"{field}: {cause}", row.number)
+            row_texts[place] = str(account)
 
 
 def make_numbers_readable(rows: list[list[str]], places: tuple[int, int, int]) -> None:

@@ -243,3 +243,23 @@ def test_sorted_third_column_is_read_as_times_with_a_notice_if_they_may_be_amoun
 def test_graph_in_another_format_is_named(replay):
     with pytest.raises(LoadError, match="Matrix Market"):
         replay("%%MatrixMarket matrix coordinate pattern symmetric", "3 3 2", "2 1", "3 1")
+
+
+@pytest.mark.parametrize("header", ["", "sender,receiver,amount", "(from, to, money)"])
+@pytest.mark.parametrize("row", ["(1,2,5)", "(A, B, 5)", "transfer(1, 2, 5)", '"(1,2,5)"', "(1;2;5)"])
+def test_commands_in_brackets_are_refused_as_such(replay, header, row):
+    with pytest.raises(LoadError, match="line 2 is a command in brackets"):
+        replay(header, row, row)
+
+
+@pytest.mark.parametrize(
+    "lines", [["1 2 5", "2 3 4"], ["# rent, food", "1,2,5", "2,3,4"], ["// a", "A B 5", "B C 4"]]
+)
+def test_the_advice_for_three_bare_columns_reads_them(replay, lines):
+    with pytest.raises(LoadError, match="--columns") as refusal:
+        replay(*lines)
+    assert replay(*lines, columns=str(refusal.value).split()[-1]).first == [(1, 2, 5), (2, 3, 4)]
+
+
+def test_a_comment_that_names_columns_gives_way_to_the_header_below(replay):
+    assert replay("# amount, from, to", "from,to,amount", "1,2,5").first == [(1, 2, 5)]

@@ -149,6 +149,20 @@ async def test_send_prints_outcome_log_position_and_balances(session: Session) -
     assert "id id-1" in await session.type("SEND 1 2 3")
 
 
+@pytest.mark.parametrize(
+    ("call", "command"),
+    [
+        ("PrintBalance(5)", "printbalance 5"),
+        ("PrintBalance (1..60); # all", "printbalance 1..60"),
+        ("PrintDB()", "printdb"),
+        ("GetPerformance", "performance"),
+        ("GetPerformance()", "performance"),
+    ],
+)
+async def test_commands_may_be_typed_as_in_the_assignment(call: str, command: str) -> None:
+    assert await Session().type(call) == await Session().type(command)
+
+
 async def test_balance_printbalance_and_printdb(session: Session) -> None:
     assert "5: 10 (version 0, slot 3, 1.0 ms)" in await session.type("balance 5")
     for level, level_and_bound in (

@@ -3,11 +3,17 @@
 import asyncio
 import subprocess
 import sys
+from contextlib import nullcontext
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
-from consensus.cli.shell.rest import to_csv
+from consensus.cli.shell import payments
+from consensus.cli.shell.backend import BackendError
+from consensus.cli.shell.rest import SiteBackend, to_csv
 from consensus.client.results import STATUS_NAMES, BulkResult
+from consensus.client.site_client import SiteClient
 from consensus.course.testset.parser import parse
 from tests.client.test_shell import PROJECT, Session
 
@@ -18,15 +24,24 @@ def result_of(*statuses, **fields):
     return BulkResult(bytes(CODES[status] for status in statuses), **fields)
 
 
-async def load(tmp_path, text, result=None, *, fails=False):
-    """The shell's output, and its calls of the bank."""
-    session = Session()
+def session_with(*answers):
+    """Its bank gives these answers to the first bulks, or raises them. Later bulks commit."""
+    session, answers = Session(), list(answers)
 
     async def transfer_many(*columns):
         session.backend.calls.append(list(zip(*columns, strict=True)))
-        return result or result_of(*["committed"] * len(columns[0]))
+        answer = answers.pop(0) if answers else result_of(*["committed"] * len(columns[0]))
+        if isinstance(answer, BaseException):
+            raise answer
+        return answer
 
-    session.backend.transfer_many = transfer_many
+    session.backend.bulks = lambda: nullcontext(transfer_many)
+    return session
+
+
+async def load(tmp_path, text, *answers, fails=False):
+    """The shell's output, and its calls of the bank."""
+    session = session_with(*answers)
     (tmp_path / "test.csv").write_text(text)
     return await session.type(f"load {tmp_path}/test.csv", fails=fails), session.backend.calls
 
@@ -37,13 +52,16 @@ async def load(tmp_path, text, result=None, *, fails=False):
         "from,to,amount\n1,2,5\n2,3,4\n",
         "1;2;5\n2;3;4\n",
         "(1,2,5)\n(2,3,4)\n",
+        "id,transaction,from,to,amount,active\n1,a,1,2,5,yes\n2,b,2,3,4,yes\n",
+        "(1) Rent\nfrom,to,amount\n1,2,5\n2,3,4\n",
+        "# March\nA B 5\nB C 4\n",
         "id,transaction,payer,payee,amount\n1,(a),1,2,5\n2,(b),2,3,4\n",
         "from,to,amount,status\n7,8,9,committed\n1,2,5,not_run\n7,8,9,unknown\n2,3,4,\n",
     ],
 )
 async def test_a_list_is_paid_and_nothing_is_reset(tmp_path, text):
     output, calls = await load(tmp_path, text)
-    assert calls == [[(1, 2, 5), (2, 3, 4)]]
+    assert calls == [[(1, 2, 5)], [(2, 3, 4)]]
     assert "2 of 2 committed" in output
     assert ("Left out: 2" in output) == ("status" in text)
 
@@ -58,7 +76,11 @@ async def test_a_list_is_paid_and_nothing_is_reset(tmp_path, text):
             "line 4, column 1: is a row of totals",
         ),
         ("from,to,amount,status\n1,2,5,committed\n", "nothing is left to pay"),
-        ("Set Number,from,to,amount\n1,1,2,5\n", "lacks the column"),
+        ("Set Number,from,to,amount\n1,1,2,5\n", "test sets"),
+        ('Test Case,Sender,Receiver,Amount,Active Nodes\n1,1,2,3,"[n1, n2]"\n', "test sets"),
+        ("Live nodes: [n2, n3]\nfrom,to,amount\n1,2,5\n", "line 1"),
+        ("(9,8,7)\nfrom,to,amount\n1,2,5\n", "not a command"),
+        ("(A, C 5)\n(B, D, 3)\n", "line 1"),
     ],
 )
 async def test_a_faulty_list_is_refused_as_a_whole(tmp_path, text, cause):
@@ -91,18 +113,102 @@ async def test_the_lines_that_were_not_paid_are_named(tmp_path):
     assert "no leader" in output
 
 
-async def test_an_interrupted_load_says_how_far_it_came(tmp_path):
-    session, interruption = Session(), asyncio.CancelledError()
-    interruption.result = result_of("committed", "not_run")
+async def test_sets_are_not_paid_although_they_have_the_columns_of_transfers(tmp_path):
+    text = "Test Case,Transactions,Active Nodes,from,to,amount\n1,(1,2,3),[n1],1,2,3\n2,(4,5,6),[n1],4,5,6\n"
+    output, calls = await load(tmp_path, text)
+    assert "2 sets" in output and not calls
 
-    async def transfer_many(*_):
-        raise interruption
 
-    session.backend.transfer_many = transfer_many
-    (tmp_path / "test.csv").write_text("(1,2,5)\n(2,3,4)\n")
+@pytest.mark.parametrize("body", ["(1,2,5)\n", "(1,2,5)\n(1)\n", "from,to,amount\n1,2,5\n"])
+async def test_a_title_is_named_without_its_control_characters(tmp_path, body):
+    output, _ = await load(tmp_path, f"Rent\x1b[2J\x9b\u202e [/b]\n{body}")
+    assert "line 1 (Rent [2J [/b])" in output and output.replace("\n", "").isprintable()
+
+
+@given(st.lists(st.permutations(range(1, 7)).map(lambda accounts: tuple(accounts[:2])), max_size=30))
+def test_rounds_keep_the_order_of_each_account_however_a_bulk_orders_its_pairs(pairs):
+    rounds = payments.rounds([sender for sender, _ in pairs], [receiver for _, receiver in pairs])
+    for is_reversed in (False, True):
+        paid = [row for rows in rounds for row in sorted(rows, key=pairs.__getitem__, reverse=is_reversed)]
+        for account in range(1, 7):
+            assert [row for row in paid if account in pairs[row]] == [
+                row for row, pair in enumerate(pairs) if account in pair
+            ]
+
+
+async def test_rows_wait_only_for_rows_that_share_an_account(tmp_path):
+    _, calls = await load(tmp_path, "(61,31,10)\n(31,1,20)\n(1,2,30)\n(7,8,1)\n(7,8,2)\n")
+    assert calls == [[(61, 31, 10), (7, 8, 1), (7, 8, 2)], [(31, 1, 20)], [(1, 2, 30)]]
+
+
+@pytest.mark.parametrize(("count", "bulks"), [(10_000, 2), (10_001, 1)])
+async def test_a_longer_list_is_one_bulk_and_the_shell_says_so(tmp_path, count, bulks):
+    output, calls = await load(tmp_path, "3,1,1\n" + "1,2,1\n" * (count - 1))
+    assert len(calls) == bulks and ("order is not kept" in output) == (bulks == 1)
+
+
+CHAIN = "(1,2,5)\n(2,3,4)\n(3,4,3)\n(4,5,2)\n"
+
+
+@pytest.mark.parametrize(
+    ("answer", "told"),
+    [
+        (result_of("unknown", detail="no leader"), ["1 unknown: line 2", "2 not_run: lines 3–4"]),
+        (result_of("not_run", detail="no leader"), ["3 not_run: lines 2–4"]),
+        (BackendError("no leader"), ["1 unknown: line 2", "2 not_run: lines 3–4"]),
+    ],
+)
+async def test_nothing_is_sent_after_a_row_without_an_outcome(tmp_path, answer, told):
+    output, calls = await load(tmp_path, CHAIN, result_of("committed"), answer, fails=True)
+    assert len(calls) == 2 and output.splitlines()[1:-1] == ["1 of 4 committed", *told]
+    assert "no leader" in output and "pay twice" in output
+
+
+@pytest.mark.parametrize(
+    ("second", "told"),
+    [
+        ({"incarnation": 2}, "1 of 4 committed\n1 unknown: line 1\n2 not_run: lines 3–4"),
+        ({"counts": {"undone": 1}, "statuses": ["undone"]}, "1 unknown: line 1\n3 not_run: lines 2–4"),
+    ],
+)
+async def test_a_reset_of_a_site_ends_the_list(tmp_path, site, monkeypatch, second, told):
+    cluster = {"id": 1, "nodes": [{"id": 1, "host": "a", "port": 1}], "first_account": 1, "last_account": 9}
+    site.answers["/api/clusters/"] = (200, {"results": [cluster]})
+    first = {"state": "done", "reason": None, "detail": "", "counts": {}, "statuses": ["committed"]}
+    bodies, send = (
+        iter([first | {"incarnation": 1}, first | {"incarnation": 1} | second]),
+        SiteClient.transfer_many,
+    )
+
+    async def transfer_many(*arguments):
+        site.answers["/api/transactions/bulk/"] = (200, next(bodies))
+        return await send(*arguments)
+
+    monkeypatch.setattr(SiteClient, "transfer_many", transfer_many)
+    session = Session()
+    session.backend.bulks = SiteBackend(site.url, "").bulks
+    (tmp_path / "test.csv").write_text(CHAIN)
+    output = await session.type(f"load {tmp_path}/test.csv", fails=True)
+    assert told in output and "reset or restored" in output
+
+
+async def test_an_abort_does_not_stop_the_rows_below(tmp_path):
+    output, _ = await load(tmp_path, CHAIN, result_of("insufficient_funds"))
+    assert "3 of 4 committed" in output
+
+
+@pytest.mark.parametrize(
+    ("so_far", "told"), [("not_run", "3 not_run: lines 2–4"), (None, "1 unknown: line 2")]
+)
+async def test_an_interrupted_load_says_how_far_it_came(tmp_path, so_far, told):
+    interruption = asyncio.CancelledError()
+    if so_far:
+        interruption.result = result_of(so_far)
+    session = session_with(result_of("committed"), interruption)
+    (tmp_path / "test.csv").write_text(CHAIN)
     with pytest.raises(asyncio.CancelledError):
         await session.type(f"load {tmp_path}/test.csv")
-    assert "1 not_run: line 2" in session.output.getvalue()
+    assert len(session.backend.calls) == 2 and f"1 of 4 committed\n{told}" in session.output.getvalue()
 
 
 @pytest.mark.long

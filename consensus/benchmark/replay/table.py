@@ -15,7 +15,7 @@ from consensus.spreadsheets import repair_legacy_encoding
 from consensus.text_files import whole_line
 from consensus.text_files.headers import COMMON_NAMES, HEADER_LINES, normalise
 from consensus.text_files.numbers import Numbers
-from consensus.text_files.rows import DIVIDER, RowError
+from consensus.text_files.rows import DIVIDER, RowError, printable
 from consensus.text_files.tables import CELL_CHARS_MAX, read_rows
 
 SEPARATORS: Final = (",", ";", "\t", "|", " ", DIVIDER)
@@ -111,6 +111,8 @@ def find_table(
         )
         if has_only_numbers and _is_comment(row, lines) and not _may_belong_to_table(table, lines):
             continue  # the numbers of columns fit any comment
+        if looks_like_comment(row) and _has_header_below(table, lines):
+            continue
         if _is_transfer(table, row, lines, user_mapping):  # so only the user's numbers say which is which
             numbers = _column_numbers(names)
             table = Table(separator, lines_before, numbers, find_columns(numbers, user_mapping))
@@ -130,6 +132,11 @@ def find_table(
     if not user_mapping and (headless := _table_without_header(lines, has_weights)):
         return headless
     raise _columns_error(path, best_names, best_indexes, user_mapping)
+
+
+def _has_header_below(table: Table, lines: Sequence[str]) -> bool:
+    names = {normalise(cell) for row in _data_rows(table, lines)[:1] for cell in row}
+    return all(names.intersection(COMMON_NAMES[field]) for field in ("from", "to"))
 
 
 def _possible_headers(lines: Sequence[str]) -> Iterator[tuple[str, int, int, list[str]]]:
@@ -320,7 +327,7 @@ def _columns_error(
     path: str, names: list[str], index_by_field: Mapping[str, int], user_mapping: Mapping[str, str]
 ) -> ColumnsError:
     printable_names = [repair_legacy_encoding(name)[:LISTED_MAX] for name in names[:LISTED_MAX] if name]
-    column_list = ", ".join(printable_names)
+    column_list = printable(", ".join(printable_names))
 
     has_no_header = any(map(_is_value, names))
 
@@ -339,7 +346,8 @@ def _columns_error(
         if field not in index_by_field:
             return make_error(f"columns: {field}={name}: {path} has no such column; it has {column_list}")
     if has_no_header:
-        example_mapping = ",".join(f"{field}={index}" for index, field in enumerate(COLUMNS, 1))
+        fields = COLUMNS if len(names) >= len(COLUMNS) else COLUMNS[1:]  # three columns have no time
+        example_mapping = ",".join(f"{field}={index}" for index, field in enumerate(fields, 1))
         return make_error(
             f"replay: {path} has no line with names of columns; it begins with {column_list}. "
             f"Say which column is which by its number, as in --columns {example_mapping}"

@@ -54,10 +54,11 @@ from consensus.protocol.topology_keys import ACCOUNTS_MAX
 from consensus.protocol.types import BALANCE_MAX
 from consensus.spreadsheets import NoTextError, repair_legacy_encoding
 from consensus.text_files import DECOMPRESSION_ERRORS, graph_formats, whole_line, whole_lines
-from consensus.text_files.headers import normalise
+from consensus.text_files.headers import HEADER_LINES, normalise
 from consensus.text_files.numbers import MARKS, Numbers
 from consensus.text_files.rows import DIVIDER, RowError, quote_cell
 from consensus.text_files.tables import CELL_CHARS_MAX, QuoteError, read_rows
+from consensus.text_files.typed_lists import IN_BRACKETS, first_in_brackets
 
 PROGRESS_S: Final = 1.0
 PREVIEW_TRANSFERS: Final = 3
@@ -182,9 +183,12 @@ def prepare(
                 table = find_table(path, sample_lines, user_mapping, has_weights=has_weights)
             except LoadError as error:
                 if graph_format is None:
+                    _refuse_brackets(path, sample_lines, 0)
                     raise
                 cause = f"is a graph in the format {graph_format}; convert it to a list with one edge a line"
                 raise LoadError(f"replay: {path} {cause}") from error
+            if 0 in (table.columns["from"], table.columns["to"]):
+                _refuse_brackets(path, sample_lines, table.lines)
             if graph_format == graph_formats.MATRIX_MARKET:
                 _blank_size_of_matrix(sample_lines)
             plan = _make_plan(path, table, sample_lines, reading)
@@ -207,6 +211,12 @@ def prepare(
             raise LoadError(f"replay: {path} {error}") from error
         except (*DECOMPRESSION_ERRORS, csv.Error) as error:
             raise LoadError(f"replay: {path} cannot be read: {error}") from error
+
+
+def _refuse_brackets(path: str, lines: list[str], start: int) -> None:
+    """Read as a table, ``(1, 2, 5)`` would have a payer called "(1"."""
+    if line := first_in_brackets(enumerate(lines[start : start + HEADER_LINES], start + 1)):
+        raise LoadError(f"replay: {path}: line {line} {IN_BRACKETS}")
 
 
 def _blank_size_of_matrix(lines: list[str]) -> None:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any, Protocol
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -15,6 +16,12 @@ from consensus.course.testset.report import SetReport
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.redistribution.reshard import Reshard
+
+PROGRESS_EVERY_S: Final = 2.0
+RESTORED: Final = "restored"
+"""The reason in a bulk's result if a reset or a restore may have undone the bulks before it."""
+TransferMany = Callable[[list[AccountId], list[AccountId], list[int]], Awaitable[BulkResult]]
+"""Takes senders, receivers and amounts."""
 
 
 class BackendError(Exception):
@@ -90,10 +97,8 @@ class Backend(Protocol):
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer: ...
 
-    async def transfer_many(
-        self, senders: list[AccountId], receivers: list[AccountId], amounts: list[int]
-    ) -> BulkResult:
-        """Pay them as a bulk. The result says if some did not run, or have no known outcome."""
+    def bulks(self) -> AbstractAsyncContextManager[TransferMany]:
+        """Gives a function that pays a bulk. Its result says if some did not run, or have no outcome."""
 
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0

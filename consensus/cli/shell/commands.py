@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
+import re
 import shlex
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -17,6 +17,7 @@ from consensus.cli.shell import payments, steering
 from consensus.cli.shell.backend import Backend, BackendError, Transfer
 from consensus.cli.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.client.reads import BOUND_MS_DEFAULT
+from consensus.client.results import COMMITTED, UNKNOWN
 from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement_words import describe_gap, remarks
 from consensus.course.testset.parser import LEVELS, TestSet
@@ -64,7 +65,7 @@ COMMANDS: Final[dict[str, Command]] = {
     "flush": Command(
         "", "reset: initial balances, empty logs, a new history (paxos-bank history FILE exports it)"
     ),
-    "load": Command("FILE", "pay a list of transfers at once, or read a file of test sets"),
+    "load": Command("FILE", "pay a list of transfers in its order, or read a file of test sets"),
     "next": Command("", "reset the bank and run the next set of the file"),
     "skip": Command("", "leave the next set out"),
     "help": Command("[COMMAND]", "this list"),
@@ -77,6 +78,8 @@ PRINT_COMMANDS: Final = ("printbalance", "printdb", "printview", "printlog", "pr
 
 If the set ran on a separate bank, as it does with the REST back end, the back end supplies their output.
 """
+_OTHER_NAMES: Final = {"exit": "quit", "getperformance": "performance"}
+_CALL: Final = re.compile(r"\s*(\w+)\s*\(([^()]*)\)\s*;?")
 
 
 class ShellError(Exception):
@@ -106,12 +109,11 @@ class Shell:
 
     async def execute(self, line: str) -> bool:
         try:
-            tokens = shlex.split(line, comments=True)
+            tokens = shlex.split(_without_call_brackets(line), comments=True)
             if not tokens:
                 return True
             name, arguments = tokens[0].lower(), tokens[1:]
-            if name == "exit":
-                name = "quit"
+            name = _OTHER_NAMES.get(name, name)
             if name not in COMMANDS:
                 raise ShellError(f"no such command: {tokens[0][:40]!r}; help lists them")
             if not _fits(arguments, COMMANDS[name].arguments):
@@ -342,24 +344,26 @@ class Shell:
         if isinstance(content, payments.Payments):
             await self._pay(content)
         else:
+            self._print_notes(remark for test_set in content for remark in test_set.remarks)
             self.load_sets(content)
 
+    def _print_notes(self, notes: Iterable[str]) -> None:
+        for note in notes:
+            self._console.print(f"[yellow]note:[/yellow] {escape(note)}")
+
     async def _pay(self, listed: payments.Payments) -> None:
-        for remark in listed.remarks:
-            self._console.print(f"[yellow]note:[/yellow] {escape(remark)}")
-        count = len(listed.lines)
-        self._console.print(f"paying {count:,} transfer{'s' * (count != 1)} …")
+        self._print_notes(listed.remarks)
+        statuses = [payments.NOT_RUN] * len(listed.lines)
+        self._console.print(f"paying {len(statuses):,} transfer{'s' * (len(statuses) != 1)} …")
         try:
-            result = await self._backend.transfer_many(listed.senders, listed.receivers, listed.amounts)
-        except asyncio.CancelledError as interruption:
-            if so_far := getattr(interruption, "result", None):
-                self._console.print("\n".join(payments.outcomes(listed, so_far)))
-            raise
-        self._console.print("\n".join(payments.outcomes(listed, result)))
-        if not result.complete:
-            raise ShellError(
-                f"{result.detail or result.reason}; loading the whole file again could pay twice"
-            )
+            async with self._backend.bulks() as transfer_many:
+                await payments.pay(listed, transfer_many, statuses)
+        except BackendError as error:
+            may_have_paid = COMMITTED in statuses or UNKNOWN in statuses
+            warning = "; loading the whole file again could pay twice" if may_have_paid else ""
+            raise ShellError(f"{error}{warning}") from error
+        finally:
+            self._console.print("\n".join(payments.outcomes(listed, statuses)))
 
     async def _next(self, arguments: list[str]) -> None:
         test_set = self._upcoming_set()
@@ -403,6 +407,14 @@ class Shell:
 
 def usage(name: str) -> str:
     return f"{name} {COMMANDS[name].arguments}".rstrip()
+
+
+def _without_call_brackets(line: str) -> str:
+    """The course writes its print commands as calls, such as ``PrintBalance(100)``."""
+    call = _CALL.match(line)
+    if call is None or _OTHER_NAMES.get(call[1].lower(), call[1].lower()) not in PRINT_COMMANDS:
+        return line
+    return f"{call[1]} {call[2].replace(',', ' ')} {line[call.end() :]}"
 
 
 def _fits(arguments: list[str], syntax: str) -> bool:

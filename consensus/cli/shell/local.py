@@ -16,6 +16,7 @@ from consensus.cli.shell.backend import (
     Replica,
     Summary,
     Transfer,
+    TransferMany,
 )
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
@@ -70,7 +71,11 @@ class LocalBackend:
             result.latency_ms,
         )
 
-    async def transfer_many(
+    @asynccontextmanager
+    async def bulks(self) -> AsyncIterator[TransferMany]:
+        yield self._transfer_many
+
+    async def _transfer_many(
         self, senders: list[AccountId], receivers: list[AccountId], amounts: list[int]
     ) -> BulkResult:
         with _backend_errors():

@@ -1,20 +1,28 @@
-"""What ``load`` finds in a file, and what it says after it has paid a list of transfers."""
+"""What ``load`` finds in a file, in which order it pays a list of transfers, and what it says then."""
 
 from __future__ import annotations
 
+import asyncio
+import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from consensus.cli.shell.backend import PROGRESS_EVERY_S, RESTORED, BackendError, TransferMany
 from consensus.client.arguments import check_columns
-from consensus.client.results import COMMITTED, UNKNOWN, BulkResult
+from consensus.client.results import COMMITTED, UNKNOWN
 from consensus.course.testset import plain_list
-from consensus.course.testset.parser import COMMANDS_MAX, Command, TestSet, parse, read_data
+from consensus.course.testset.errors import FaultError
+from consensus.course.testset.parser import COMMANDS_MAX, Command, TestSet, has_sets, parse, read_data
 from consensus.protocol.types import AccountId, TransferError
+from consensus.supervisor.temporary_bank import to_stderr
 from consensus.text_files.transfer_table import TableError
 
+NOT_RUN: Final = "not_run"
+ORDERED_ROWS_MAX: Final = 10_000
+"""Each row may have to wait for the one above, so a longer list could take very long."""
 RANGES_MAX: Final = 20
 """How many ranges of lines are listed for each reason to abort."""
 
@@ -39,9 +47,9 @@ def read(path: Path) -> Payments | list[TestSet]:
     data = read_data(path)
     try:
         table = plain_list.table_of_transfers(data, COMMANDS_MAX)
-    except TableError:
-        table = None  # unless the file has sets, parsing it meets this error again
-    if table:
+    except (TableError, FaultError):
+        table = None  # unless the file is in another form, parsing it meets this error again
+    if table and not has_sets(data):
         table.refuse_hidden_rows()
         marked = table.rows_marked_as((COMMITTED, UNKNOWN))
         remarks = [remark.text for remark in table.remarks]
@@ -53,11 +61,15 @@ def read(path: Path) -> Payments | list[TestSet]:
         return _checked(unpaid, remarks)
     sets = parse(data)
     if sets and sets[0].all_live and all(command.kind == "transfer" for command in sets[0].commands):
-        return _checked(sets[0].commands, [])
+        return _checked(sets[0].commands, list(sets[0].remarks))
     return sets
 
 
 def _checked(transfers: list[Command], remarks: list[str]) -> Payments:
+    if len(transfers) > ORDERED_ROWS_MAX:
+        remarks.append(
+            f"More than {ORDERED_ROWS_MAX:,} transfers are paid as one bulk: their order is not kept."
+        )
     lines = [transfer.line for transfer in transfers]
     columns = zip(*((*transfer.accounts, transfer.amount) for transfer in transfers), strict=True)
     try:
@@ -67,15 +79,67 @@ def _checked(transfers: list[Command], remarks: list[str]) -> Payments:
         raise ValueError(f"line {lines[int(index)]}: {name}: {error.detail}") from error
 
 
-def outcomes(payments: Payments, result: BulkResult) -> Iterator[str]:
+def rounds(senders: Sequence[AccountId], receivers: Sequence[AccountId]) -> list[list[int]]:
+    """The indexes of the transfers, in bulks that are to be paid one after the other.
+
+    A bulk keeps the order only of transfers with the same sender and receiver. So a transfer comes in a later
+    round than any other above it with which it shares an account.
+    """
+    if len(senders) > ORDERED_ROWS_MAX:
+        return [list(range(len(senders)))]
+    result: list[list[int]] = []
+    latest: dict[AccountId, tuple[int, tuple[AccountId, AccountId]]] = {}  # its round, and its pair there
+    for index, pair in enumerate(zip(senders, receivers, strict=True)):
+        above = [latest[account] for account in pair if account in latest]
+        number = max((its_round + (its_pair != pair) for its_round, its_pair in above), default=0)
+        if number == len(result):
+            result.append([])
+        result[number].append(index)
+        latest.update(dict.fromkeys(pair, (number, pair)))
+    return result
+
+
+async def pay(payments: Payments, transfer_many: TransferMany, statuses: list[str]) -> None:
+    """Pay round by round. ``statuses`` begins as all ``not_run``, and is true whenever this ends.
+
+    Raises:
+        BackendError: a transfer did not run or has no known outcome, so no later round was sent.
+    """
+
+    def note(indexes: list[int], new_statuses: list[str]) -> None:
+        for index, status in zip(indexes, new_statuses, strict=True):
+            statuses[index] = status
+
+    told_at, done_count = time.monotonic(), 0
+    for indexes in rounds(payments.senders, payments.receivers):
+        columns = (payments.senders, payments.receivers, payments.amounts)
+        note(indexes, [UNKNOWN] * len(indexes))
+        try:
+            result = await transfer_many(*([column[index] for index in indexes] for column in columns))
+        except asyncio.CancelledError as interruption:
+            if so_far := getattr(interruption, "result", None):
+                note(indexes, so_far.statuses)
+            raise
+        if result.reason == RESTORED:
+            statuses[:] = [UNKNOWN if status == COMMITTED else status for status in statuses]
+        note(indexes, result.statuses)
+        if result.reason == RESTORED or not result.complete:
+            raise BackendError(result.detail or result.reason)
+        done_count += len(indexes)
+        if time.monotonic() - told_at > PROGRESS_EVERY_S:
+            told_at = time.monotonic()
+            to_stderr(f"{done_count:,} of {len(statuses):,} so far")
+
+
+def outcomes(payments: Payments, statuses: list[str]) -> Iterator[str]:
     """A line for each status. All lines that may still have to be paid are named, however many they are."""
     lines_by_status = defaultdict(list)
-    for line, status in zip(payments.lines, result.statuses, strict=True):
+    for line, status in zip(payments.lines, statuses, strict=True):
         lines_by_status[status].append(line)
-    yield f"{len(lines_by_status.pop(COMMITTED, ())):,} of {len(result):,} committed"
+    yield f"{len(lines_by_status.pop(COMMITTED, ())):,} of {len(statuses):,} committed"
     for status, lines in lines_by_status.items():
         ranges = list(_ranges(lines))
-        if len(ranges) > RANGES_MAX and status not in (UNKNOWN, "not_run"):
+        if len(ranges) > RANGES_MAX and status not in (UNKNOWN, NOT_RUN):
             ranges[RANGES_MAX:] = ["…"]
         yield f"{len(lines):,} {status}: line{'s' * (lines[0] != lines[-1])} {', '.join(ranges)}"
 

@@ -82,8 +82,8 @@ def live_at_start(test_set: TestSet, topology: Topology) -> tuple[NodeId, ...]:
 
 
 def remarks_on(test_set: TestSet, size: BankSize, accounts: int) -> list[str]:
-    """Signs that a set is written for another bank than the one that it runs on."""
-    remarks = []
+    """Lines that were left out, and signs that a set is written for another bank than it runs on."""
+    remarks = list(test_set.remarks)
     # The course's banks have a power of ten of accounts in each cluster.
     highest = test_set.highest_account
     per_cluster = 10 ** len(str(max(highest - 1, 0) // size.clusters))

@@ -36,6 +36,10 @@ _NAME_PATTERNS: Final = {
 }
 """The usual names of the columns, in lower case and without spaces or punctuation."""
 _COMMAND: Final = re.compile(r"[\[{]?\s*(\(|(F|R|FAIL|RECOVER)\s*\(|LF\b|-\s*\d)", re.IGNORECASE)
+_WHOLE_COMMAND: Final = re.compile(r"[\[{]?\s*+[a-z]*+\(\s*+\w[^()]*+\)", re.IGNORECASE)
+_SET_NUMBER: Final = re.compile(r"(?:(?:test|set|case) *)*\d+", re.IGNORECASE)
+_PLAIN_HEADING: Final = re.compile(r"(test ?)?set ?(number|no\.?|#)?|live ?(nodes|servers)", re.IGNORECASE)
+_NUMBERS: Final = re.compile(r"\d+(?:[,; ]+\d+)+")
 _NODE_LIST: Final = re.compile(
     r"[\[{]\s*(['\"]?(node|server|replica|n|s)?[\s_-]*\d+\b|[\]}])|(node|server|replica|n|s)[\s_-]*\d+\b",
     re.IGNORECASE,
@@ -86,6 +90,42 @@ def find_columns(table: list[Row]) -> Columns:
         if first_title_row is None and any(texts):
             first_title_row = row
     raise _missing_column_error(SET_NUMBER_COLUMN, first_title_row or table[0])
+
+
+def is_header(row: Row) -> bool:
+    return len(_find_named_columns(row)) >= 2
+
+
+def is_row_of_a_set(row: Row) -> bool:
+    """Whether it has a command beside a set number or a list of nodes."""
+    texts = [text for cell in row if (text := tidy(cell).text)]
+    comment_index = next((index for index, text in enumerate(texts) if COMMENT.search(text)), len(texts))
+    texts = texts[:comment_index]
+    if not any(map(_WHOLE_COMMAND.match, texts)):
+        return False
+    return any(map(is_node_list, texts)) or _SET_NUMBER.fullmatch(texts[0]) is not None
+
+
+def titles_above(table: list[Row], columns: Columns) -> list[Row]:
+    above = table[: columns.first]
+    return above[:-1] if above and is_header(above[-1]) else above
+
+
+def names_sets(header: Row, first_row: Row) -> bool:
+    """Whether a table of transfers is divided into sets. "ID" beside "Active" or "Site" does not say so."""
+    if any(_PLAIN_HEADING.fullmatch(tidy(cell).text) for cell in header):
+        return True
+    named = _find_named_columns(header)
+    if not {SET_NUMBER_COLUMN, LIVE_NODES_COLUMN} <= named.keys():
+        return False
+    set_heading, live_heading = (
+        _normalize_heading(header[named[column]].text) for column in (SET_NUMBER_COLUMN, LIVE_NODES_COLUMN)
+    )
+    live = tidy(first_row[named[LIVE_NODES_COLUMN]]).text
+    if re.search("test|set|case|scenario", set_heading) and (is_node_list(live) or _NUMBERS.fullmatch(live)):
+        return True
+    has_both_words = re.search(_NODE_WORD, live_heading) and not re.fullmatch(_NODE_WORD, live_heading)
+    return bool(has_both_words) or (is_node_list(live) and is_whole_list(live))
 
 
 def is_node_list(text: str) -> bool:

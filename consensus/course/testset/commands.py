@@ -20,6 +20,7 @@ from consensus.course.testset.errors import Cell, cell_error, slice_cell
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, NodeId
 from consensus.spreadsheets import whole_number
+from consensus.text_files.typed_lists import LETTER_ACCOUNT, letter_account
 
 NODE: Final = r"(?:(?:node|server|replica|process|n|s|p|r)[\s_-]*)?(0*[1-9]\d{0,4})(?![^\W_])"
 """With ``re.IGNORECASE``, matches ``n3``, ``N_3``, ``S3``, ``server 3`` or ``3``. The group is the number."""
@@ -88,10 +89,8 @@ _FIELD: Final = re.compile(r"[^,;]*")
 _LEVEL_FIELD: Final = re.compile(
     r"(?:(?:level|consistency)\s*[=:])?\s*([a-z][a-z _-]*)", re.IGNORECASE | re.ASCII
 )
-_LETTER_ACCOUNT: Final = re.compile(r"[A-J]|S_?\d{1,2}", re.IGNORECASE)
-"""An account that is written as a letter, or as ``S3`` or ``S_3`` for account 3."""
 _FIRST_ACCOUNT_IS_LETTER: Final = re.compile(
-    rf"[^(]*\(\s*['\"]?({_LETTER_ACCOUNT.pattern})['\"]?\s*[,;)]", re.IGNORECASE
+    rf"[^(]*\(\s*['\"]?({LETTER_ACCOUNT.pattern})['\"]?\s*[,;)]", re.IGNORECASE
 )
 
 
@@ -316,16 +315,12 @@ def _pop_level(fields: list[Cell]) -> Level:
 
 
 def _is_letter_account(text: str) -> bool:
-    return _LETTER_ACCOUNT.fullmatch(text.strip()) is not None
+    return LETTER_ACCOUNT.fullmatch(text.strip()) is not None
 
 
 def _parse_account(field: Cell) -> AccountId:
-    if _is_letter_account(field.text):
-        first_letter = field.text[0].upper()
-        if first_letter == "S":  # S3 or S_3 is account 3
-            return int(field.text.lstrip("sS_"))
-        return ord(first_letter) - ord("A") + 1
-    return _parse_integer(field, "account")
+    account = letter_account(field.text)
+    return _parse_integer(field, "account") if account is None else account
 
 
 def _parse_integer(field: Cell, field_name: str) -> int:

@@ -14,7 +14,7 @@ from typing import Final
 
 from consensus.course.testset.errors import Cell, FaultError, Row, slice_cell
 from consensus.spreadsheets import NoTextError, check_text, encoding_of
-from consensus.text_files import workbooks
+from consensus.text_files import typed_lists, workbooks
 from consensus.text_files.tables import COLUMNS_MAX, dialect_of
 
 BYTES_MAX: Final = 16 << 20
@@ -32,8 +32,7 @@ _LOOK_ALIKES: Final = str.maketrans(
 Zero-width characters are removed. The keys from U+DC80 to U+DCFF are surrogate escapes: they stand for the
 same characters in a file that was saved in the Windows encoding cp1252.
 """
-COMMENT: Final = re.compile(r"(#(?![A-Z0-9/]+[!?]|N/A)|//)[^\n]*")
-"""Matches a comment. Spreadsheet errors such as ``#REF!`` and ``#N/A`` do not count as comments."""
+COMMENT: Final = typed_lists.COMMENT
 _SPACES_AND_QUOTES: Final = " \t\n\r\f\v\"'`"
 
 

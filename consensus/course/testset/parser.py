@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from itertools import chain, islice
 from pathlib import Path
 from typing import Final
@@ -27,8 +28,11 @@ from consensus.course.testset.columns import (
     byzantine_error,
     find_columns,
     is_decoration,
+    is_header,
     is_node_list,
+    is_row_of_a_set,
     is_whole_list,
+    titles_above,
 )
 from consensus.course.testset.commands import (
     LEVELS,
@@ -43,7 +47,7 @@ from consensus.course.testset.csvtext import BYTES_MAX, Table, decode, tidy
 from consensus.course.testset.errors import Cell, FaultError, Row, cell_error
 from consensus.protocol.types import NodeId
 from consensus.spreadsheets import whole_number
-from consensus.text_files import read_start
+from consensus.text_files import read_start, transfer_table
 from consensus.text_files.transfer_table import TableError
 
 __all__ = ["COLUMNS", "COMMANDS_MAX", "LEVELS", "Command", "TestSet", "parse", "parse_command", "read"]
@@ -61,6 +65,7 @@ class TestSet(msgspec.Struct, frozen=True):
     file is written for a bank of one cluster. ``leaders`` are those that the file names in an extra column,
     and ``highest_account`` is that of the whole file; both serve only for remarks. ``all_live`` is true if
     the file lists no live nodes; ``live`` is then empty until :meth:`on` has been given those of a bank.
+    ``remarks`` name what was left out above the file's first set.
     """
 
     __test__ = False  # for pytest: not a class of tests
@@ -74,6 +79,7 @@ class TestSet(msgspec.Struct, frozen=True):
     leaders: tuple[NodeId, ...] = ()
     highest_account: int = 0
     all_live: bool = False
+    remarks: tuple[str, ...] = ()
 
     def on(self, nodes: Iterable[NodeId]) -> TestSet:
         """The set as it runs on a bank of these nodes."""
@@ -94,6 +100,33 @@ def read_data(path: Path) -> bytes:
 
 def parse(data: bytes) -> list[TestSet]:
     """The sets in file order. The first error raises :class:`FaultError`."""
+    first_rows, table = _first_rows_and_others(data)
+    try:
+        columns = find_columns(first_rows)
+    except FaultError as error:
+        sets = [_plain_set(data, first_rows, table, error)]
+    else:
+        try:
+            sets = _read_sets(first_rows, table, columns)
+        except FaultError as error:
+            sets = [_table_with_headings_like_sets(data, first_rows[: columns.first], error)]
+    accounts = (account for each in sets for command in each.commands for account in command.accounts)
+    highest_account = max(accounts, default=0)
+    return _mark_one_cluster(
+        [msgspec.structs.replace(each, highest_account=highest_account) for each in sets]
+    )
+
+
+def has_sets(data: bytes) -> bool:
+    """Whether the file can be read as sets with numbers and live nodes, whatever other columns it has."""
+    try:
+        first_rows, table = _first_rows_and_others(data)
+        return bool(_read_sets(first_rows, table, find_columns(first_rows)))
+    except FaultError:
+        return False
+
+
+def _first_rows_and_others(data: bytes) -> tuple[list[Row], Table]:
     text = decode(data)
     if not text.strip():
         raise FaultError(1, 1, "the file is empty")
@@ -105,34 +138,44 @@ def parse(data: bytes) -> list[TestSet]:
         padding = "\n" * (first_rows[0][0].line - 1)  # keeps the line numbers in errors right
         table = Table(padding + "\n".join(row[0].text for row in chain(first_rows, table)))
         first_rows = list(islice(table, HEAD_ROWS))
-    try:
-        columns = find_columns(first_rows)
-    except FaultError:
-        commands = None if plain_list.names_sets(first_rows) else _plain_commands(data, first_rows, table)
-        if commands is None:
-            raise
-        sets = [TestSet(1, (), commands, commands[0].line, 1, all_live=True)]
-    else:
-        sets = _read_sets(first_rows, table, columns)
-    accounts = (account for each in sets for command in each.commands for account in command.accounts)
-    highest_account = max(accounts, default=0)
-    return _mark_one_cluster(
-        [msgspec.structs.replace(each, highest_account=highest_account) for each in sets]
-    )
+    return first_rows, table
 
 
-def _plain_commands(data: bytes, first_rows: list[Row], other_rows: Table) -> list[Command] | None:
-    if (first := plain_list.first_command_row(first_rows)) is not None:
+def _plain_set(data: bytes, first_rows: list[Row], other_rows: Table, error_as_sets: FaultError) -> TestSet:
+    """The one set of a plain list. A file that is none raises the error of the form that it is meant in."""
+    has_row_of_a_set = any(map(is_row_of_a_set, first_rows))
+    if not has_row_of_a_set and (first := plain_list.first_command_row(first_rows)) is not None:
         listed = plain_list.listed_commands(chain(first_rows[first:], other_rows))
         commands = list(islice(listed, COMMANDS_MAX + 1))
         if len(commands) > COMMANDS_MAX:
             raise FaultError(commands[-1].line, commands[-1].column, TOO_MANY_MESSAGE)
-        return commands
+        return _set_with_all_live(commands, plain_list.title_remarks(first_rows[:first], "list"))
     try:
-        transfers = plain_list.table_of_transfers(data, COMMANDS_MAX)
+        return _set_of_table(data)
     except TableError as error:
+        has_digits = any(re.search(r"\d", cell.text) for row in first_rows for cell in row)
+        may_be_plain = has_digits and not has_row_of_a_set and not any(map(is_header, first_rows))
+        if not (error.is_of_transfers or may_be_plain):
+            raise error_as_sets from None
         raise FaultError(error.line or 1, 1, error.cause if error.line else f"the file {error}") from error
-    return None if transfers is None else list(plain_list.commands_of(transfers))
+
+
+def _table_with_headings_like_sets(data: bytes, top_rows: list[Row], error_as_sets: FaultError) -> TestSet:
+    """A table of transfers may have further columns, such as ``id``, ``transaction`` and ``active``."""
+    if any(transfer_table.is_header([cell.text for cell in row]) for row in top_rows):
+        with suppress(TableError, FaultError):
+            return _set_of_table(data)
+    raise error_as_sets
+
+
+def _set_of_table(data: bytes) -> TestSet:
+    table = plain_list.table_of_transfers(data, COMMANDS_MAX)
+    remarks = tuple(remark.text for remark in table.remarks if remark.kind == "title")
+    return _set_with_all_live(list(plain_list.commands_of(table)), remarks)
+
+
+def _set_with_all_live(commands: list[Command], remarks: tuple[str, ...]) -> TestSet:
+    return TestSet(1, (), commands, commands[0].line, 1, all_live=True, remarks=remarks)
 
 
 def _read_sets(first_rows: list[Row], table: Table, columns: Columns) -> list[TestSet]:
@@ -145,7 +188,8 @@ def _read_sets(first_rows: list[Row], table: Table, columns: Columns) -> list[Te
     for row in table:
         reader.read(row)
         reader.read_fast_path(fast_path)
-    return reader.sets
+    remarks = plain_list.title_remarks(titles_above(first_rows, columns), "sets")
+    return [msgspec.structs.replace(first, remarks=remarks) for first in reader.sets[:1]] + reader.sets[1:]
 
 
 def _mark_one_cluster(sets: list[TestSet]) -> list[TestSet]:
