@@ -24,7 +24,7 @@ from bankweb.redistribution.outage import outage
 from bankweb.redistribution.own_load import OwnLoad
 from bankweb.redistribution.planning import trace
 from bankweb.redistribution.records import ABORTED, DONE, DRAIN, FAILED, FILL, MOVE, PAUSED, PLAN, RUNNING
-from bankweb.redistribution.traffic import ask, gatherer, loads, now_ms, without_ambient
+from bankweb.redistribution.traffic import FEW_MAX, ask, gatherer, loads, now_ms, without_ambient
 from bankweb.runs.jobs import CRASHED
 from consensus.redistribution.mover import AccountMove, BankResetError, MoveBatch, Mover
 
@@ -149,7 +149,8 @@ class Execution:
     async def _effect_on_last_traffic(self) -> dict[str, Any]:
         """The row's field ``last_traffic``, for the moves that were made."""
         last, placement = await keeper().stored(), gatherer().placement
-        if last is None or (self.row.purpose == PLAN and not self.row.undoes):
+        is_flowing = (gatherer().figures(FLOWING_S) or {"window": 0})["window"] > FEW_MAX
+        if last is None or not (self.row.last_traffic or (self.row.undoes and not is_flowing)):
             return {}
         moved = self.mover.moved
         back = [(move.account, move.target, move.source) for move in self._moves if move.account in moved]

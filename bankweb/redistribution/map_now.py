@@ -24,6 +24,11 @@ SPAN_TRANSACTIONS_MIN: Final = 200
 TIES_NOW_MAX: Final = 200
 SHARED_S: Final = 0.4
 """Open maps share an answer for so long. It is less than the pause between two polls of one map."""
+LAST_TRANSFERS: Final = {
+    "trial": "the last trial transfers",
+    "load": "the last load's transfers",
+    "user": "your last transfers",
+}
 
 
 class Recent(NamedTuple):
@@ -70,7 +75,8 @@ def _recent() -> Recent:
 
 async def _subject(recent: Recent) -> Subject:
     real = without_ambient(recent.sample)
-    if recent.is_busy and real.count:
+    is_steady = real.count > FEW_MAX and without_ambient(recent.newest).count > 0
+    if is_steady or (recent.is_busy and real.count):
         return Subject("flowing", real, await keeper().stored())
     if last := await keeper().renewed():
         return Subject("last_traffic", last.sample, last)

@@ -17,7 +17,7 @@ from bankweb.identity.action_log import actor_of
 from bankweb.identity.roles import is_admin
 from bankweb.observatory.context import place_of
 from bankweb.orchestration.bank import topology
-from bankweb.redistribution import documents, epochs, records
+from bankweb.redistribution import documents, epochs, records, schemas
 from bankweb.redistribution.account_moves import describe_placement, moves_of, recently_moved_accounts
 from bankweb.redistribution.conditions import how_it_went, why_not_as_predicted
 from bankweb.redistribution.forms import PlanForm, TraceForm, TriggerForm, UploadForm
@@ -116,8 +116,28 @@ async def _tables() -> dict[str, Any]:
     }
 
 
+def _effect(summary: schemas.Redistribution) -> list[tuple[str, float]]:
+    """The shares across that the map shows, if they are those of the last traffic."""
+    if summary.last_traffic is None or summary.observed:
+        return []
+    after = "after" if summary.ended else "predicted"
+    return [("before", summary.last_traffic.before_pct), (after, summary.last_traffic.after_pct)]
+
+
+def _before_and_after(summary: schemas.Redistribution) -> list[tuple[str, float]]:
+    before, after = summary.before, summary.observed or summary.predicted
+    if (effect := _effect(summary)) or not (before and before.window and after):
+        return effect
+    return [
+        ("before", before.cross_shard_pct),
+        ("after" if summary.observed else "predicted", after.cross_shard_pct),
+    ]
+
+
 async def _map_page(request: HttpRequest, status: int = 200, **shown: Any) -> HttpResponse:
     settings = await records.trigger()
+    listed_max = records.KEPT_MAX if request.GET.get("plans") == "all" else LISTED_MAX
+    rows = await records.newest(listed_max + 1)
     context = {
         **await _tables(),
         **place_of("shards"),
@@ -131,7 +151,10 @@ async def _map_page(request: HttpRequest, status: int = 200, **shown: Any) -> Ht
         "load": current_load(),
         "trigger": settings,
         "trigger_said": trigger().decision,
-        "rows": list(map(documents.summary, await records.newest(LISTED_MAX))),
+        "rows": [
+            (summary, _before_and_after(summary)) for summary in map(documents.summary, rows[:listed_max])
+        ],
+        "has_older_rows": len(rows) > listed_max,
         "busy": service().active,
         "last_moved": await recently_moved_accounts(),
     }
@@ -304,16 +327,18 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
         "differs": differs,
         "headline": how_it_went(row.before, row.predicted, row.observed),
         "figures": known,
-        "bars": _bars(known),
+        "bars": _bars(known, _effect(summary)),
     }
 
 
-def _bars(figures: list[tuple[str, dict[str, Any]]]) -> list[tuple[str, str, float, list[tuple[str, float]]]]:
+def _bars(
+    figures: list[tuple[str, dict[str, Any]]], effect: list[tuple[str, float]]
+) -> list[tuple[str, str, float, list[tuple[str, float]]]]:
     """For each measure that is known: its title, its unit, the value of a full bar, and the named values."""
     shares = [(label, one["cross_shard_pct"]) for label, one in figures if one.get("window") != 0]
     rates = [(label, one["throughput_tps"]) for label, one in figures if one.get("throughput_tps")]
     bars = [
-        ("Transfers across clusters", "%", 100, shares),
+        ("Transfers across clusters", "%", 100, effect or shares),
         ("Transfers a second", "", max((rate for _, rate in rates), default=0), rates),
     ]
     return [bar for bar in bars if bar[-1]]

@@ -38,7 +38,8 @@ async def plan_into(row: Redistribution, ranges: Sequence[tuple[AccountId, Accou
     sample = await gatherer().window()
     earlier = None if row.purpose == MOVE else await records.newest_planner_picture(row.incarnation)
     moves = await asyncio.to_thread(_Planner(row, placement, closed, earlier).plan, sample, ranges)
-    if last := (await map_now.subject()).last:
+    shown, _, last = await map_now.subject()
+    if last is not None and shown == "last_traffic":
         row.last_traffic = msgspec.to_builtins(last.effect(placement.blocks, placement.after(moves)))
         if sample.count <= FEW_MAX:  # as after a restart; the map would lose its groups while they move
             row.picture = await asyncio.to_thread(_picture_of, last, placement, moves)

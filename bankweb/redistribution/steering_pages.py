@@ -11,11 +11,12 @@ import json
 import secrets
 from collections.abc import Awaitable, Callable
 from functools import wraps
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
+from django.template.defaultfilters import pluralize
 from django.urls import reverse
 from django.views.decorators.http import require_POST, require_safe
 
@@ -23,7 +24,7 @@ from bankweb.identity.action_log import actor_of
 from bankweb.identity.request_keys import idempotency_key, owner_of
 from bankweb.orchestration import growth, processes
 from bankweb.orchestration.bank import topology
-from bankweb.redistribution import clusters, records, steering
+from bankweb.redistribution import clusters, map_now, records, steering
 from bankweb.redistribution.forms import MoveForm
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.service import redistributions
@@ -33,6 +34,9 @@ from bankweb.rest.snippets import post_snippets
 from bankweb.rest.views import answer
 from consensus.protocol.types import AccountId, ClusterId
 from consensus.text_files import account_ranges
+
+if TYPE_CHECKING:
+    from consensus.redistribution.partitioner.traffic import Sample
 
 _JSON: Final = "application/json"
 
@@ -113,8 +117,9 @@ async def move_effect(request: HttpRequest) -> HttpResponse:
     ranges, wanted = form.cleaned_data["accounts"], form.cleaned_data["to"]
     if str(wanted) == request.POST.get("proposed"):  # the last answer chose it, not the user
         wanted = None
-    transactions, before_pct, effects = await _effects(ranges)
-    context = {"transactions": transactions, "before_pct": before_pct, "effects": effects}
+    subject = await map_now.subject()
+    before_pct, effects = await _effects(subject.sample, ranges)
+    context: dict[str, Any] = {"whose": _whose(subject), "before_pct": before_pct, "effects": effects}
     if effects:
         # A cluster that the user has not chosen is the one that leaves the fewest transfers across.
         chosen = min(effects, key=lambda effect: (effect.cluster != wanted, effect.cross_shard_pct))
@@ -136,13 +141,23 @@ async def move_effect(request: HttpRequest) -> HttpResponse:
     return render(request, "partials/move_effect.html", context)
 
 
-async def _effects(ranges: list[tuple[AccountId, AccountId]]) -> tuple[int, float, list[Effect]]:
-    """The transactions of the plan's window, their share across, and each active cluster that would gain."""
+def _whose(subject: map_now.Subject) -> str:
+    """The transfers as the map's headline calls them; "" if there are none."""
+    if subject.kind == "last_traffic" and subject.last is not None:
+        return map_now.LAST_TRANSFERS[subject.last.origin]
+    count = subject.sample.count
+    return {
+        "flowing": "the transfers of the last seconds",
+        "few": f"your last {count} transfer{pluralize(count)}",
+        "ambient": "the ambient transfers",
+        "none": "",
+    }[subject.kind]
+
+
+async def _effects(sample: Sample, ranges: list[tuple[AccountId, AccountId]]) -> tuple[float, list[Effect]]:
+    """The share across of ``sample``, and the effect of each active cluster that would gain accounts."""
     standings = await clusters.standings()
-    await gatherer().gather()
-    sample, placement = await gatherer().window(), gatherer().placement.without(())
-    if not sample.count:
-        sample = await gatherer().window(with_ambient=True)
+    placement = gatherer().placement.without(())
 
     def effect_on(cluster: ClusterId) -> Effect:
         blocks = placement.blocks.copy()
@@ -150,15 +165,11 @@ async def _effects(ranges: list[tuple[AccountId, AccountId]]) -> tuple[int, floa
             blocks[first - 1 : last] = placement.block_of[cluster]
         return Effect(cluster, int((blocks != placement.blocks).sum()), sample.cross_shard_pct(blocks))
 
-    def compare() -> tuple[int, float, list[Effect]]:
+    def compare() -> tuple[float, list[Effect]]:
         effects = [
             effect_on(cluster) for cluster, standing in standings.items() if standing.state == "active"
         ]
-        return (
-            sample.count,
-            sample.cross_shard_pct(placement.blocks),
-            [each for each in effects if each.moves],
-        )
+        return sample.cross_shard_pct(placement.blocks), [each for each in effects if each.moves]
 
     return await asyncio.to_thread(compare)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import re
 
 import pytest
 
@@ -21,7 +22,7 @@ TORN_PCT = round(100 * (10 * 5) / (30 * 15), 2)
 
 
 @pytest.fixture(autouse=True)
-def nothing_fades(monkeypatch):
+def nothing_fades(site, monkeypatch):
     monkeypatch.setattr("bankweb.redistribution.traffic.HALF_LIVES_S", ())
 
 
@@ -185,3 +186,20 @@ async def test_open_maps_share_one_answer_and_programs_get_their_own(site, monke
     assert len(made) == 1
     await now(site)
     assert len(made) == 2
+
+
+async def test_the_card_of_a_move_and_the_list_of_plans_agree_with_the_headline(
+    site, bank_nodes, ambient_pair
+):
+    await site.sign_in()
+    record(TOGETHER, ago_s=30)
+    await now(site)
+    await restart()
+    record([ambient_pair] * 50, ago_s=0)
+    card = await site.form("/shards/move/effect/", accounts=",".join(map(str, TEARING["accounts"])), to=2)
+    move = await bank_nodes.run("redistributions/move", TEARING)
+    _, torn_pct = await headline(site)
+    assert f"0.0 % → {torn_pct:.1f} %" in card.text and "your last transfers" in card.text
+    for path in ("/shards/", f"/redistributions/{move['id']}/"):
+        bars = re.findall(r'data-of="(\w+)".*?<strong>(\d+)', (await site.get(path)).text, re.DOTALL)
+        assert bars == [("before", "0"), ("after", "11")]

@@ -78,3 +78,29 @@ async def test_refreshing_the_parts_of_a_page_leaves_its_messages(site_of):
         "no cluster 9" not in (await site_of.request("GET", "/shards/", headers={"x-refresh": "parts"})).text
     )
     assert "no cluster 9" in (await site_of.get("/shards/")).text
+
+
+async def test_every_plan_is_listed_under_a_title(site_of, nodes, monkeypatch):  # noqa: F811
+    monkeypatch.setattr("bankweb.redistribution.pages.LISTED_MAX", 2)
+    await nodes.run("redistributions", {})
+    move = await nodes.run("redistributions/move", {"accounts": [1], "to": 2})
+    await nodes.run(f"redistributions/{move['id']}/rollback")
+    newest = (await site_of.get("/shards/")).text
+    whole = (await site_of.get(re.search(r'href="([^"#]*plans=all)', newest)[1])).text
+    titles = [re.findall(r"<h3>(\w+ \w+)", page) for page in (newest, whole)]
+    assert titles == [["Undoing the", "A move"], ["Undoing the", "A move", "A redistribution"]]
+    assert "plans=all#" not in whole
+
+
+@pytest.mark.parametrize("path", ["", "?account=1", "?account=2"])
+async def test_a_plan_of_an_earlier_bank_opens_although_its_cluster_is_gone(site_of, nodes, path):  # noqa: F811
+    from bankweb.redistribution import records
+
+    move = await nodes.run("redistributions/move", {"accounts": [1], "to": 2})
+    plan = records.packed({"moves": [[1, 9, 8, 0, 0, 0, 0]], "table": [], "method": "by hand"})
+    await records.change(await records.find(move["id"]), plan=plan, picture=None, cluster=8)
+    nodes.incarnation += 1
+    await nodes.report()
+    assert (await site_of.get(f"/redistributions/{move['id']}/{path}")).status == 200
+    batches = await site_of.get(f"/api/redistributions/{move['id']}/batches/")
+    assert batches.json["redistribution"]["outlived"]
