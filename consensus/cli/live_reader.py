@@ -41,7 +41,7 @@ class Subscription(NamedTuple):
 
 PAGES: Final = {
     "stage": Subscription(f"{PATH}?sample=2"),
-    "map": Subscription(f"{PATH}?sample=0", {"map/now/": 1.0, "map/": 15.0}),
+    "map": Subscription(f"{PATH}?sample=0", {"map/now/?shared=true": 1.0, "map/": 15.0}),
 }
 
 

@@ -63,7 +63,7 @@ def test_the_map_the_plans_and_an_account_follow_a_redistribution_from_elsewhere
     expect(page.locator("#last-moved")).to_contain_text("The last plan moved")
     page.get_by_role("link", name="Watch it").click()
     expect_state(page, "result")
-    expect(page.get_by_role("button", name="Redistribute")).to_be_visible()
+    expect(page.get_by_role("button", name="Undo moves")).to_be_visible()
     assert visitor.page_problems == []
 
 

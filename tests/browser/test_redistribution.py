@@ -46,6 +46,12 @@ def click(page: Page, name: str) -> None:
     page.get_by_role("button", name=name, exact=True).click(timeout=WAIT_MS)
 
 
+def unfold(page: Page, name: str) -> None:
+    """Use one of the controls that a result keeps under *More*."""
+    click(page, "More")
+    page.locator("#map-folded").get_by_text(name, exact=True).click()
+
+
 def shard_map(visitor: Visitor) -> list[int]:
     return list(api_get(visitor, "/api/shard-map/")["cells"])
 
@@ -82,6 +88,7 @@ def test_one_click_sorts_the_bank(visitor: Visitor, axe: str, tmp_path: Path) ->
     _look_at_the_search_and_the_charts(visitor, url)
     _follow_a_batch(page, url, run["moves"][-1][0])
 
+    click(page, "More")
     file = stage.save(page, tmp_path)
     saved = visitor.context.new_page()
     saved.goto(file.as_uri())
@@ -105,7 +112,7 @@ def test_one_click_sorts_the_bank(visitor: Visitor, axe: str, tmp_path: Path) ->
 
 
 def _step_through_the_states(page: Page, sorted_owners: list[int]) -> None:
-    click(page, "Play again")
+    unfold(page, "Play again")
     click(page, "Pause the beats")
     show_state(page, "traffic")
     expect_dots(page, BY_NUMBER)
@@ -181,13 +188,13 @@ def _look_at_the_search_and_the_charts(visitor: Visitor, url: str) -> None:
     sizes = [", ".join(str(level["vertices"]) for level in one["levels"]) for one in levelled or searches]
     sizes = [one for one in sizes if one.partition(",")[0] == str(ACCOUNTS)]
     assert sizes, "a search begins with all accounts"
-    click(page, "How it was divided")
+    unfold(page, "How it was divided")
     expect(
         page.get_by_role("img", name=re.compile(f"levels of ({'|'.join(sizes)}) vertices"))
     ).to_be_visible()
     page.get_by_role("link", name="Try it by hand").click()
     page.go_back()
-    click(page, "Map")
+    click(page, "Back to the map")
     page.locator("[data-charts]").scroll_into_view_if_needed()
     for name, lines in (("share", 2), ("rate", 2), ("course", 3)):
         chart = page.locator(f"[data-chart={name}]")
@@ -203,10 +210,12 @@ def _look_at_the_search_and_the_charts(visitor: Visitor, url: str) -> None:
 
 
 def _follow_a_batch(page: Page, url: str, account: int) -> None:
-    for address, link in ((url, "Follow one batch"), (f"{url}?account={account}", "Its batch")):
-        page.goto(address)
-        page.get_by_role("link", name=link).click()
-        expect(page.locator("#stage[data-following]")).to_be_visible()
+    page.goto(url)
+    unfold(page, "Follow one batch")
+    expect(page.locator("#stage[data-following]")).to_be_visible()
+    page.goto(f"{url}?account={account}")
+    page.get_by_role("link", name="Its batch").click()
+    expect(page.locator("#stage[data-following]")).to_be_visible()
     page.goto(url)
 
 
@@ -330,7 +339,7 @@ def test_own_transfers_come_together_by_number(visitor: Visitor) -> None:
     page.get_by_role("link", name="See a plan that works").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Learn and move")
     page.goto(refused_url)
-    click(page, "Redistribute")
+    unfold(page, "Redistribute again")
     expect(page).to_have_url(re.compile(rf"/redistributions/(?!{refused_url.split('/')[-2]})\w+/"))
 
 

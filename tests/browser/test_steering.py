@@ -145,7 +145,7 @@ def test_a_cluster_is_added_filled_drained_and_rejoined(visitor: Visitor, axe: s
     expect_caption(page, "40 accounts moved to cluster 3")
     assert expect_dots(page, owners(visitor)).count(3) == 40
 
-    page.route("**/api/map/now/", lambda route: route.fulfill(json={}), times=1)
+    page.route("**/api/map/now/*", lambda route: route.fulfill(json={}), times=1)
     page.route("**/shards/clusters/2/", lambda route: route.fulfill(status=204), times=1)
     click(page, "Cluster 2")
     expect(page.get_by_text("The map is not up to date")).to_be_visible()

@@ -39,12 +39,13 @@ def test_page_at_rest_asks_for_what_the_benchmark_s_reader_does(
 
     # Other tests leave transfers and plans in the bank, which the map would follow.
     at_rest = page.request.get("/api/map/now/").json() | {"few": None, "redistribution": None}
-    page.route("**/api/map/now/", lambda route: route.fulfill(json=at_rest))
+    at_rest |= {"headline": {"of": "none", "transactions": 0, "cross_shard_pct": None}, "last_traffic": None}
+    page.route("**/api/map/now/*", lambda route: route.fulfill(json=at_rest))
     page.on("websocket", on_socket)
     page.clock.install()
     visitor.open_live_page(path)
     page.clock.pause_at(time.time() + 60)
-    page.on("request", lambda request: requests.update([urlsplit(request.url).path]))
+    page.on("request", lambda request: requests.update([request.url.removeprefix(visitor.origin)]))
     subscription = PAGES[name]
     pauses_s = {f"/api/{polled}": pause_s for polled, pause_s in subscription.polls.items()}
     watched_s = 0.0

@@ -9,7 +9,11 @@ import { along } from "../../static/js/map/paint.js";
 import { layoutOf, territories } from "../../static/js/map/territories.js";
 import { bestSearch, columnsOf } from "../../static/js/partitioner/search.js";
 import { Sightings } from "../../static/js/map/sightings.js";
-import { beatsOf, factsOf, figuresOf, originalOf } from "../../static/js/map/story.js";
+import { beatsOf, factsOf, originalOf } from "../../static/js/map/story.js";
+import { wayOf } from "../../static/js/map/annotations.js";
+import { figuresOf } from "../../static/js/map/figures.js";
+import { hasNothingToGain } from "../../static/js/map/present.js";
+import { whatBecameOf } from "../../static/js/map/since.js";
 
 const BOXES = [{ width: 1240, height: 510, unit: 15 }, { width: 374, height: 540, unit: 12 }];
 const distance = (a, b) => Math.hypot(a.x - b.x, a.y - b.y);
@@ -41,19 +45,44 @@ test("territories fit the picture and do not touch", () => {
   }
 });
 
-test("the name below a territory is in the picture, and covers no territory, no other name and no link", () => {
+/** The middle and the top of a territory's name. */
+const nameAt = ({ x, y, r, open }, { unit }) => (open?.x ? { x: x - r - 5 * unit, top: y - unit } : { x, top: y + r });
+
+test("with four to six clusters, no arrow or count covers a territory, a name or another count", () => {
+  for (const box of [...BOXES, { width: 1326, height: 400, unit: 15 }, { width: 344, height: 420, unit: 12 }]) {
+    for (let count = 4; count <= 6; count += 1) {
+      const layout = layoutOf("plan", { ...pictureOf(10 * count, count, 0), accounts: 9_000 }, box);
+      const lands = [...layout.lands.values()];
+      const isOnName = (point, { x, top }) => Math.abs(point.x - x) < 5 * box.unit && top < point.y && point.y < top + 2 * box.unit;
+      const isFree = (point) => point.x < box.width && point.y > 0 && lands.every((land) => distance(point, land) > land.r - 1 && !isOnName(point, nameAt(land, box)));
+      for (const [hub, isDrain] of [...layout.lands.keys()].flatMap((cluster) => [[cluster, true], [cluster, false]])) {
+        const flows = [...layout.lands.keys()].filter((other) => other !== hub).map((other) => (isDrain ? { from: hub, to: other } : { from: other, to: hub }));
+        const [where, ways] = [`${count} in ${box.width}, cluster ${hub}`, flows.map((flow) => wayOf({ ...layout, flows }, flow, box.unit))];
+        for (const { at, start, end } of ways) assert.ok(Array.from({ length: 51 }, (_, step) => at(start + ((end - start) * step) / 50)).every(isFree), where);
+        const labels = ways.map(({ at, labelAt }) => at(labelAt));
+        const [half, height] = [(box.width < 600 ? 1.8 : 4) * box.unit, 1.55 * box.unit];
+        for (const label of labels) {
+          assert.ok([-half, 0, half].every((side) => isFree({ x: label.x + side, y: label.y })), where);
+          assert.ok(labels.every((other) => other === label || Math.abs(other.x - label.x) > 2 * half || Math.abs(other.y - label.y) > height), where);
+        }
+      }
+    }
+  }
+});
+
+test("the name of a territory is in the picture, and covers no territory, no other name and no link", () => {
   for (const box of [...BOXES, { width: 730, height: 800, unit: 15 }, { width: 304, height: 420, unit: 12 }]) {
     for (let count = 1; count <= 12; count += 1) {
       const lands = [...layoutOf("traffic", { ...pictureOf(10 * count, count, 0), accounts: 90_000 }, box).lands.values()];
       // As measured in a browser, for "Cluster 2 11,311".
       const [half, height] = [5 * box.unit, 1.96 * box.unit];
       for (const land of lands) {
-        const [where, top] = [`${count} in ${box.width}`, land.y + land.r];
-        assert.ok(land.x >= half - 1 && land.x + half <= box.width + 1 && top + height <= box.height, where);
-        const isOnLink = land.x + half > box.width - 8 * box.unit && top + height > box.height - 1.4 * box.unit;
+        const [where, { x, top }] = [`${count} in ${box.width}`, nameAt(land, box)];
+        assert.ok(x >= half - 1 && x + half <= box.width + 1 && top + height <= box.height, where);
+        const isOnLink = x + half > box.width - 8 * box.unit && top + height > box.height - 1.4 * box.unit;
         assert.ok(!isOnLink, where);
         for (const other of lands.filter((one) => one !== land)) {
-          const nearest = { x: Math.max(land.x - half, Math.min(land.x + half, other.x)), y: Math.max(top, Math.min(top + height, other.y)) };
+          const nearest = { x: Math.max(x - half, Math.min(x + half, other.x)), y: Math.max(top, Math.min(top + height, other.y)) };
           assert.ok(distance(nearest, other) >= other.r, where);
           assert.ok(Math.abs(other.x - land.x) >= 2 * half || Math.abs(other.y - land.y) >= height, where);
         }
@@ -92,6 +121,9 @@ const RUN = {
   before: { cross_shard_pct: 66.7, throughput_tps: 1000, load: "a" }, predicted: { cross_shard_pct: 9 }, observed: { cross_shard_pct: 7.2, throughput_tps: 2000, load: "a" },
 };
 const TALE = { picture: PICTURE, run: RUN, batches: BATCHES, series: [[0, 60, 0, 1100], [5, 37.3, 5, 1500]] };
+const nowOf = (subject, share, more) => ({
+  headline: { of: subject, cross_shard_pct: share, transactions: 4 }, clusters: [1, 2, 3], sizes: [30, 30, 30], states: ["active", "active", "active"], throughput_tps: 10, ...more,
+});
 const statesOf = (run, picture = PICTURE) => beatsOf({ ...TALE, picture, run: run && { ...RUN, ...run } }).map(({ kind }) => kind).join(" ");
 const valuesOf = (run, state, time) => {
   const { share, rate } = figuresOf({ ...TALE, run: { ...RUN, ...run } }, state, PICTURE.targets, time);
@@ -106,14 +138,78 @@ test("a refusal that saw no transfer shows no share, and tells of no red one", (
 });
 
 test("the map of one cluster does not speak of Redistribute", () => {
-  const tale = { picture: pictureOf(90, 1, 5), run: null, batches: [], now: { source: "none", cross_shard_pct: 0 } };
+  const tale = { picture: pictureOf(90, 1, 5), run: null, batches: [], now: nowOf("none", null, { clusters: [1], sizes: [90], states: ["active"] }) };
   assert.match(beatsOf(tale)[0].caption, /has one cluster/);
   assert.equal(factsOf(tale, "traffic", 0), "");
 });
 
 test("no rate is shown while trial transfers fill the window, since bulks do that", () => {
-  const rateOf = (isOwn) => figuresOf({ ...TALE, run: { step: "observing", own_traffic: isOwn }, now: { throughput_tps: 20_000 } }, "traffic", PICTURE.owners).rate;
+  const rateOf = (isOwn) => figuresOf({ ...TALE, run: { step: "observing", own_traffic: isOwn }, now: nowOf("flowing", 66, { throughput_tps: 20_000 }) }, "traffic", PICTURE.owners).rate;
   assert.deepEqual([rateOf(true), rateOf(false).values], [null, ["20,000"]]);
+});
+
+const GROUPED = { ...PICTURE, owners: PICTURE.targets, targets: null };
+function atRest(verdict, share, { picture = GROUPED, newer = [], ...more } = {}) {
+  const last = { origin: "trial", age_s: 200, cross_shard_pct: share, verdict, newer_ties: newer };
+  return { picture, run: null, polledAt: Date.now(), now: nowOf("last_traffic", share, { last_traffic: last, cross_shard_pct: 66 }), ...more };
+}
+
+test("at rest the headline is the last traffic's, with its origin and its age", () => {
+  const { share, rate } = figuresOf(atRest("together", 7.6), "traffic", GROUPED.owners);
+  assert.deepEqual([share.values, share.age, rate], [["8 %"], "sent 3 min ago", null]);
+  assert.match(share.label, /trial transfers/);
+  assert.match(figuresOf({ picture: PICTURE, now: nowOf("ambient", 25) }, "traffic", PICTURE.owners).share.label, /ambient/);
+});
+
+test("the map at rest keeps groups that are together, also under a few newer transfers", () => {
+  const beatOf = (...args) => beatsOf(atRest(...args))[0];
+  assert.deepEqual([beatOf("together", 8).layout, beatOf("scattered", 67, { picture: PICTURE }).layout], ["homes", "traffic"]);
+  const { layout, caption } = beatOf("together", 8, { newer: [[1, 2, 1, 1], [1, 40, 1, 2], [3, 70, 1, 3]] });
+  assert.equal(layout, "homes");
+  assert.match(caption, /3 newer transfers; 2 cross/);
+});
+
+test("Redistribute is urged only where groups are scattered", () => {
+  for (const verdict of ["scattered", "together", "no_groups", "hubs", "too_little"]) {
+    assert.equal(beatsOf(atRest(verdict, 66))[0].caption.includes("Redistribute"), verdict === "scattered", verdict);
+  }
+  assert.deepEqual(["scattered", "together"].map((verdict) => hasNothingToGain(atRest(verdict, 30))), [false, true]);
+  assert.doesNotMatch(beatsOf({ picture: pictureOf(90, 3, 0), now: nowOf("flowing", 66) })[0].caption, /Redistribute/);
+});
+
+test("a cluster without a majority, and a lost connection, come before the traffic", () => {
+  assert.match(beatsOf(atRest("together", 8, { down: [2] }))[0].caption, /^Cluster 2 has no majority/);
+  assert.equal(beatsOf(atRest("together", 8, { down: [2], offlineCaption: "Gone." }))[0].caption, "Gone.");
+});
+
+test("an old plan speaks in the past, and says if accounts have moved since", () => {
+  for (const run of [{}, { purpose: "drain", cluster: 1 }, { purpose: "fill", cluster: 3 }, { purpose: "move", cluster: 2 }, { origin: "rollback" }]) {
+    const captions = beatsOf({ ...TALE, run: { ...RUN, ...run }, drained: [1], isOld: true, since: "moved" }).map(({ caption }) => caption);
+    assert.doesNotMatch(captions.join(" "), /\b(now|will|would|may|lives?|are|keeps|cross|need|moves|is drained)\b/);
+    assert.match(captions.at(-1), /moved since\.$/);
+  }
+});
+
+test("a finished move shows its effect on the last traffic, and never says what would be", () => {
+  const move = { ...RUN, purpose: "move", cluster: 2, observed: null };
+  const effect = { origin: "user", before_pct: 8, after_pct: 25 };
+  for (const state of ["plan", "move", "result"]) {
+    for (const run of [move, { ...move, last_traffic: effect }]) assert.doesNotMatch(figuresOf({ ...TALE, run }, state, PICTURE.targets, 0).share.label, /would/);
+  }
+  assert.deepEqual(valuesOf({ ...move, last_traffic: effect }, "result"), ["8 %", "25 %", false]);
+  assert.deepEqual(valuesOf(move, "move", 6e6), ["0 %", false], "its series has only ambient transfers");
+});
+
+test("what has become of a result is judged by sizes, and by owners once the trace has all moves", () => {
+  const clusters = Object.fromEntries([1, 2, 3].map((id) => [id, { id, first: 30 * id - 29, last: 30 * id }]));
+  const owners = Object.fromEntries(BATCHES.map(({ dots: [dot], to }) => [dot + 1, [to, 1]]));
+  const fateOf = (moved, now, run) => Object.values(whatBecameOf({ ...TALE, run: { ...RUN, ...run } }, nowOf("none", null, now), { run: "r", clusters, owners: moved }));
+  const sizes = sizesAfter(PICTURE, BATCHES);
+  assert.deepEqual(fateOf(owners, { sizes, epoch: BATCHES.length }), ["", true]);
+  assert.deepEqual(fateOf({}, { sizes, epoch: BATCHES.length }), ["", true], "the trace lags");
+  assert.deepEqual(fateOf({ ...owners, 9: [3, 1], 90: [1, 1] }, { sizes, epoch: BATCHES.length + 2 }), ["moved", true], "a swap");
+  assert.deepEqual(fateOf({}, { epoch: 0 }), ["moved", false], "all are back");
+  assert.deepEqual(fateOf({}, { epoch: 0 }, { outlived: true }), ["reset", false]);
 });
 
 test("a tale has only the states that it has come to", () => {

@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { dotsIn, groupLabel, groupOf, rangesOf, textOf } from "../../static/js/map/pick.js";
-import { clustersToFill, drainedIn, figuresOf } from "../../static/js/map/story.js";
+import { figuresOf } from "../../static/js/map/figures.js";
+import { clustersToFill } from "../../static/js/map/present.js";
+import { drainedIn } from "../../static/js/map/story.js";
 
 test("a group is written as ranges, and read back as its dots", () => {
   const picture = { dots: [1, 2, 3, 5, 8, 9], groups: [0, 0, 0, -1, 0, 1] };

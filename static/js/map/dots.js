@@ -89,6 +89,18 @@ export function sizesAfter({ clusters, sizes }, flipped) {
 
 export const crossing = (ties, owners) => ties.filter(([payer, payee]) => owners[payer] !== owners[payee]).length;
 
+/** The share of the groups' accounts that are in their group's main cluster; NaN without groups. */
+export function shareAtHome({ groups }, owners) {
+  const tallies = new Map();
+  groups.forEach((group, dot) => {
+    if (group < 0) return;
+    if (!tallies.has(group)) tallies.set(group, new Map());
+    tallies.get(group).set(owners[dot], (tallies.get(group).get(owners[dot]) ?? 0) + 1);
+  });
+  const atHome = [...tallies.values()].reduce((sum, tally) => sum + Math.max(...tally.values()), 0);
+  return atHome / groups.filter((group) => group >= 0).length;
+}
+
 /** The dots that are used far more than the others, busiest first. */
 export function hubsOf({ loads }) {
   const used = [...loads.keys()].filter((dot) => loads[dot] > 0).sort((a, b) => loads[b] - loads[a]);

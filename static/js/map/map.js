@@ -7,10 +7,12 @@ import { attribute, find, make, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
 import { BeatPlayer } from "../stage/player.js";
 import { AccountCard } from "./card.js";
-import { crossing, flippedAt, flippedBy, FLOWS_MAX, flowsBetween, ownersAfter, sizesAfter, tiesAfter } from "./dots.js";
+import { crossing, flippedAt, flippedBy, FLOWS_MAX, flowsBetween, ownersAfter, sizesAfter, tiesAfter, tiesBetween } from "./dots.js";
+import { figuresOf } from "./figures.js";
 import { hueOf } from "./paint.js";
 import { MapPicture } from "./motion.js";
-import { beatsOf, drainedIn, factsOf, figuresOf, isOver, originalOf, PHASES, replayOf } from "./story.js";
+import { lastTrafficOf } from "./present.js";
+import { beatsOf, drainedIn, factsOf, isOver, originalOf, PHASES, replayOf } from "./story.js";
 
 const REPLAY_TICK_MS = 50;
 const SLIDER_STEPS = 200;
@@ -24,7 +26,7 @@ export class MapView {
     root.classList.add("map-picture");
     this.picture = new MapPicture(root);
     this.names = make("div", { class: "map-names" });
-    this.figures = ["share", "rate"].map((name) => make("p", { class: "map-figure", "data-figure": name }, make("strong"), make("i", { class: "map-meter" }, make("i"), make("i")), make("span")));
+    this.figures = ["share", "rate"].map((name) => make("p", { class: "map-figure", "data-figure": name }, make("strong"), make("i", { class: "map-meter" }, make("i"), make("i")), make("span"), make("small")));
     root.append(this.names, ...this.figures);
     this.card = new AccountCard(root, this.picture, sources);
     this.picture.addEventListener("layout", () => this.#placeNames());
@@ -40,9 +42,12 @@ export class MapView {
     const isWhole = picture.dots.length === picture.accounts;
     const sizes = isWhole ? picture.clusters.map((cluster) => owners.reduce((sum, owner) => sum + (owner === cluster), 0)) : scene.sizes;
     if (this.names.children.length !== picture.clusters.length) {
-      this.names.replaceChildren(...picture.clusters.map((cluster) => make("p", { "data-hue": hueOf(cluster) }, make("strong", {}, this.nameOf(cluster)), " ", make("span"))));
+      this.names.replaceChildren(...picture.clusters.map((cluster) => make("p", { "data-cluster": cluster, "data-hue": hueOf(cluster) }, make("strong", {}, this.nameOf(cluster)), " ", make("span"))));
     }
-    picture.clusters.forEach((_, index) => text(this.names.children[index].lastChild, scene.labels?.[index] ?? count(sizes[index])));
+    [...this.names.children].forEach((name, index) => {
+      attribute(name, "data-accounts", String(sizes[index]));
+      text(name.lastChild, scene.labels?.[index] ?? count(sizes[index]));
+    });
     [share, rate].forEach((figure, index) => this.#showFigure(this.figures[index], figure, meters[index]));
     this.picture.show(scene);
     this.card.update();
@@ -55,13 +60,16 @@ export class MapView {
   #showFigure(element, figure, meter) {
     show(element, figure !== null);
     if (!figure) return;
-    const [number, bar, label] = element.children;
+    const [number, bar, label, age] = element.children;
     if (number.textContent !== figure.values.join(" → ")) {
       number.replaceChildren(...(figure.values.length > 1 ? [make("span", {}, `${figure.values[0]} → `)] : []), make("b", {}, figure.values.at(-1)));
     }
     attribute(element, "data-predicted", figure.isPredicted ? "" : null);
     attribute(element, "data-share", meter ? "" : null);
+    attribute(element, "data-of", figure.headline?.of ?? null);
+    attribute(element, "data-pct", figure.headline?.cross_shard_pct?.toString() ?? null);
     text(label, figure.label);
+    text(age, figure.age ?? "");
     if (meter) [meter.was, meter.value].forEach((share, index) => bar.children[index].style.setProperty("width", `${share}%`));
   }
 
@@ -69,8 +77,10 @@ export class MapView {
     const { layout, lands, scene } = this.picture;
     scene.picture.clusters.forEach((cluster, index) => {
       const land = lands.get(cluster);
-      const at = land && this.picture.onScreen({ x: land.x, y: land.y + land.r });
+      const isBeside = layout.lands.get(cluster)?.open?.x > 0;
+      const at = land && this.picture.onScreen(isBeside ? { x: land.x - land.r, y: land.y } : { x: land.x, y: land.y + land.r });
       const name = this.names.children[index];
+      name.toggleAttribute("data-beside", isBeside);
       Object.assign(name.style, { left: at ? `${at.x}px` : "", top: at ? `${at.y}px` : "" });
       name.style.setProperty("--across", `${2 * (land?.r ?? 0)}px`);
       name.toggleAttribute("data-upper", [...layout.lands.values()].some(({ y }) => y > land.y + land.r));
@@ -139,8 +149,9 @@ export class BankMap {
   #take(tale) {
     if (tale.picture !== this.tale?.picture) this.original = originalOf(tale);
     if (tale.picture !== this.tale?.picture || tale.batches !== this.tale.batches) this.flipped = null;
+    // Other ties would be drawn anew.
+    if (!this.flipped || !this.tiesAfter) this.tiesAfter = tiesAfter(tale.picture, tale.batches ?? []);
     this.tale = tale;
-    this.tiesAfter = tiesAfter(tale.picture, tale.batches ?? []);
     const beats = beatsOf(tale);
     const later = isOver(tale.run) ? [] : Object.keys(PHASES).slice(Object.keys(PHASES).indexOf(beats.at(-1).kind) + 1);
     if (this.ahead.children.length !== later.length) this.ahead.replaceChildren(...later.map((state) => make("span", {}, PHASES[state])));
@@ -208,7 +219,8 @@ export class BankMap {
     const flows = left.length > 0 ? left.map((flow) => ({ ...flow, most: planned[0].count, isUnderWay: state === "move" })) : undefined;
     const small = drainedIn(tale, state, owners);
     const labels = picture.clusters.map((cluster) => (small.includes(cluster) ? "drained" : null));
-    this.view.show({ picture, flows, seating, state, layout, owners, frozen, sizes, small, labels, ties: isAfter ? this.tiesAfter : undefined }, figuresOf(tale, state, owners, time));
+    const newerTies = state === "traffic" ? tiesBetween(picture, owners, lastTrafficOf(tale)?.newer_ties ?? []) : [];
+    this.view.show({ picture, newerTies, flows, seating, state, layout, owners, frozen, sizes, small, labels, ties: isAfter ? this.tiesAfter : undefined }, figuresOf(tale, state, owners, time));
     text(this.facts, factsOf(tale, state, flipped.batches.reduce((sum, batch) => sum + batch.count, 0)));
   }
 }

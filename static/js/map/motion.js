@@ -3,12 +3,13 @@
  *
  * @typedef {object} Scene
  * @property {object} picture see dots.js
- * @property {"traffic" | "groups" | "plan" | "result" | "epoch"} layout
+ * @property {"traffic" | "homes" | "groups" | "plan" | "result" | "epoch"} layout
  * @property {(box: object) => object} [arrange] makes a layout that territories.js does not have
  * @property {Function} [annotate] writes on such a layout while no account is in focus, in place of the hubs' names
  * @property {number[]} owners
  * @property {number[]} [frozen] the dots of batches that are under way
  * @property {number[][]} [ties] in place of the picture's
+ * @property {number[][]} [newerTies] a few that are drawn wide, over the others
  * @property {object[]} [flows] arrows between the clusters, in place of the ties
  * @property {number[]} [small] the clusters that are drawn small
  * @property {object} [seating] the picture to lay out, if it is another: a rollback leaves the homes of its original
@@ -16,8 +17,8 @@
 
 import { easeCubicInOut, easeCubicOut, easeSinInOut } from "../../vendor/d3-ease/d3-ease.min.js";
 import { make } from "../base/dom.js";
-import { drawFlows, drawLens } from "./annotations.js";
-import { dotNear, hubsOf, shortName } from "./dots.js";
+import { drawFlows, drawHubNames, drawLens } from "./annotations.js";
+import { dotNear, hubsOf } from "./dots.js";
 import { layoutOf } from "./territories.js";
 import { along, Paint } from "./paint.js";
 
@@ -28,10 +29,10 @@ const STAGGER_MS = 260;
 const ZOOM_MS = 600;
 const ZOOM_MAX = 14;
 const GROW_MS = 800;
-/** Dots that have come to the layout "traffic" get proper seats once nothing has moved for this long. */
+/** Dots that have come to the layout "traffic" or "homes" get proper seats once nothing has moved for this long. */
 const SETTLE_MS = 2_500;
 const TIES_MAX = 420;
-const WIDE_TIES_MAX = 45;
+const AMBIENT_TIES_MAX = 24;
 const TRAILS_MAX = 160;
 /** A dot of this radius shows its number. */
 const NUMBERED_PX = 9;
@@ -43,8 +44,6 @@ const DIMMED = 0.45;
 const UNPICKED = 0.25;
 /** So many of an account's partners are drawn large, and tied to it. */
 const PARTNERS_MAX = 60;
-/** Each named hub needs so many squares of the labels' size. */
-const ROOM_PER_NAME = 270;
 /** While only ties grow, every other frame is enough, and leaves the processor to the bank. */
 const TIES_FRAME_MS = 30;
 /** While batches fly, the dots that stand are painted only this often. */
@@ -53,9 +52,9 @@ const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
 
 const clamp = (share) => Math.max(0, Math.min(1, share));
 const mix = (a, b, t) => ({ x: a.x + (b.x - a.x) * t, y: a.y + (b.y - a.y) * t, r: a.r + (b.r - a.r) * t });
-const reaches = (a, b) => a.left < b.left + b.width && a.top < b.top + b.height;
-const overlap = (a, b) => reaches(a, b) && reaches(b, a);
 const duration = (ms) => (reducedMotion.matches ? 1e-6 : ms);
+const newTies = (pairs, withinMs, from = performance.now()) =>
+  pairs.map((ends, index) => ({ ends, born: reducedMotion.matches ? -Infinity : from + (index * withinMs) / pairs.length }));
 
 export class MapPicture extends EventTarget {
   /** Dispatches "layout" when the territories have moved. */
@@ -67,6 +66,8 @@ export class MapPicture extends EventTarget {
     this.marks = [];
     /** `{ends: [dot, dot], born}`, oldest first. */
     this.ties = [];
+    /** Likewise, of the ambient traffic. */
+    this.ambientTies = [];
     this.airborne = [];
     /** `{dot, partners}`: these stand out. */
     this.focus = null;
@@ -88,6 +89,7 @@ export class MapPicture extends EventTarget {
     if (!this.box) return this.#refresh();
     if (scene.picture !== before?.picture) this.#takePicture(before?.picture);
     else if (scene.ties !== before.ties) this.resetTies();
+    this.#chooseNumbered();
     if (scene.picture !== before?.picture || scene.layout !== before.layout || String(scene.small) !== String(before.small)) this.#lay(this.layout !== undefined, scene.layout === before?.layout && scene.layout === "traffic");
     else if (scene.owners !== before.owners) this.#fly();
     return this.#wake();
@@ -95,9 +97,14 @@ export class MapPicture extends EventTarget {
 
   /** Draw `pairs` of dots as new ties, one after the other within `withinMs`. The oldest go. */
   addTies(pairs, withinMs, afterMs = 0) {
-    const now = performance.now() + afterMs;
-    const born = (index) => (reducedMotion.matches ? -Infinity : now + (index * withinMs) / pairs.length);
-    this.ties = [...this.ties, ...pairs.map((ends, index) => ({ ends, born: born(index) }))].slice(-TIES_MAX);
+    this.ties = [...this.ties, ...newTies(pairs, withinMs, performance.now() + afterMs)].slice(-TIES_MAX);
+    this.#wake();
+  }
+
+  /** Like `addTies`, in grey. Null removes them all. */
+  showAmbient(pairs, withinMs) {
+    if (!pairs && this.ambientTies.length === 0) return;
+    this.ambientTies = pairs ? [...this.ambientTies, ...newTies(pairs, withinMs)].slice(-AMBIENT_TIES_MAX) : [];
     this.#wake();
   }
 
@@ -150,6 +157,7 @@ export class MapPicture extends EventTarget {
     this.box = { width, height, unit: parseFloat(getComputedStyle(this.root).fontSize) };
     this.paint.prepare(this.box);
     if (isFirst) this.#takePicture();
+    this.#chooseNumbered();
     this.camera = { x: width / 2, y: height / 2, r: width };
     this.#lay(isFirst && Boolean(this.scene.arrange));
     this.#draw(performance.now());
@@ -167,10 +175,16 @@ export class MapPicture extends EventTarget {
     const hubs = picture.hubs ?? hubsOf(picture);
     const sizeOf = (dot) => (picture.hubs ? 0 : Math.sqrt(picture.loads[dot] / picture.loads[hubs[0]]));
     this.hubSizes = new Map(hubs.map((dot) => [dot, sizeOf(dot)]));
-    const trading = new Set(picture.verdict === "few" ? picture.ties.flat() : picture.order);
-    this.numbered = trading.size <= NUMBERED_MAX ? trading : new Set();
-    if (picture.ties.length || picture.dots.length !== before?.dots.length || picture.per_dot > 1) this.resetTies();
+    const areOtherDots = picture.dots.length !== before?.dots.length || picture.per_dot > 1 || picture.per_idle_dot > 1;
+    if (areOtherDots) this.ambientTies = [];
+    if (areOtherDots || picture.ties.length || before.ties.length) this.resetTies();
     Object.assign(this, { focus: null, picked: null });
+  }
+
+  #chooseNumbered() {
+    const { picture, newerTies = [] } = this.scene;
+    const trading = new Set(picture.verdict === "few" ? picture.ties.flat() : newerTies.length ? newerTies.flat() : picture.order);
+    this.numbered = trading.size <= NUMBERED_MAX ? trading : new Set();
   }
 
   #lay(isAnimated, keepsTies = false) {
@@ -217,7 +231,7 @@ export class MapPicture extends EventTarget {
     this.areDotsStale = true;
     if (this.focus) this.#aim();
     clearTimeout(this.settling);
-    if (layout === "traffic") this.settling = setTimeout(() => this.#lay(true), SETTLE_MS);
+    if (layout === "traffic" || layout === "homes") this.settling = setTimeout(() => this.#lay(true), SETTLE_MS);
   }
 
   /** The camera's `r` is the width that it shows. */
@@ -353,11 +367,11 @@ export class MapPicture extends EventTarget {
   }
 
   /** Red is for a transfer between clusters, and for nothing else. */
-  #drawTie([payer, payee], { alpha, width, end = 1 }) {
+  #drawTie([payer, payee], { alpha, width, end = 1, colour }) {
     const { paint } = this;
     const [a, b] = [this.marks[payer], this.marks[payee]];
     const crosses = a.owner !== b.owner;
-    const stroke = crosses ? paint.colours.crosses : paint.hue(a.owner);
+    const stroke = colour ?? (crosses ? paint.colours.crosses : paint.hue(a.owner));
     const from = this.onScreen(a);
     const via = this.onScreen(this.layout.bend(a.owner, b.owner, a, b));
     const to = this.onScreen(b);
@@ -377,13 +391,15 @@ export class MapPicture extends EventTarget {
     if (style.width < 1) style.alpha = Math.min(1, 1.5 * style.alpha);
     if (focus) for (const partner of focus.tied) this.#drawTie([focus.dot, partner], { alpha: 1, width: 2 });
     else if (visible > 0 && !this.scene.flows) {
-      // Wide lines are slow to paint, so red ones are wide only while they are few.
       const crosses = ({ ends: [payer, payee] }) => marks[payer].owner !== marks[payee].owner;
-      const isWide = this.scene.state === "traffic" && box.width >= 600 && ties.filter(crosses).length <= WIDE_TIES_MAX;
-      const red = isWide ? { alpha: Math.max(style.alpha, 0.5 * visible), width: Math.max(style.width, 1.5) } : style;
+      // A red line is equally strong however many there are, so that more across never looks like less.
+      const red = this.scene.state === "traffic" && box.width >= 600 ? { ...style, alpha: Math.max(style.alpha, Math.min(1, 0.55 * paint.ratio) * visible) } : style;
+      const grown = ({ born }) => easeCubicOut(clamp((now - born) / GROW_MS));
+      for (const tie of this.ambientTies) if (tie.born <= now) this.#drawTie(tie.ends, { colour: paint.colours.muted, alpha: 0.5 * visible, width: 1, end: grown(tie) });
       // While accounts move, half of the ties leave them room and time.
       const drawn = this.scene.state === "move" ? ties.slice(-TIES_MAX / 2) : ties;
-      for (const tie of drawn) if (tie.born <= now) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: easeCubicOut(clamp((now - tie.born) / GROW_MS)) });
+      for (const tie of drawn) if (tie.born <= now) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: grown(tie) });
+      for (const ends of this.scene.newerTies ?? []) this.#drawTie(ends, { alpha: visible, width: 3.5 });
     }
     const flying = this.airborne.filter(({ trip }) => trip?.flies && trip.t > 0);
     for (let index = 0; index < flying.length; index += Math.ceil(flying.length / TRAILS_MAX)) {
@@ -400,8 +416,16 @@ export class MapPicture extends EventTarget {
     if (this.layout.lens && changed === 1 && !focus) drawLens(paint, this.layout.lens, marks, box);
     if (this.scene.flows && visible > 0 && !focus) drawFlows(paint, { ...this.layout, flows: this.scene.flows }, this.scene.picture, box);
     if (this.scene.annotate && !focus) this.scene.annotate(paint, this.layout, this.scene.picture, box);
-    else this.#drawNames();
-    return ties.length > 0 && ties.at(-1).born + GROW_MS > now;
+    else drawHubNames(paint, this.#hubsInSight(), box);
+    return [ties, this.ambientTies].some((some) => some.at(-1)?.born + GROW_MS > now);
+  }
+
+  #hubsInSight() {
+    const { box, marks, scene: { picture } } = this;
+    return [...this.hubSizes].flatMap(([dot, size]) => {
+      const [name, at] = [picture.names?.[picture.dots[dot]], this.onScreen(marks[dot])];
+      return name && (size || at.r >= 0.25 * box.unit) && at.x >= 0 && at.x <= box.width ? [{ ...at, r: this.#radius(dot, at.r), name }] : [];
+    });
   }
 
   /** Hubs, the dots in focus and those with room for a number stand in front of the ties. */
@@ -420,23 +444,5 @@ export class MapPicture extends EventTarget {
       if (dot === focus?.dot) paint.circle(paint.air, { ...at, r: at.r + 3 }, { stroke: paint.colours.text, width: 2.5 });
       if (at.r >= NUMBERED_PX && this.#hasNumbers) paint.number(this.scene.picture.dots[dot], at);
     });
-  }
-
-  /** The busiest hubs first, as far as there is room. */
-  #drawNames() {
-    const { paint, box, marks, scene: { picture } } = this;
-    const most = (box.width * box.height) / (ROOM_PER_NAME * box.unit ** 2);
-    const taken = [];
-    for (const dot of this.hubSizes.keys()) {
-      const name = picture.names?.[picture.dots[dot]];
-      const at = this.onScreen(marks[dot]);
-      if (!name || at.r < 0.25 * box.unit * !this.hubSizes.get(dot) || at.x < 0 || at.x > box.width) continue;
-      const r = this.#radius(dot, at.r);
-      const place = paint.labelBox(shortName(name), { ...at, r }, 0.85 * box.unit);
-      const withDot = { ...place, top: at.y - r, height: place.top + place.height - at.y + r };
-      if (taken.some((other) => overlap(withDot, other))) continue;
-      paint.label(shortName(name), place);
-      if (taken.push(withDot) >= most) return;
-    }
   }
 }

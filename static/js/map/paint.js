@@ -35,7 +35,7 @@ export class Paint {
     this.image = new ImageData(this.canvases[0].width, this.canvases[0].height);
     this.pixels = new Uint32Array(this.image.data.buffer);
     const named = (name) => colour(`--${name}`, this.root);
-    this.colours = { crosses: named("twopc"), surface: named("surface"), bg: named("bg"), text: named("text"), line: named("line-strong") };
+    this.colours = { crosses: named("twopc"), surface: named("surface"), bg: named("bg"), text: named("text"), muted: named("muted"), line: named("line-strong") };
     this.hues = Array.from({ length: HUE_COUNT + 1 }, (_, hue) => hue && named(`c${hue}`));
     this.packedHues = this.hues.map((hue) => hue && new Uint32Array(Uint8Array.of(...channels(hue), 0).buffer)[0]);
     this.font = getComputedStyle(this.root).fontFamily;

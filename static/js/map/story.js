@@ -7,11 +7,17 @@
  * @property {object[]} [batches] its batches so far
  * @property {(number | null)[][]} [series] its measurements
  * @property {object | null} [now] the body of /api/map/now/, while the tale is of the present
+ * @property {number} [polledAt] when `now` came, on the browser's clock
  * @property {number[]} [drained] the clusters that are drained now; `down` are those without a majority
+ * @property {boolean} [isOld] it is told in the past
+ * @property {"" | "moved" | "reset"} [since] what has become of its accounts (since.js)
+ * @property {string} [offlineCaption] what to say in place of anything about the present
  */
 
 import { count } from "../base/format.js";
-import { crossing, flippedAt, flippedBy, ownersAfter } from "./dots.js";
+import { crossing, flippedAt, flippedBy, ownersAfter, shareAtHome } from "./dots.js";
+import { fewCaption, isGrouped, lastTrafficOf, oneClusterCaption, presentCaption, presentFacts, RARE_PCT } from "./present.js";
+import { aboutDots, accounts, percent, scaleOf } from "./words.js";
 
 export const PHASES = { traffic: "Traffic", groups: "Groups", plan: "Plan", move: "Move", result: "Result" };
 const STATES = Object.keys(PHASES);
@@ -23,32 +29,33 @@ const LANDING_MS = 1_700;
 const AT_HOME = { whole: 0.99, nearly: 0.9 };
 /** A plan that saves fewer percentage points than these across clusters was accepted for another reason. */
 const SAVED_MIN = 3;
-/** A narrower range of a prediction is not worth telling, nor a smaller share of unseen accounts. */
-const SURE_POINTS = 8;
+/** A smaller share of unseen accounts is not worth telling. */
 const UNSEEN_TOLD_PCT = 10;
-/** So few transfers are no traffic to plan for. */
-const FEW_MAX = 100;
-/** Below this share, transfers across clusters are called few. */
-const RARE_PCT = 15;
 const REFUSALS = {
-  too_little: "Nothing moves: there were too few transfers to learn from.",
-  no_groups: "Nothing moves: where everybody pays everybody, no placement is better than another.",
-  hubs: "Nothing moves: wherever a hub lives, most of its partners live elsewhere.",
-  together: "Nothing needs to move: those who trade already share a cluster.",
+  too_little: "Nothing moved: there were too few transfers to learn from.",
+  no_groups: "Nothing moved: where everybody pays everybody, no placement is better than another.",
+  hubs: "Nothing moved: wherever a hub lives, most of its partners live elsewhere.",
+  together: "Nothing needed to move: those who traded shared a cluster already.",
 };
+const SINCE = { moved: "Accounts have moved since.", reset: "The bank has been reset since." };
 
-export const percent = (value) => `${value > 0 && value < 0.95 ? value.toFixed(1) : Math.round(value)} %`;
-const accounts = (number) => `${count(number)} account${number === 1 ? "" : "s"}`;
 const unbroken = (words) => words.replaceAll(" ", "\u00a0");
 const sentence = (words) => `${words[0].toUpperCase()}${words.slice(1)}${words.endsWith(".") ? "" : "."}`;
 export const isOver = (run) => run?.step === "over";
 /** Whether a user has decided what moves, and not the planner. */
 const isSteered = (run) => ["move", "drain", "fill"].includes(run?.purpose);
 
-/** The active clusters that own less than half of their share, by the body of /api/map/now/. */
-export function clustersToFill({ clusters, sizes, states }) {
-  const share = sizes.reduce((sum, size) => sum + size, 0) / states.filter((state) => state === "active").length;
-  return clusters.filter((_, index) => states[index] === "active" && sizes[index] < share / 2);
+/**
+ * Where a redistribution stands. A plan is "starting" by itself, or "waiting" for a click. After its last batch it is
+ * "ending" until it has measured its effect.
+ * @returns {"rest" | "planning" | "starting" | "waiting" | "moving" | "paused" | "ending" | "refused" | "result"}
+ */
+export function situationOf(run) {
+  if (!run) return "rest";
+  if (isOver(run)) return run.status === "refused" ? "refused" : "result";
+  if (run.status === "planned") return run.continues ? "starting" : "waiting";
+  if (run.step === "measuring" || run.status === "aborted") return "ending";
+  return { planning: "planning", running: "moving", paused: "paused" }[run.status];
 }
 
 /** The drained clusters that are empty in the picture too. Before its result, a drain keeps its territory. */
@@ -58,7 +65,7 @@ export function drainedIn({ picture, drained = [] }, state, owners) {
 }
 
 /** Whether the plan moves accounts only to even out the load of the clusters. */
-function isForBalance(run) {
+export function isForBalance(run) {
   const { before, predicted, method } = run;
   if (!before || !predicted || isSteered(run) || ["uploaded", "rollback", "exact"].includes(method)) return false;
   return before.cross_shard_pct - predicted.cross_shard_pct < SAVED_MIN && before.load_imbalance_pct - predicted.load_imbalance_pct >= SAVED_MIN;
@@ -67,91 +74,77 @@ function isForBalance(run) {
 const wouldSlow = ({ before, predicted }) => predicted?.cross_shard_pct > before?.cross_shard_pct;
 
 /** The first of `words` if the groups are whole, the second if they nearly are, or else the third. */
-function byWholeness({ groups }, owners, words) {
-  const tallies = new Map();
-  groups.forEach((group, dot) => {
-    if (group < 0) return;
-    if (!tallies.has(group)) tallies.set(group, new Map());
-    tallies.get(group).set(owners[dot], (tallies.get(group).get(owners[dot]) ?? 0) + 1);
-  });
-  const atHome = [...tallies.values()].reduce((sum, tally) => sum + Math.max(...tally.values()), 0);
-  const share = atHome / groups.filter((group) => group >= 0).length;
+function byWholeness(picture, owners, words) {
+  const share = shareAtHome(picture, owners);
   return words[share >= AT_HOME.whole ? 0 : share >= AT_HOME.nearly ? 1 : 2];
 }
 
-function scaleOf({ per_dot: each, per_idle_dot: idle, transactions }) {
-  if (!transactions) return `A dot stands for ${accounts(idle)}`;
-  if (each === 1) return `A pale dot stands for ${count(idle)} idle accounts`;
-  return `A dot stands for ${accounts(each)}${idle > each ? `, a pale one for ${count(idle)}` : ""}`;
-}
-
 /** Its shares are 0 %, but of no transfer. */
-const sawNothing = (run) => (run?.before ?? run?.predicted)?.window === 0;
+export const sawNothing = (run) => (run?.before ?? run?.predicted)?.window === 0;
 
-/** What there is to say of the clusters, before the traffic; "" if nothing. */
-function clustersCaption({ now, drained = [], down = [] }) {
-  if (now.adding) return `A cluster is being added: ${now.adding}.`;
-  if (down.length > 0 && down.every((cluster) => drained.includes(cluster))) return `Cluster ${down[0]} is down. It is drained, so no account is affected.`;
-  const [needy] = clustersToFill(now);
-  const size = now.sizes[now.clusters.indexOf(needy)];
-  return needy ? `Cluster ${needy} owns ${size ? `only ${accounts(size)}` : "no account"}. A plan can fill it with accounts that pay each other.` : "";
-}
+/** Each caption below gets a function that chooses between a present and a past wording. */
+const tenseOf = ({ isOld, since }) => (present, past) => (isOld || since ? past : present);
 
-function trafficCaption(tale) {
+function trafficCaption(tale, tense) {
   const { picture, run, now } = tale;
-  if (!run && now?.states && clustersCaption(tale)) return clustersCaption(tale);
-  const dots = picture.dots.length < picture.accounts ? `${scaleOf(picture)}.` : "Each dot is an account.";
-  if (picture.clusters.length === 1) return `${dots} The bank has one cluster, so no transfer crosses clusters.`;
+  if (!run && now) return presentCaption(tale);
+  if (picture.clusters.length === 1) return oneClusterCaption(picture);
   if (run?.own_traffic && run.step === "observing") {
     return "The bank sends trial transfers. That changes balances, except those you have just used.";
   }
   if (picture.verdict === "few") {
     const crossed = crossing(picture.ties, picture.owners);
-    return crossed ? "A red transfer crosses clusters, and needs two-phase commit." : "Each of these transfers stays inside one cluster.";
+    return tense(fewCaption(crossed), crossed ? "The red transfers crossed clusters." : "Each of these transfers stayed inside one cluster.");
   }
-  const share = run?.before?.cross_shard_pct ?? now?.cross_shard_pct ?? picture.cross_shard_pct;
-  if (share === null || sawNothing(run)) return `${dots} ${run || !now ? "Its colour is the cluster that owns it" : "Redistribute moves those who pay each other into one cluster"}.`;
-  if (!run && now && share >= RARE_PCT) return `${dots} Red transfers need two-phase commit. Redistribute tries to make them rare.`;
-  if (!run && now) return `${dots} Most who pay each other share a cluster: only the red transfers cross.`;
-  return `${dots} ${share < RARE_PCT ? "Only the few red transfers cross" : "Red transfers cross"} clusters, and need two-phase commit.`;
+  const share = run?.before?.cross_shard_pct ?? now?.headline.cross_shard_pct ?? picture.cross_shard_pct;
+  if (share === null || sawNothing(run)) return `${aboutDots(picture)} Its colour is the cluster that ${tense("owns", "owned")} it.`;
+  return `${aboutDots(picture)} ${share < RARE_PCT ? "Only the few red" : "Red"} transfers ${tense("cross clusters, and need", "crossed clusters, and needed")} two-phase commit.`;
 }
 
-function groupsCaption({ picture }) {
+function groupsCaption({ picture }, tense) {
   if (picture.group_count === 0) {
-    if (picture.verdict === "too_little") return "So few transfers show no groups yet.";
-    return picture.verdict === "hubs" ? "There are no groups. A few hubs trade with everybody." : "There are no groups. Everybody pays everybody alike.";
+    if (picture.verdict === "too_little") return `So few transfers ${tense("show no groups yet", "showed no groups")}.`;
+    const instead = picture.verdict === "hubs" ? `A few hubs ${tense("trade", "traded")} with everybody` : `Everybody ${tense("pays", "paid")} everybody alike`;
+    return `There ${tense("are", "were")} no groups. ${instead}.`;
   }
   const groups = picture.group_count === 1 ? "one group" : `${count(picture.group_count)} groups`;
-  const where = byWholeness(picture, picture.owners, ["Each lives in one cluster.", "Nearly all members live together.", "Their members are scattered over the clusters."]);
-  return `Sorted by who pays whom, the accounts form ${groups}. ${where}`;
+  const where = byWholeness(picture, picture.owners, [
+    `Each ${tense("lives", "lived")} in one cluster.`, `Nearly all members ${tense("live", "lived")} together.`, `Their members ${tense("are", "were")} scattered over the clusters.`,
+  ]);
+  return `Sorted by who ${tense("pays whom, the accounts form", "paid whom, the accounts formed")} ${groups}. ${where}`;
 }
 
-function planCaption({ picture, run }) {
+function planCaption({ picture, run }, tense) {
   const { total } = run.progress;
-  const waiting = `${accounts(total)} will move, from the outer rings along the arrows.`;
+  const willMove = `${accounts(total)} ${tense("will", total === 1 ? "was to" : "were to")}`;
+  const waiting = `${willMove} move, from the outer rings along the arrows.`;
   if (isSteered(run)) {
     const from = `${run.purpose === "drain" ? "leave" : "move to"} cluster ${run.cluster}`;
-    const how = { move: "", drain: picture.transactions ? ", each for the cluster of its partners" : "", fill: picture.group_count ? ", in whole groups. No other account moves" : "" }[run.purpose];
-    return `${accounts(total)} will ${from}${how}.`;
+    // Without traffic of its own, it is drawn with groups that it was not planned for.
+    const how = { move: "", drain: picture.transactions ? ", each for the cluster of its partners" : "", fill: picture.group_count ? ", in whole groups" : "" }[run.purpose];
+    return `${willMove} ${from}${sawNothing(run) ? "" : how}.${run.purpose === "fill" ? tense(" No other account moves.", "") : ""}`;
   }
-  const yours = run.remarks?.length ? "Your partition is not balanced, so it is no win." : "Under your partition,";
+  const yours = run.remarks?.length ? `Your partition ${tense("is not balanced, so it is", "was not balanced, so it was")} no win.` : "Under your partition,";
   if (run.method === "uploaded") return `${yours} ${waiting}`;
   if (run.status === "planned" && !run.continues && wouldSlow(run)) {
     return `This plan ${isForBalance(run) ? "evens out the load, but " : ""}is expected to slow the bank. Move ${accounts(total)} anyway?`;
   }
-  if (isForBalance(run)) return `This plan only evens out the load. ${waiting}`;
-  return `The plan ${byWholeness(picture, picture.targets, ["gives each group one home", "brings the groups together", "is made"])}. ${waiting}`;
+  if (isForBalance(run)) return `This plan only ${tense("evens", "evened")} out the load. ${waiting}`;
+  const does = [`${tense("gives", "gave")} each group one home`, `${tense("brings", "brought")} the groups together`, `${tense("is", "was")} made`];
+  return `The plan ${byWholeness(picture, picture.targets, does)}. ${waiting}`;
 }
 
-function moveCaption({ run }) {
+function moveCaption({ run }, tense) {
   if (run.reason && !isOver(run)) return sentence(run.reason);
   if (run.status === "paused") return "Paused. What has moved stays moved, and the bank keeps serving.";
   if (run.step === "measuring") return "The last batch is committed. The bank measures what it has gained.";
-  if (isSteered(run)) return `${run.purpose === "drain" ? `Cluster ${run.cluster} hands its accounts over` : `Cluster ${run.cluster} takes over ${accounts(run.progress.total)}`}, while the bank keeps serving.`;
-  return run.origin === "rollback" ? "The accounts go back in batches, while the bank keeps serving." : "The accounts at the rim move in batches, while the bank keeps serving.";
+  const meanwhile = `while the bank ${tense("keeps", "kept")} serving.`;
+  if (run.purpose === "drain") return `Cluster ${run.cluster} ${tense("hands", "handed")} its accounts over, ${meanwhile}`;
+  if (isSteered(run)) return `Cluster ${run.cluster} ${tense("takes", "took")} over ${accounts(run.progress.total)}, ${meanwhile}`;
+  return `The accounts ${run.origin === "rollback" ? tense("go back", "went back") : `at the rim ${tense("move", "moved")}`} in batches, ${meanwhile}`;
 }
 
-function resultCaption({ picture, run, batches, drained = [] }) {
+function resultCaption({ picture, run, batches, drained = [], since }, tense) {
   const { moved, total } = run.progress;
   if (run.status === "refused") return REFUSALS[run.cause] ?? sentence(run.reason);
   if (run.status === "failed" || !run.started) return sentence(run.reason ?? `it has ${run.status}`);
@@ -159,10 +152,11 @@ function resultCaption({ picture, run, batches, drained = [] }) {
   const change = isMeasured ? `: ${unbroken(`${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)}`)} across clusters.` : ".";
   if (moved < total) return `${run.status === "aborted" ? "Stopped after" : "The bank could move"} ${count(moved)} of ${accounts(total)}${change}`;
   if (run.origin === "rollback") return `${accounts(moved)} went back${change}`;
-  if (run.purpose === "drain") return `Cluster ${run.cluster} ${drained.includes(run.cluster) ? "is drained" : `has handed over ${accounts(moved)}`}${change}`;
-  if (isSteered(run)) return `${accounts(moved)} moved to cluster ${run.cluster}${change}${run.purpose === "move" ? ` Automatic mode may move ${moved === 1 ? "it" : "them"} again.` : ""}`;
+  if (run.purpose === "drain") return `Cluster ${run.cluster} ${drained.includes(run.cluster) && !since ? "is drained" : `handed over ${accounts(moved)}`}${change}`;
+  if (isSteered(run)) return `${accounts(moved)} moved to cluster ${run.cluster}${change}${run.purpose === "move" && !since ? ` Automatic mode may move ${moved === 1 ? "it" : "them"} again.` : ""}`;
   if (isForBalance(run)) return `${accounts(moved)} moved to even out the load${change}`;
-  return byWholeness(picture, ownersAfter(picture, flippedBy(batches)), ["Each group now lives in one cluster", "The groups have come together", `${accounts(moved)} moved`]) + change;
+  const outcomes = [tense("Each group now lives in one cluster", "Each group got one home"), tense("The groups have come together", "The groups came together"), `${accounts(moved)} moved`];
+  return byWholeness(picture, ownersAfter(picture, flippedBy(batches)), outcomes) + change;
 }
 
 /** The real times (µs) of the first and the last batch, and how long they take to play again. */
@@ -200,16 +194,13 @@ export function beatsOf(tale) {
   const moveMs = isOver(run) && batches.length ? replayOf(batches).ms + LANDING_MS : LANDING_MS;
   const isHomeless = !picture.targets || !run?.progress.moved || originalOf(tale);
   const layouts = { move: "plan", result: isHomeless ? "traffic" : run.progress.moved < run.progress.total ? "plan" : "result" };
+  if (!run && tale.now && isGrouped(picture)) layouts.traffic = "homes";
   // Without groups there are no homes to show, and the dots leave from where they stand.
   const isPlain = !picture.group_count && (isSteered(run) || run?.origin === "rollback");
-  return statesOf(tale).map((state) => ({
-    kind: state, phase: PHASES[state], caption: captions[state]({ batches, ...tale }), layout: isPlain ? "traffic" : layouts[state] ?? state, lasts: LASTS_MS[state] ?? moveMs,
-  }));
-}
-
-function predictionLabel({ low_pct: low, high_pct: high }) {
-  const certainty = high - low > SURE_POINTS ? `: likely ${Math.round(low)} to ${percent(high)}` : ", says the plan";
-  return `would cross clusters${certainty}`;
+  return statesOf(tale).map((state, index, { length }) => {
+    const told = [captions[state]({ batches, ...tale }, tenseOf(tale)), index === length - 1 && SINCE[tale.since]].filter(Boolean).join(" ");
+    return { kind: state, phase: PHASES[state], caption: tale.offlineCaption ?? told, layout: isPlain ? "traffic" : layouts[state] ?? state, lasts: LASTS_MS[state] ?? moveMs };
+  });
 }
 
 /** What the prediction cannot know, and when the moves pay off. */
@@ -218,83 +209,19 @@ function planFacts({ predicted: { unseen_pct: unseen, paid_after: paidAfter } })
   return paidAfter ? `the moves pay off after ${count(paidAfter)} transfers` : "";
 }
 
-function restingFacts({ picture, now }) {
-  if (picture.clusters.length === 1 || !["ambient", "none", "other"].includes(now?.source)) return "";
-  return now.own_window || picture.transactions <= FEW_MAX
-    ? "Redistribute first sends trial transfers, which change balances"
-    : `Redistribute plans for your ${count(picture.transactions)} transfers`;
-}
-
-/** The measurement of a finished redistribution that was taken last before `time` (µs). */
-function measuredAt({ run, series = [] }, time) {
-  const second = (time / 1_000 - Date.parse(run.started)) / 1_000;
-  const [, share = null, , rate = null] = series.findLast(([at]) => at <= second) ?? [];
-  return { cross_shard_pct: share, throughput_tps: rate };
-}
-
-/**
- * The two large figures. Each is null or `{values, label}`: one value, or the value before and the value after.
- * `meters` are the same shares as bars. `time` is the real time shown of moves that play again.
- */
-export function figuresOf(tale, state, owners, time) {
-  const { picture, run, now } = tale;
-  const isPredicted = state === "plan" || (state === "result" && !run.observed);
-  const after = isPredicted ? run.predicted : run?.observed;
-  const isCompared = state === "plan" || state === "result";
-  let measured = run?.before ?? now ?? picture;
-  if (state === "move") measured = isOver(run) ? measuredAt(tale, time) : now ?? {};
-  const figures = { share: null, rate: null, meters: [] };
-  if (picture.verdict === "few" || (state === "move" && (!measured.throughput_tps || now?.source === "ambient") && picture.ties.length)) {
-    const counts = [...(isCompared ? [picture.owners] : []), state === "plan" ? picture.targets : owners].map((some) => crossing(picture.ties, some));
-    const shares = counts.map((crossed) => (100 * crossed) / picture.ties.length);
-    const verb = state === "plan" ? "would cross" : "cross";
-    figures.share = picture.verdict === "few"
-      ? { values: counts.map(count), label: picture.ties.length === 1 ? `of 1 transfer ${verb.replace(/^cross/, "crosses")} clusters` : `of these ${count(picture.ties.length)} transfers ${verb} clusters`, isPredicted: state === "plan" }
-      : { values: shares.map(percent), label: "of the plan's transfers cross clusters" };
-    return { ...figures, meters: [{ was: shares[0], value: shares.at(-1) }] };
-  }
-  const shares = [measured.cross_shard_pct ?? picture.cross_shard_pct, isCompared ? after?.cross_shard_pct : null].filter(Number.isFinite);
-  const isGuess = isPredicted && shares.length > 1;
-  if (shares.length && !sawNothing(run)) {
-    const guess = run?.status === "refused" ? "would cross clusters with the best plan" : predictionLabel(after ?? {});
-    figures.share = { values: shares.map(percent), label: isGuess ? guess : "of transfers cross clusters", isPredicted: isGuess };
-    figures.meters = [{ was: shares[0], value: shares.at(-1) }];
-  } else if (run ? sawNothing(run) : now) figures.share = { values: [count(picture.accounts)], label: run && run.status !== "refused" ? "accounts" : "accounts, and no recent transfer" };
-  if (run?.ours && state === "plan") {
-    // Two good partitions differ by less than a percentage point.
-    const [yours, ours] = [run.predicted, run.ours].map((plan) => `${plan.cross_shard_pct.toFixed(1)} %`);
-    figures.share.values[1] = yours;
-    const [yourLoad, ourLoad] = [run.predicted, run.ours].map((plan) => `imbalance ${percent(plan.load_imbalance_pct)}`);
-    figures.rate = { values: [ours], label: `with our plan, which moves ${accounts(run.ours.moves)}; ${ourLoad}`, isPredicted: true };
-    figures.share.label = `would cross clusters with yours; ${yourLoad}`;
-    figures.meters.push({ was: shares[0], value: run.ours.cross_shard_pct });
-    return figures;
-  }
-  if (isCompared && run.progress.total > 0 && isForBalance(run)) {
-    const values = [run.before, after].map(({ load_imbalance_pct: above }) => `+${percent(above)}`);
-    return { ...figures, rate: { values, label: "load on the busiest cluster", isPredicted } };
-  }
-  // Throughputs under different loads cannot be compared.
-  const rates = state === "result"
-    ? [run.before?.load === run.observed?.load && run.before?.throughput_tps, run.observed?.throughput_tps] : [measured.throughput_tps];
-  // Trial transfers begin with bulks, whose rate does not compare with the later ones.
-  const isFilling = run?.own_traffic && run.step === "observing";
-  if (rates.at(-1) && state !== "groups" && !isFilling) figures.rate = { values: rates.filter(Boolean).map(count), label: "transfers a second" };
-  return figures;
-}
-
 /** The small print beside the phases. */
-export function factsOf({ picture, run, now }, state, moved) {
+export function factsOf(tale, state, moved) {
+  const { picture, run, now } = tale;
   const facts = {
     traffic: () => (run?.observing
       ? `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen`
-      : !run && restingFacts({ picture, now })),
+      : !run && now && presentFacts(tale)),
     groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `with whole groups, at most ${percent(100 - picture.inside_pct)} would cross`),
     plan: () => planFacts({ ...run, predicted: run.predicted ?? {} }),
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
     result: () => run.started
       && `${count(run.progress.moved)} moved${run.own_traffic ? "; trial transfers changed balances" : ""}`,
   };
-  const isScaleSaid = state === "traffic" && !(run?.own_traffic && run.step === "observing");
+  const isScaleSaid = state === "traffic" && !lastTrafficOf(tale) && !(run?.own_traffic && run.step === "observing");
   return [facts[state](), picture.dots.length < picture.accounts && !isScaleSaid && scaleOf(picture)].filter(Boolean).join(" · ");
 }

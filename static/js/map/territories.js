@@ -3,8 +3,10 @@
  *
  * @typedef {{x: number, y: number, r: number}} Circle
  * @typedef {Circle & {alpha?: number}} Seat
+ * @typedef {Circle & {open?: {x: number, y: number, depth: number}}} Land in a line, `open` is the direction of the free
+ *   side, and the room there
  * @typedef {object} Layout
- * @property {Map<number, Circle>} lands the territory of each cluster; none in the layout "groups"
+ * @property {Map<number, Land>} lands the territory of each cluster; none in the layout "groups"
  * @property {(Circle & {dots: number[], cluster?: number})[]} discs one around each group, or its part in one cluster
  * @property {Circle & {disc: Circle}} [lens] where one of the discs is shown magnified
  * @property {(dot: number, owner: number) => Seat} seat
@@ -25,6 +27,10 @@ const FILL = 0.66;
 const SMALL_PX = 1.7;
 /** The distance between the centres of territories, in radii. */
 const APART = 2.36;
+/** So many territories stand in one line, with their names on one side and the arrows on the other. */
+const IN_LINE = { least: 4, most: 6 };
+/** The room for the arrows beside a line, in units for each territory. */
+const ARCH_ROOM = 1.35;
 /** The radius of a drained cluster, as a share of the others'. */
 const SMALL_LAND = 0.22;
 /** The width of a territory's name without its figures, and that of a figure, in units (css/map.css). */
@@ -84,14 +90,37 @@ function areNamesClear(centres, r, name) {
 
 /**
  * `count` equal circles, as large as the box allows: in a row or column, in a zigzag, or in a grid. Below each is room
- * for its name, and for `letters` more beside that.
+ * for its name, and for `letters` more beside that. In a line that is open to the right, the names are on the left.
  */
 export function territories(count, { width, height, unit, top = (width > height ? 5 : 4.6) * unit, letters = 0 }) {
   const name = { width: (NAME_WIDTH + LETTER_WIDTH * (letters + String(count).length)) * unit, height: 2 * unit };
   const aboveLink = height - LINK.height * unit;
+  if (count >= IN_LINE.least && count <= IN_LINE.most) {
+    const line = (width > height ? inRow : inColumn)(count, { width, height: aboveLink, unit, top }, name);
+    if (line?.[0].r >= 1.7 * unit) return line;
+  }
   const isOnLink = ({ x, y, r }) => Math.max(x, width - x) + name.width / 2 > width - LINK.width * unit && y + r + name.height > aboveLink;
   const circles = arranged(count, { width, height, unit, top }, name);
   return circles.some(isOnLink) ? arranged(count, { width, height: aboveLink, unit, top }, name) : circles;
+}
+
+/** Null if the names do not fit. */
+function inRow(count, { width, height, unit, top }, name) {
+  const bottom = height - name.height;
+  const r = Math.min((width - 8) / (2 + (count - 1) * APART), (bottom - top - ARCH_ROOM * count * unit) / 2);
+  const step = Math.min(Math.max(3.2 * r, name.width), (width - Math.max(2 * r + 8, name.width)) / (count - 1));
+  if (step < name.width) return null;
+  const y = Math.min(bottom - r, (top + bottom + ARCH_ROOM * count * unit) / 2);
+  const open = { x: 0, y: -1, depth: y - r - top };
+  return Array.from({ length: count }, (_, index) => ({ x: width / 2 + (index - (count - 1) / 2) * step, y, r, open }));
+}
+
+function inColumn(count, { width, height, unit, top }, name) {
+  const step = (height - top) / count;
+  const r = Math.min(step / 2 - 4, (width - name.width - ARCH_ROOM * (count + 1) * unit) / 2);
+  const x = Math.max(width / 2, name.width + r);
+  const open = { x: 1, y: 0, depth: width - x - r };
+  return Array.from({ length: count }, (_, index) => ({ x, y: top + (index + 0.5) * step, r, open }));
 }
 
 function arranged(count, { width, height, unit, top }, name) {
@@ -103,8 +132,8 @@ function arranged(count, { width, height, unit, top }, name) {
     const columns = Math.ceil(count / rows);
     const r = Math.min(room[0] / (2 + (columns - 1) * APART), (room[1] - (rows - 1) * label) / (2 * rows));
     const step = [Math.min(Math.max(3.2 * r, name.width), spanOf(r) / (columns - 1 || 1)), 2 * r + label];
-    const inRow = (index) => Math.min(columns, count - (index - (index % columns)));
-    const at = (index) => [((index % columns) - (inRow(index) - 1) / 2) * step[0], (Math.floor(index / columns) - (Math.ceil(count / columns) - 1) / 2) * step[1]];
+    const countInRow = (index) => Math.min(columns, count - (index - (index % columns)));
+    const at = (index) => [((index % columns) - (countInRow(index) - 1) / 2) * step[0], (Math.floor(index / columns) - (Math.ceil(count / columns) - 1) / 2) * step[1]];
     const isClear = columns === 1 || step[0] >= Math.max(name.width, 2.1 * r);
     candidates.push({ r, at, isClear, worth: r * (rows === 1 ? 1.12 : 1) });
   }
@@ -134,7 +163,9 @@ function passOf(from, to, lands, spread) {
     return land !== from && land !== to && Math.abs(x * along.x + y * along.y) < length / 2 && Math.abs(x * along.y - y * along.x) < 0.8 * land.r;
   };
   if (!lands.some(isBetween)) return { ...half, spread };
-  const side = Math.sign(along.x || along.y) * Math.min(1.24 * from.r, along.x ? half.y - 0.2 * from.r : Infinity);
+  const r = Math.max(...lands.map((land) => land.r));
+  const clearance = r * (1.24 + (from.open ? 0.25 * (lands.filter(isBetween).length - 1) : 0));
+  const side = Math.sign(along.x || along.y) * Math.min(clearance, along.x ? half.y - 0.2 * r : Infinity);
   return { x: half.x + side * along.y, y: half.y - side * along.x, spread: 0.24 };
 }
 
@@ -347,13 +378,14 @@ function homesLayout(picture, box, hubs, hasRim) {
 }
 
 /**
- * @param {"traffic" | "groups" | "plan" | "result"} name
+ * @param {"traffic" | "homes" | "groups" | "plan" | "result"} name
  * @param {{width: number, height: number, unit: number, small?: number[]}} box `unit` is the size of the labels, and `small` lists clusters
- * @param {number[]} owners those that the layout "traffic" is made for
+ * @param {number[]} owners those that the layouts "traffic" and "homes" are made for
  * @returns {Layout}
  */
 export function layoutOf(name, picture, box, owners = picture.owners) {
   const hubs = hubsOf(picture);
   if (name === "traffic") return trafficLayout(picture, box, hubs, owners);
+  if (name === "homes") return homesLayout({ ...picture, owners, targets: owners, order: [] }, box, hubs, false);
   return name === "groups" ? groupsLayout(picture, box, hubs) : homesLayout(picture, box, hubs, name === "plan");
 }

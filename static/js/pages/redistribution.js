@@ -14,13 +14,15 @@ function startSearch(live) {
   const draw = () => {
     const { picture } = live.tale;
     const search = picture && bestSearch(picture);
-    show(find(".map-views"), Boolean(search));
+    show(find("#map-folded [data-view]"), Boolean(search));
     if (!search || !drawing.clientWidth) return;
     drawSearch(drawing, search, picture.cross_shard_pct);
     text(find("[data-search=method]"), search.method);
   };
   startViews((view) => {
     find(".map-surface").inert = view !== "map";
+    show(find(".map-views"), view !== "map");
+    if (view !== "map") find(".map-views button").focus({ preventScroll: true });
     draw();
   });
   new ResizeObserver(draw).observe(drawing);

@@ -5,8 +5,9 @@
 
 import { find, make, text } from "../base/dom.js";
 import { flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture, sizesAfter, tiesAfter } from "../map/dots.js";
+import { figuresOf } from "../map/figures.js";
 import { overlay } from "../map/map.js";
-import { beatsOf, figuresOf, originalOf } from "../map/story.js";
+import { beatsOf, originalOf } from "../map/story.js";
 import { followWordOfMove } from "../stage/address.js";
 
 const micros = (time) => 1_000 * Date.parse(time);

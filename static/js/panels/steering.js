@@ -7,12 +7,12 @@ import { attribute, find, findAll, make, show, text } from "../base/dom.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { dotNear } from "../map/dots.js";
 import { dotsIn, groupLabel, groupOf, rangesOf, textOf } from "../map/pick.js";
-import { clustersToFill } from "../map/story.js";
+import { clustersToFill } from "../map/present.js";
 
 const GAP_PX = 8;
 
 /** Put a popover above or below its opener, where it has more room to grow. */
-function placeAt(menu, opener) {
+export function placeAt(menu, opener) {
   const { left, top, bottom } = opener.getBoundingClientRect();
   const x = Math.max(GAP_PX, Math.min(left, innerWidth - menu.offsetWidth - GAP_PX));
   const isAbove = top > innerHeight - bottom;
@@ -80,8 +80,6 @@ export class ClusterControls {
     this.addButton = find("[data-add-cluster]");
     this.offers = find("[data-offers]");
     this.addButton?.addEventListener("click", (event) => {
-      // The page of a redistribution shows the clusters of its time, so there the link leads to the map of now.
-      if (this.addButton.pathname !== location.pathname) return;
       event.preventDefault();
       this.#openMenu("", this.addButton);
     });

@@ -1,0 +1,206 @@
+/**
+ * The map's two large figures, as pure functions of a tale (story.js).
+ *
+ * @typedef {object} Figure
+ * @property {string[]} values one value, or the value before and the value after
+ * @property {string} label
+ * @property {boolean} [isPredicted]
+ * @property {string} [age] when the transfers were sent that it is counted on
+ * @property {object} [headline] that of /api/map/now/, if it shows that
+ *
+ * @typedef {{share: ?Figure, rate: ?Figure, meters: {was: number, value: number}[]}} Figures `meters` are the shares as bars
+ */
+
+import { count } from "../base/format.js";
+import { crossing } from "./dots.js";
+import { isForBalance, isOver, sawNothing } from "./story.js";
+import { accounts, LAST_TRANSFERS, percent, when } from "./words.js";
+
+/** A narrower range of a prediction is not worth telling. */
+const SURE_POINTS = 8;
+const NOTHING = { share: null, rate: null, meters: [] };
+
+const meterOf = (shares) => ({ was: shares[0], value: shares.at(-1) });
+const crossIn = ({ isOld }) => (isOld ? "had to cross" : "cross");
+
+function withShares(shares, label, more = {}) {
+  const known = shares.filter(Number.isFinite);
+  return known.length
+    ? { ...NOTHING, share: { values: known.map(percent), label, ...more }, meters: [meterOf(known)] }
+    : NOTHING;
+}
+
+function withCounts(counts, total, verb, more = {}) {
+  const label =
+    total === 1
+      ? `of 1 transfer ${verb.replace(/^cross/, "crosses")} clusters`
+      : `of these ${count(total)} transfers ${verb} clusters`;
+  const meter = meterOf(counts.map((crossed) => (100 * crossed) / total));
+  return { ...NOTHING, share: { values: counts.map(count), label, ...more }, meters: [meter] };
+}
+
+const withAccounts = (picture, label, more = {}) => ({
+  ...NOTHING,
+  share: { values: [count(picture.accounts)], label, ...more },
+});
+
+const rateOf = (...rates) =>
+  rates.at(-1) ? { values: rates.filter(Boolean).map(count), label: "transfers a second" } : null;
+
+/** For each subject of the headline of /api/map/now/. */
+const HEADLINES = {
+  flowing({ run, now: { headline, throughput_tps: rate } }, state) {
+    // Trial transfers begin with bulks, whose rate does not compare with the later ones.
+    const isFilling = run?.own_traffic && run.step === "observing";
+    const figures = withShares([headline.cross_shard_pct], "of transfers cross clusters", { headline });
+    return { ...figures, rate: isFilling || state === "groups" ? null : rateOf(rate) };
+  },
+  last_traffic({ now: { headline, last_traffic: last }, polledAt }) {
+    const age = `sent ${when(polledAt - 1_000 * last.age_s)}`;
+    return withShares([headline.cross_shard_pct], `of ${LAST_TRANSFERS[last.origin]} would cross clusters now`, {
+      headline,
+      age,
+    });
+  },
+  few({ now: { headline } }) {
+    const crossed = Math.round((headline.cross_shard_pct * headline.transactions) / 100);
+    return withCounts([crossed], headline.transactions, "cross", { headline });
+  },
+  ambient: ({ now: { headline } }) =>
+    withShares([headline.cross_shard_pct], "of the ambient transfers cross clusters", { headline }),
+  none: ({ picture, now: { headline } }) => withAccounts(picture, "accounts, and no recent transfer", { headline }),
+};
+
+/** The measurement of a finished redistribution that was taken last before `time` (µs); null without traffic. */
+function measuredAt({ run, series = [] }, time) {
+  const second = (time / 1_000 - Date.parse(run.started)) / 1_000;
+  const [, share = null, , rate = null] = series.findLast(([at]) => at <= second) ?? [];
+  // Where nothing was observed after the moves, the series has only ambient transfers.
+  return rate && run.observed ? { share, rate } : null;
+}
+
+function predictionLabel({ run, isOld }) {
+  if (run.status === "refused") return `would ${isOld ? "have had to " : ""}cross clusters with the best plan`;
+  const { low_pct: low, high_pct: high } = run.predicted;
+  const range = high - low > SURE_POINTS ? `: likely ${Math.round(low)} to ${percent(high)}` : "";
+  return isOver(run)
+    ? `across clusters before, and as predicted${range}`
+    : `would cross clusters${range || ", says the plan"}`;
+}
+
+/** The load on the busiest cluster, for a plan that only evens it out; else null. */
+function loadFigure(run, after, isPredicted) {
+  if (!(run.progress.total > 0 && isForBalance(run))) return null;
+  const values = [run.before, after].map(({ load_imbalance_pct: above }) => `+${percent(above)}`);
+  return { values, label: "load on the busiest cluster", isPredicted };
+}
+
+const shareBefore = ({ run, picture }) => run?.before?.cross_shard_pct ?? picture.cross_shard_pct;
+
+/** For each kind that `kindOf` names. */
+const KINDS = {
+  present: (tale, { state }) => HEADLINES[tale.now.headline.of](tale, state),
+
+  few({ picture, isOld }, { state, owners }) {
+    const placements = { plan: [picture.owners, picture.targets], result: [picture.owners, owners] }[state] ?? [owners];
+    const counts = placements.map((some) => crossing(picture.ties, some));
+    const isPredicted = state === "plan";
+    return withCounts(counts, picture.ties.length, isPredicted && !isOld ? "would cross" : crossIn({ isOld }), {
+      isPredicted,
+    });
+  },
+
+  unseen: ({ picture, run }) =>
+    withAccounts(picture, run.status === "refused" ? "accounts, and no recent transfer" : "accounts"),
+
+  before(tale, { state }) {
+    const figures = withShares([shareBefore(tale)], `of transfers ${crossIn(tale)} clusters`);
+    return { ...figures, rate: state === "groups" ? null : rateOf(tale.run?.before?.throughput_tps) };
+  },
+
+  moving(tale, { owners, time }) {
+    const { picture, run, now } = tale;
+    if (!isOver(run) && now?.headline.of === "flowing") return HEADLINES.flowing(tale, "move");
+    const measured = isOver(run) && measuredAt(tale, time);
+    if (measured) {
+      const figures = withShares([measured.share ?? picture.cross_shard_pct], `of transfers ${crossIn(tale)} clusters`);
+      return { ...figures, rate: rateOf(measured.rate) };
+    }
+    if (picture.ties.length === 0) return withAccounts(picture, "accounts");
+    const share = (100 * crossing(picture.ties, owners)) / picture.ties.length;
+    return withShares([share], `of the transfers drawn ${crossIn(tale)} clusters`);
+  },
+
+  effect({ run }) {
+    const { origin, before_pct: before, after_pct: after } = run.last_traffic;
+    const verb = isOver(run) ? "across clusters, before and after" : "would cross clusters";
+    return withShares([before, after], `of ${LAST_TRANSFERS[origin]} ${verb}`, { isPredicted: !isOver(run) });
+  },
+
+  /** Two good partitions differ by less than a percentage point, so these figures have a decimal. */
+  contest(tale) {
+    const { predicted, ours } = tale.run;
+    const [share, load] = [
+      (plan) => `${plan.cross_shard_pct.toFixed(1)} %`,
+      (plan) => `imbalance ${percent(plan.load_imbalance_pct)}`,
+    ];
+    const was = shareBefore(tale);
+    return {
+      share: {
+        values: [percent(was), share(predicted)],
+        label: `would cross clusters with yours; ${load(predicted)}`,
+        isPredicted: true,
+      },
+      rate: {
+        values: [share(ours)],
+        label: `with our plan, which moves ${accounts(ours.moves)}; ${load(ours)}`,
+        isPredicted: true,
+      },
+      meters: [predicted, ours].map((plan) => ({ was, value: plan.cross_shard_pct })),
+    };
+  },
+
+  predicted(tale, { state }) {
+    const { run } = tale;
+    const figures = withShares([shareBefore(tale), run.predicted.cross_shard_pct], predictionLabel(tale), {
+      isPredicted: true,
+    });
+    return {
+      ...figures,
+      rate: loadFigure(run, run.predicted, true) ?? (state === "plan" ? rateOf(run.before?.throughput_tps) : null),
+    };
+  },
+
+  measured(tale) {
+    const { before, observed } = tale.run;
+    const figures = withShares([shareBefore(tale), observed.cross_shard_pct], `of transfers ${crossIn(tale)} clusters`);
+    // Throughputs under different loads cannot be compared.
+    const rate = rateOf(before?.load === observed.load && before?.throughput_tps, observed.throughput_tps);
+    return { ...figures, rate: loadFigure(tale.run, observed, false) ?? rate };
+  },
+};
+
+/** The states "plan" and "result" compare two placements. */
+function comparisonOf(run, state) {
+  if (run.last_traffic && !run.observed) return "effect";
+  if (sawNothing(run)) return "unseen";
+  if (state === "plan" && run.ours) return "contest";
+  if (state === "result" && run.observed) return "measured";
+  return run.predicted ? "predicted" : "before";
+}
+
+function kindOf({ picture, run, now }, state) {
+  if (now && !run) return "present";
+  if (picture.verdict === "few") return "few";
+  if (state === "move") return "moving";
+  if (state === "plan" || state === "result") return comparisonOf(run, state);
+  if (now && !run.before) return "present";
+  return sawNothing(run) ? "unseen" : "before";
+}
+
+/**
+ * @param {number[]} owners those that are drawn
+ * @param {number} [time] the real time (µs) that is shown of moves that play again
+ * @returns {Figures}
+ */
+export const figuresOf = (tale, state, owners, time) => KINDS[kindOf(tale, state)](tale, { state, owners, time });
