@@ -23,7 +23,7 @@ from consensus.redistribution.plans import PlanError, adopt, make_plan, partitio
 
 if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Ids, Sample
-    from consensus.redistribution.picture import PictureMembers
+    from consensus.redistribution.picture import PictureMembers, Verdict
 
 # The values of the option ``traffic``.
 RECORDED: Final = "recorded"
@@ -51,6 +51,7 @@ CAUSES: Final = {
     "hubs": "a few hubs trade with everyone, and no cluster has room for all their partners",
     "together": "accounts that trade with each other share a cluster already",
 }
+UNREACHABLE: Final = "the accounts form groups, but within its limits no plan brings more of them together"
 
 Plan = dict[str, Any]
 
@@ -160,8 +161,7 @@ class Planning:
             trace("hg.snapshot", self.row, vertices=coverage_of(sample).active, nets=sample.count)
             plan = await self._plan_for(sample)
             if plan["status"] == "refused":
-                cause = picture.verdict if picture.verdict in CAUSES else ""
-                plan["reason"] = _why_it_would_not_pay(plan, cause)
+                cause, plan["reason"] = _why_it_would_not_pay(plan, picture.verdict, sample)
         # A reset ends the names, but not this plan.
         plan["names"] = {str(move[0]): name_of[move[0]] for move in plan["moves"] if move[0] in name_of}
         plan["clusters"] = gatherer().serving().clusters
@@ -187,13 +187,17 @@ class Planning:
         }
 
     async def _plan_for(self, sample: Sample) -> Plan:
-        from consensus.redistribution.partitioner.request import PRICE  # they need NumPy
+        from bankweb.redistribution.earlier_groups import earlier_groups  # they need NumPy
+        from consensus.redistribution.partitioner.request import PRICE
         from consensus.redistribution.reservations import has_drifted, is_steady, reservations
 
         placement, asked = gatherer().serving(), self.row.options
         options = {name: asked[name] for name in PARTITIONER_OPTIONS if name in asked}
         locked = self._locked | (spared().accounts() if self.row.own_traffic else set())
         options["locked"] = sorted(account - 1 for account in locked)
+        options["groups"] = (
+            (await earlier_groups(self.row.incarnation, sample.vertices)).astype("<i4").tobytes()
+        )
         may_be_unsteady = sample.count > FEW_MAX and "period" not in options
         if may_be_unsteady and not await asyncio.to_thread(is_steady, sample, placement.blocks):
             is_drifting = await asyncio.to_thread(has_drifted, sample, placement.blocks)
@@ -267,13 +271,30 @@ def refusal_of(sample: Sample) -> str:
     return "" if coverage.is_enough else coverage.refusal
 
 
-def _why_it_would_not_pay(plan: Plan, cause: str) -> str:
-    """The planner's own sentence has the figures of its trial, which differ from those that are shown."""
+def _why_it_would_not_pay(plan: Plan, verdict: Verdict, sample: Sample) -> tuple[str, str]:
+    """The cause and the reason of a refusal. They follow the map's ``verdict``, so that the two agree.
+
+    The planner's own sentence has the figures of its trial, which differ from those that are shown.
+    """
+    from consensus.redistribution.partitioner.request import MORE_TRAFFIC, TOO_THIN  # it needs NumPy
+
+    coverage = coverage_of(sample)
     before_pct, after_pct = plan["before"]["cross_shard_pct"], plan["predicted"]["cross_shard_pct"]
-    return (
-        f"{'nothing to gain' if cause == 'together' else 'no structure'}: {before_pct:.1f} % of the"
-        f" transactions cross clusters now, and with the best plan found {after_pct:.1f} % would"
-    ) + (f"; {CAUSES[cause]}" if cause else "")
+    figures = (
+        f"{before_pct:.1f} % of the transactions cross clusters now, and with the best plan found"
+        f" {after_pct:.1f} % would"
+    )
+    if verdict == "too_little":
+        return (
+            verdict,
+            f"{TOO_THIN}: {figures}; {MORE_TRAFFIC}: it takes about {coverage.needed} transactions",
+        )
+    if verdict == "scattered":
+        return "", f"nothing to gain: {figures}; {UNREACHABLE}"
+    if verdict == "no_groups" and coverage.may_hide_groups:
+        return verdict, f"no structure: {figures}; the window is thin, and {MORE_TRAFFIC}"
+    prefix = "nothing to gain" if verdict == "together" else "no structure"
+    return verdict, f"{prefix}: {figures}; {CAUSES[verdict]}"
 
 
 def _refused_plan(reason: str, figures: dict[str, Any]) -> Plan:

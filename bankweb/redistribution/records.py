@@ -138,10 +138,10 @@ async def newest_automatic() -> Redistribution | None:
     return await store.read(lambda: query.defer(*LARGE_FIELDS).first())
 
 
-async def newest_planner_picture(incarnation: int | None) -> bytes | None:
-    """That of the last plan that has brought groups together."""
+async def newest_planner_pictures(incarnation: int | None, count: int) -> list[bytes | None]:
+    """Those of the last plans that have brought groups together, newest first."""
     query = Redistribution.objects.filter(purpose=PLAN, undoes="", moved__gt=0, incarnation=incarnation)
-    return await store.read(query.order_by("-id").values_list("picture", flat=True).first)
+    return await store.read(lambda: list(query.order_by("-id").values_list("picture", flat=True)[:count]))
 
 
 async def unfinished() -> list[Redistribution]:

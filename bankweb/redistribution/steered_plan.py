@@ -12,6 +12,7 @@ import numpy as np
 
 from bankweb.redistribution import map_now, records
 from bankweb.redistribution.drains import drains
+from bankweb.redistribution.earlier_groups import earlier_groups
 from bankweb.redistribution.last_traffic import LastTraffic
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.names import names
@@ -36,7 +37,7 @@ async def plan_into(row: Redistribution, ranges: Sequence[tuple[AccountId, Accou
     """
     placement, closed = gatherer().placement.without(()), drains().closed
     sample = await gatherer().window()
-    earlier = None if row.purpose == MOVE else await records.newest_planner_picture(row.incarnation)
+    earlier = None if row.purpose == MOVE else await earlier_groups(row.incarnation, placement.accounts)
     moves = await asyncio.to_thread(_Planner(row, placement, closed, earlier).plan, sample, ranges)
     shown, _, last = await map_now.subject()
     if last is not None and shown == "last_traffic":
@@ -52,17 +53,14 @@ def _picture_of(last: LastTraffic, placement: Placement, moves: list[list[int]])
 
 class _Planner:
     def __init__(
-        self, row: Redistribution, placement: Placement, closed: set[int], earlier_picture: bytes | None
+        self, row: Redistribution, placement: Placement, closed: set[int], earlier: Ids | None
     ) -> None:
         assert row.cluster is not None
         self._row, self._placement, self._block = row, placement, placement.block_of[row.cluster]
         self._was_open: Mask = np.array([cluster not in closed for cluster in placement.clusters])
         self._is_open = self._was_open.copy()
         self._is_open[self._block] = row.purpose != DRAIN
-        self._earlier_groups = np.full(placement.accounts, -1, dtype=np.int64)
-        picture = records.unpacked(earlier_picture)
-        if picture and picture["accounts"] == placement.accounts:
-            self._earlier_groups[np.array(picture["dots"]) - 1] = picture["groups"]
+        self._earlier_groups = np.full(placement.accounts, -1) if earlier is None else earlier
 
     def plan(self, sample: Sample, ranges: Sequence[tuple[AccountId, AccountId]]) -> list[list[int]]:
         row, current, clusters = self._row, self._placement.blocks, self._placement.clusters

@@ -15,7 +15,8 @@ import numpy as np
 
 from consensus.redistribution.next_epoch.planner import EPOCHS_KEPT, Options, plan_epoch
 from consensus.redistribution.partitioner import planner, planning, quick
-from consensus.redistribution.partitioner.groups import find_groups
+from consensus.redistribution.partitioner.groups import find_groups, newer_groups
+from consensus.redistribution.partitioner.idle import Room
 from consensus.redistribution.partitioner.move_list import group_by_group
 from consensus.redistribution.partitioner.request import NO_STRUCTURE, Request, sample_of
 from consensus.redistribution.partitioner.traffic import Sample
@@ -36,14 +37,23 @@ def answer(request: Request) -> dict[str, Any]:
     periods = periods_of(sample, request.period)
     options = Options(
         k,
-        load_slack=UNLIMITED_SLACK if request.load_epsilon is None else request.load_epsilon,
-        account_slack=request.epsilon,
+        load_slack=UNLIMITED_SLACK if request.load_limit is None else request.load_limit,
         max_moves=request.max_moves,
         seed=request.seed,
     )
     if request.price is not None:
         options = replace(options, price=request.price)
-    target, moved, expected = plan_epoch(periods, current, options, request.locked, request.misses)
+    groups = find_groups(sample)
+    room = Room(
+        replace(Sample.joined(periods), reads=sample.reads),
+        current,
+        k,
+        request.account_limit,
+        max_moves=request.max_moves,
+        locked=request.locked,
+        groups=newer_groups(groups, request.earlier_groups),
+    )
+    target, moved, expected = plan_epoch(periods, current, options, request.locked, request.misses, room)
     before = planner.Figures(**periods[-1].figures(current, k))._replace(window=sample.count)
     predicted = planner.Figures(**sample.figures(target, k))._replace(
         cross_shard_pct=expected.cross_shard_pct, load_imbalance_pct=expected.load_imbalance_pct
@@ -51,12 +61,12 @@ def answer(request: Request) -> dict[str, Any]:
     trial = planner.Trial(
         0.0, 0.0, expected.unmoved_pct, expected.cross_shard_pct, predicted._replace(window=expected.held_out)
     )
-    refusal = trial.refusal(before, planner.Options(k, load_epsilon=request.load_epsilon))
+    refusal = trial.refusal(before, planner.Options(k, load_epsilon=request.load_limit), periods[-1])
     if not len(moved):
         refusal = planner.refused_plan(f"{NO_STRUCTURE}: no move would earn its price", before, predicted)
     if refusal:
         return planning.document(request, refusal)
-    order = group_by_group(sample, current, target, find_groups(sample))
+    order = room.interleaved(group_by_group(sample, current, target, groups), target)
     document = planning.document(
         request, replace(quick.plan_of(sample, current, target, order, k, predicted, METHOD), before=before)
     )

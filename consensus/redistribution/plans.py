@@ -41,10 +41,7 @@ INTERPRETED_TRANSACTIONS_MAX: Final = 100
 QUICK_TRANSACTIONS_MAX: Final = 1_000_000
 """Up to this many, the quick method finishes sooner than the partitioner would compile."""
 IDLE_ACCOUNTS_MAX: Final = 10_000
-"""If more accounts than this are idle, and they are the majority, the quick method plans: it leaves them out.
-
-The partitioner cannot merge vertices without nets, so they make it slow and its plans worse.
-"""
+"""Unused, and kept for programs written for earlier releases."""
 _PLANNING: Final = "consensus.redistribution.partitioner.planning"
 _BY_PERIODS: Final = "consensus.redistribution.period_plan"
 _INTERPRETED: Final = {"NUMBA_DISABLE_JIT": "1"}
@@ -244,12 +241,9 @@ async def make_plan(
         plan, _ = await _run_partitioner(_BY_PERIODS, request, environment=_INTERPRETED)
         return _with_bank_ids(plan, placement.clusters), []
     if "quick" not in options:
-        idle = int((sample.uses() + sample.reads == 0).sum())
-        is_mostly_idle = idle > max(IDLE_ACCOUNTS_MAX, sample.vertices / 2)
         is_cold = sample.count <= QUICK_TRANSACTIONS_MAX and not await is_warm()
-        # It fills an empty cluster with a third of the moves, but only with accounts that are in use.
-        is_grown = 0 in placement.sizes() and 10 * idle < sample.vertices
-        options = {**options, "quick": is_mostly_idle or is_cold or is_grown}
+        is_grown = 0 in placement.sizes()  # the quick method fills an empty cluster with fewer moves
+        options = {**options, "quick": is_cold or is_grown}
     request = request_of(sample, placement.blocks, len(placement.clusters), **options)
     if not request.quick:
         _kill_warming()

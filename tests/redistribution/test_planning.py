@@ -64,15 +64,13 @@ def test_subprocess_makes_the_same_plan_as_the_planner() -> None:
     assert plan_document["predicted"]["cross_shard_pct"] < 10 < plan_document["before"]["cross_shard_pct"]
 
 
-@pytest.mark.parametrize(("accounts", "is_quick"), [(9_000, False), (1_000_000, True)])
-async def test_bank_of_mostly_idle_accounts_gets_the_quick_method(
-    monkeypatch: pytest.MonkeyPatch, accounts: int, is_quick: bool
-) -> None:
+@pytest.mark.parametrize("accounts", [9_000, 1_000_000])
+async def test_idle_accounts_do_not_decide_the_method(monkeypatch: pytest.MonkeyPatch, accounts: int) -> None:
     run = AsyncMock(return_value=({"moves": [], "snapshot": {"vertices": []}, "partners": []}, []))
     monkeypatch.setattr(plans, "_run_partitioner", run)
     monkeypatch.setattr(plans, "is_warm", AsyncMock(return_value=True))
     await plans.make_plan(Sample.of(accounts, [[1, 2]]), plans.Placement(generate(accounts=accounts)), {})
-    assert run.call_args.args[1].quick is is_quick
+    assert run.call_args.args[1].quick is False
 
 
 def test_snapshot_is_limited_in_size_and_includes_moved_accounts(monkeypatch: Any) -> None:

@@ -14,11 +14,15 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from consensus.redistribution.next_epoch.forecast import SCALE, Floats, Forecast, forecast
+from consensus.redistribution.next_epoch.forecast import HORIZON_EPOCHS, SCALE, Floats, Forecast, forecast
 from consensus.redistribution.next_epoch.newcomers import UNPLACED, open_newcomers
-from consensus.redistribution.next_epoch.search import ROUGH, THOROUGH, Effort, Problem, search
+from consensus.redistribution.next_epoch.search import ROUGH, THOROUGH, Effort, Problem, refine, search
 from consensus.redistribution.partitioner import K_MAX
+from consensus.redistribution.partitioner.busy import Busy
 from consensus.redistribution.partitioner.groups import Ties
+from consensus.redistribution.partitioner.idle import Room
+from consensus.redistribution.partitioner.load_slack import LoadSlack
+from consensus.redistribution.partitioner.request import DefaultLimit
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 EPOCHS_KEPT: Final = 10
@@ -26,6 +30,8 @@ HELD_OUT_SHARE: Final = 1 / 3
 """Of the newest epoch."""
 OVERLOAD_PRICE: Final = 0.75
 """The cost of an access beyond a block's limit, in crossing transactions. Below 1, hubs keep partners."""
+BINDING_PRICE: Final = 4.0
+"""The same for a limit that a user has set on a live bank. Above 2, it outweighs any account's ties."""
 DRIFT_POINTS: Final = 10.0
 """If the newest epoch alone plans this much better for the held-out traffic, the older ones are forgotten."""
 STANDARD_ERRORS_MIN: Final = 2.0
@@ -104,6 +110,7 @@ def plan_epoch(
     options: Options,
     locked: Sequence[int] = (),
     misses: Sequence[float] = (),
+    room: Room | None = None,
 ) -> EpochPlan:
     """Plan for the epoch after ``epochs``. The same arguments give the same plan.
 
@@ -112,19 +119,23 @@ def plan_epoch(
         owners: the block of each vertex. It may be ``UNPLACED`` for those that are in no epoch.
         locked: vertices that must stay.
         misses: by how many points earlier predictions were off. They widen the range.
+        room: that of a live bank, in place of ``account_slack``. A replay has neither.
     """
     epochs = epochs[-EPOCHS_KEPT:]
+    room = room or _room(epochs, owners, options, locked)
 
     def place(past: Sequence[Sample], present: Ids) -> Ids:
-        return placement(past, present, options, epochs[-1].count, locked, ROUGH)
+        return placement(past, present, options, epochs[-1].count, locked, ROUGH, room)
 
     trial = _Trial.of(epochs, owners, options, place)
     if len(epochs) > 1 and 100 * trial.crosses.sum() > DRIFT_POINTS * len(trial.crosses):
         afresh = _Trial.of(epochs, owners, options, lambda past, present: place(past[-1:], present))
         if 100 * (trial.crosses.mean() - afresh.crosses.mean()) > DRIFT_POINTS:
             trial, epochs = afresh, epochs[-1:]
-    has_gain = trial.lowers_share() or trial.evens_load(options.load_slack)
-    target = placement(epochs, owners, options, epochs[-1].count, locked) if has_gain else owners
+    slack = LoadSlack.of(options.load_slack, epochs[-1], options.k)
+    target = owners
+    if trial.lowers_share() or trial.evens_load(slack.tolerated):
+        target = placement(epochs, owners, options, epochs[-1].count, locked, room=room)
     moved = np.flatnonzero(target != owners)
     moved = moved[np.argsort(-epochs[-1].uses()[moved], kind="stable")]
     return EpochPlan(target, moved, trial.prediction(len(moved), options.price, misses))
@@ -149,39 +160,69 @@ def placement(
     length: int,
     locked: Sequence[int] = (),
     effort: Effort = THOROUGH,
+    room: Room | None = None,
 ) -> Ids:
     """The owners that cost least in the coming epochs, each of ``length`` transactions."""
     if options.k == 1 or not any(epoch.count for epoch in epochs):
         return owners
     traffic = forecast(epochs, options.fade, length, newcomers=options.newcomers)
-    current = owners[traffic.active].astype(np.int64)
-    problem = _problem(traffic, owners, options)
+    current, rng = owners[traffic.active].astype(np.int64), np.random.default_rng(options.seed)
     # An account whose ties together are worth less than a move stays, which shrinks the search.
     at_stake = np.bincount(traffic.ties.tails, traffic.ties.weights, len(current))
     is_free = (at_stake > SCALE * options.price) & ~np.isin(traffic.active, locked)
     if not is_free.any():
         return owners
-    problem, current = _restricted(problem, current, is_free), current[is_free]
-    part = search(problem, current, np.random.default_rng(options.seed), effort)
-    if options.max_moves is not None:
-        part = _within_budget(problem, current, part, options.max_moves)
+    room = room or _room(epochs, owners, options, locked)
+    slack = LoadSlack.of(options.load_slack, epochs[-1], options.k)
+
+    def problem(slack: float, tolls: Floats | None = None) -> Problem:
+        return _restricted(_problem(traffic, current, options, slack, room, tolls), current, is_free)
+
+    def with_fixed(free_part: Ints) -> Ints:
+        part = current.copy()
+        part[is_free] = free_part
+        return part
+
+    def searched() -> Ints:
+        return with_fixed(search(problem(slack.aimed), current[is_free], rng, effort))
+
+    def refined(part: Ints, slack: float, tolls: Floats | None) -> Ints:
+        return with_fixed(refine(problem(slack, tolls), part[is_free]))
+
+    if room is None:
+        part = searched()
+    else:
+        window = Sample.joined(epochs)
+        price = options.price * window.count / (HORIZON_EPOCHS * length)
+        busy = Busy(window, room, traffic.active, ~is_free, slack, price, (traffic.ties, traffic.load))
+        part = busy.placed(searched, refined).part
+    accounts = traffic.active[is_free]
     target = owners.copy()
-    target[traffic.active[is_free]] = part
-    return target
+    target[accounts] = part[is_free]
+    if options.max_moves is not None:
+        _take_back(problem(slack.aimed), accounts, owners, target, options.max_moves, room)
+    return target if room is None else room.made(target)
 
 
-def _problem(traffic: Forecast, owners: Ids, options: Options) -> Problem:
-    k, current = options.k, owners[traffic.active]
-    pull = SCALE * options.price * np.eye(k)[current]
-    load = OVERLOAD_PRICE * traffic.load
-    weights, rooms = [load], [np.full(k, max((1 + options.load_slack) * load.sum() / k, load.max()))]
-    if options.account_slack is not None:
-        sizes = np.bincount(owners[owners != UNPLACED], minlength=k)
-        idle = sizes - np.bincount(current, minlength=k)
-        limit = max(int((1 + options.account_slack) * sizes.mean()), sizes.max())
+def _room(epochs: Sequence[Sample], owners: Ids, options: Options, locked: Sequence[int]) -> Room | None:
+    if options.account_slack is None:
+        return None
+    window = Sample.joined(epochs)
+    return Room(window, owners, options.k, options.account_slack, max_moves=options.max_moves, locked=locked)
+
+
+def _problem(
+    traffic: Forecast, current: Ints, options: Options, slack: float, room: Room | None, tolls: Floats | None
+) -> Problem:
+    k = options.k
+    pull = SCALE * options.price * (np.eye(k)[current] - (0 if tolls is None else tolls))
+    is_binding = room is not None and not isinstance(options.load_slack, DefaultLimit)
+    load = (BINDING_PRICE if is_binding else OVERLOAD_PRICE) * traffic.load
+    weights, rooms = [load], [np.full(k, max((1 + slack) * load.sum() / k, load.max()))]
+    if room is not None:
         account_price = load.max() + 2 * SCALE * options.price  # more than any account gains by staying
         weights.append(np.full(len(load), account_price))
-        rooms.append(account_price * (limit - idle))
+        rooms.append(account_price * room.at_most(traffic.active))
     return Problem(traffic.ties, pull, np.column_stack(weights), np.column_stack(rooms))
 
 
@@ -200,15 +241,17 @@ def _restricted(problem: Problem, part: Ints, is_free: np.ndarray) -> Problem:
     )
 
 
-def _within_budget(problem: Problem, current: Ints, part: Ints, max_moves: int) -> Ints:
+def _take_back(
+    problem: Problem, accounts: Ints, owners: Ids, target: Ids, max_moves: int, room: Room | None
+) -> None:
     """Take back the moves that are worth least, a few at a time, since each changes its neighbours' worth."""
-    part = part.copy()
-    while len(moved := np.flatnonzero(part != current)) > max_moves:
-        worth = problem.worth(part)
+    current = owners[accounts]
+    while (too_many := (room.moves(target) if room else int((target != owners).sum())) - max_moves) > 0:
+        part = target[accounts].astype(np.int64)
+        moved, worth = np.flatnonzero(part != current), problem.worth(part)
         order = np.argsort(worth[moved, part[moved]] - worth[moved, current[moved]], kind="stable")
-        taken_back = moved[order[: math.ceil((len(moved) - max_moves) / 4)]]
-        part[taken_back] = current[taken_back]
-    return part
+        taken_back = moved[order[: math.ceil(too_many / 4)]]
+        target[accounts[taken_back]] = current[taken_back]
 
 
 class _Trial(NamedTuple):

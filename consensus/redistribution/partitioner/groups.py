@@ -11,13 +11,14 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from consensus.redistribution.partitioner.traffic import Ints, Sample
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 SWEEPS: Final = 24
 """A sweep updates a random part of the vertices: if all changed at once, pairs would swap labels for ever."""
 UPDATED_SHARE: Final = 0.7
 COHESION: Final = 0.4
 """A piece joins another only if the weight between them exceeds this share of the weight inside it."""
+JOINING_ERRORS: Final = 3.0
 SHRINK_MIN: Final = 0.02
 HELD_OUT_SHARE: Final = 0.1
 INSIDE_MIN: Final = 0.25
@@ -155,11 +156,40 @@ def find_groups(sample: Sample, seed: int = 0) -> Ints:
 def connected_groups(sample: Sample) -> Ints:
     """Like :func:`find_groups` for a few transactions: accounts are in one group if any chain joins them."""
     labels = np.where(sample.uses() > 0, np.arange(sample.vertices), -1)
-    firsts, others = pairs_of(sample)
+    return _by_size(_chained(labels, *pairs_of(sample)))
+
+
+def _chained(labels: Ints, firsts: Ints, others: Ints) -> Ints:
+    """Give each vertex the least label that any chain of these pairs leads to."""
     while (labels[firsts] != labels[others]).any():
         np.minimum.at(labels, firsts, labels[others])
         np.minimum.at(labels, others, labels[firsts])
-    return _by_size(labels)
+    return labels
+
+
+def joined_pieces(graph: Ties, labels: Ints) -> Ints:
+    """Thin traffic leaves some groups in pieces. Join each to its closest partner, if that is no chance.
+
+    ``labels``, and the result, number the groups of all vertices from 0 without gaps.
+    """
+    tails, heads, weights, inner = graph.contracted(labels)
+    outward = np.bincount(tails, weights, len(inner))
+    ends = outward[tails], outward[heads]
+    chance = ends[0] * ends[1] / (outward.sum() - (ends[0] + ends[1]) / 2)
+    surplus = weights - 2 * chance - JOINING_ERRORS * np.sqrt(chance) - 1
+    greatest = np.zeros(len(inner))
+    np.maximum.at(greatest, tails, surplus)
+    joins = (surplus > 0) & (surplus == greatest[tails])
+    return np.unique(_chained(np.arange(len(inner)), tails[joins], heads[joins]), return_inverse=True)[1][
+        labels
+    ]
+
+
+def newer_groups(groups: Ints | Ids, earlier: Ints | Ids | None) -> Ids:
+    """The group of each account in ``groups``, or else in ``earlier``. No number has two meanings."""
+    if earlier is None:
+        return groups.astype(np.int32)
+    return np.where(groups >= 0, groups + earlier.max() + 1, earlier).astype(np.int32)
 
 
 def _by_size(labels: Ints) -> Ints:

@@ -16,30 +16,39 @@ import math
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 
+from consensus.redistribution.partitioner.busy import Busy, Placed
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, seed_state
 from consensus.redistribution.partitioner.gains import make_terms, to_graph_arrays
-from consensus.redistribution.partitioner.hypergraph import Hypergraph, costs, imbalances, limits
+from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, Hypergraph, costs, imbalances, limits
+from consensus.redistribution.partitioner.idle import Room
+from consensus.redistribution.partitioner.load_slack import LoadSlack
 from consensus.redistribution.partitioner.order import greedy
+from consensus.redistribution.partitioner.packing import Floats
 from consensus.redistribution.partitioner.portfolio import (
     FLAT,
+    MULTILEVEL,
     QUICK,
     evaluate_partition,
     partition,
+    report_quality,
     result_sort_key,
     stay_rewards,
 )
 from consensus.redistribution.partitioner.refine import Observer, refine
 from consensus.redistribution.partitioner.request import (
+    DEFAULT_LIMIT,
+    MORE_TRAFFIC,
     NO_STRUCTURE,
     PRICE,
     SETTLED_PCT,
     TRANSFERS_PER_ACCOUNT_MIN,
     coverage,
 )
+from consensus.redistribution.partitioner.traffic import Sample
 from consensus.redistribution.partitioner.window import Window, cross_shard_pct, hypergraph, split
 
 __all__ = ["SETTLED_PCT", "TRANSFERS_PER_ACCOUNT_MIN", "Options", "Plan", "plan"]
@@ -90,8 +99,8 @@ class Options:
     """
 
     k: int
-    epsilon: float = 0.03
-    load_epsilon: float | None = 0.03
+    epsilon: float = DEFAULT_LIMIT
+    load_epsilon: float | None = DEFAULT_LIMIT
     price: float | None = None
     max_moves: int | None = None
     flat_only: bool = False
@@ -107,6 +116,15 @@ class Options:
     def check(self) -> None:
         if self.price_in_scale < 0 or (self.max_moves is not None and self.max_moves < 0):
             raise ValueError("price, max_moves: must be 0 or more")
+
+    def room(self, window: Sample, current: Ids, locked: Ints, groups: Ids | None) -> Room:
+        return Room(
+            window, current, self.k, self.epsilon, max_moves=self.max_moves, locked=locked, groups=groups
+        )
+
+    def busy(self, window: Sample, room: Room) -> Busy:
+        slack = LoadSlack.of(self.load_epsilon, window, self.k)
+        return Busy.of(window, room, slack, self.price_in_scale / SCALE)
 
 
 class Move(NamedTuple):
@@ -194,13 +212,16 @@ class Trial(NamedTuple):
     def lowers_share(self) -> bool:
         return self.pct_before - self.pct_after >= self.min_gain_points
 
-    def refusal(self, before: Figures, options: Options) -> Plan | None:
-        """The refused plan, if the trial has gained too little."""
+    def refusal(self, before: Figures, options: Options, window: Sample | None = None) -> Plan | None:
+        """The refused plan, if the trial has gained too little. ``before`` was measured on ``window``."""
         load_gain_points = before.load_imbalance_pct - self.figures.load_imbalance_pct
         improves_load = options.load_epsilon is not None and load_gain_points >= LOAD_GAIN_MIN_POINTS
+        if window is not None:
+            slack = LoadSlack.of(options.load_epsilon, window, options.k)
+            improves_load &= before.load_imbalance_pct > 100 * slack.tolerated
         if self.lowers_share or improves_load:
             return None
-        reason = _too_little_gain_reason(self.pct_before, self.pct_after, self.min_gain_points)
+        reason = _too_little_gain_reason(self.pct_before, self.pct_after, self.min_gain_points, window)
         return refused_plan(reason, before, before._replace(cross_shard_pct=round(self.pct_after, 3)))
 
     def balance_only(self, options: Options) -> Options | None:
@@ -215,10 +236,11 @@ class Trial(NamedTuple):
         loss_points = rival.predicted.cross_shard_pct - to_match_pct
         return rival.status == "planned" and loss_points < self.min_gain_points
 
-    def prediction(self, on_window: Figures) -> Figures:
-        """The figures of the final plan, corrected for overfitting."""
+    def prediction(self, on_window: Figures, forgone_points: float = 0.0) -> Figures:
+        """The figures of the final plan, corrected for overfitting, less the part that it has forgone."""
         overfitting_points = self.pct_after - self.training_pct
         correction = overfitting_points * (1 - self.held_out_share) ** OVERFITTING_EXPONENT
+        correction -= min(forgone_points, max(correction, 0.0))
         predicted_pct = min(max(on_window.cross_shard_pct + correction, 0.0), 100.0)
         return on_window._replace(cross_shard_pct=round(predicted_pct, 3))
 
@@ -235,6 +257,7 @@ def plan(
     *,
     locked: Flags | None = None,
     observer: Observer | None = None,
+    groups: Ids | None = None,
 ) -> Plan:
     """Make a plan. The same arguments give the same plan.
 
@@ -244,19 +267,19 @@ def plan(
         options: the constraints of the plan.
         locked: a flag for each account, set if the account must not move.
         observer: receives the trace events of the search.
+        groups: for each account the group that an earlier plan has put it with, or -1.
 
     Raises:
         ValueError: the placement does not fit the window, or an option is out of range.
     """
     current = np.ascontiguousarray(current, dtype=np.int32)
     options.check()
-    # ``seen.accounts`` lists the accounts of all transactions. Give each entry its transaction's weight.
-    entry_weights = np.repeat(seen.weight, np.diff(seen.start))
-    transactions_per_account = np.bincount(seen.accounts, entry_weights, seen.vertices)
-    window_coverage = coverage(seen.count, transactions_per_account)
+    sample = _sample_of(seen)
+    window_coverage = coverage(sample.count, sample.uses())
     if not window_coverage.is_enough:
         figures_before = _measure_placement(seen, hypergraph(seen), current, options.k)
         return refused_plan(window_coverage.refusal, figures_before, figures_before)
+    room = options.room(sample, current, np.flatnonzero(() if locked is None else locked), groups)
     held_out_share = held_out_share_of(seen.count)
     training_window, held_out_window = split(seen, 1 - held_out_share, options.seed)
     # Scale up the training part's weights, so that price and limits mean the same as for the whole window.
@@ -265,13 +288,15 @@ def plan(
         # The whole window's hypergraph is built in the background. To limit peak memory, that starts only
         # after the trial search. The callback stores the future in this list.
         graph_futures: list[Future[Hypergraph]] = []
-        training_graph = _scale_net_weights(hypergraph(training_window), training_scale)
-        trial_placement, trial_method = _find_placement(
-            training_graph, current, options, locked,
+        search = _Search(
+            _scale_net_weights(hypergraph(training_window), training_scale),
+            options.busy(_sample_of(training_window), room),
+            options,
             observer and trial_observer(observer, training_scale * training_window.count),
-            after_search=lambda: graph_futures.append(pool.submit(hypergraph, seen)),
-        )  # fmt: skip
-        del training_graph  # free its memory
+        )
+        tried = search.run(after_search=lambda: graph_futures.append(pool.submit(hypergraph, seen)))
+        del search  # free its memory
+        trial_placement = tried.placement
         graph = _scale_net_weights(graph_futures[0].result(), SCALE)
     figures_before = _measure_placement(seen, graph, current, options.k)
     trial = Trial(
@@ -281,19 +306,19 @@ def plan(
         cross_shard_pct(held_out_window, trial_placement),
         _measure_placement(held_out_window, hypergraph(held_out_window), trial_placement, options.k),
     )
-    if refusal := trial.refusal(figures_before, options):
+    if refusal := trial.refusal(figures_before, options, sample):
         return refusal
-    if for_balance := trial.balance_only(options):
+    if not tried.placed.is_grouped and (for_balance := trial.balance_only(options)):
         priced = observer and (lambda event: observer({**event, "price": for_balance.price_in_scale}))
-        rival = plan(seen, current, for_balance, locked=locked, observer=priced)
+        rival = plan(seen, current, for_balance, locked=locked, observer=priced, groups=groups)
         if trial.is_matched_by(rival):
             return rival
-    # The trial used at least half of the window, so its placement is a good start for the final search.
-    # The exception is a result of the *flat* method, which only improves the current placement.
-    start = None if trial_method == FLAT else trial_placement
-    target_placement, method = _find_placement(graph, current, options, locked, observer, start=start)
+    target_placement, method, placed = _Search(graph, options.busy(sample, room), options, observer).run(
+        tried
+    )
     move_rows = _ordered_moves(graph, current, target_placement, options)
-    figures_after = trial.prediction(_measure_placement(seen, graph, target_placement, options.k))
+    on_window = _measure_placement(seen, graph, target_placement, options.k)
+    figures_after = trial.prediction(on_window, placed.forgone_points)
     table = _benefit_table(seen, graph, current, move_rows, options.k)
     planned_moves = _moves_of(move_rows)
     return Plan(
@@ -301,13 +326,16 @@ def plan(
     )
 
 
-def _too_little_gain_reason(pct_before: float, pct_after: float, min_gain_points: float) -> str:
+def _too_little_gain_reason(
+    pct_before: float, pct_after: float, min_gain_points: float, window: Sample | None
+) -> str:
     """The reason for a plan that is refused because its trial saved too little."""
-    cause = (
-        "accounts that trade with each other share a cluster already"
-        if pct_before < SETTLED_PCT
-        else "accounts trade with all others alike, not in groups"
-    )
+    if pct_before < SETTLED_PCT:
+        cause = "accounts that trade with each other share a cluster already"
+    elif window is not None and coverage(window.count, window.uses()).may_hide_groups:
+        cause = f"the window is thin, and {MORE_TRAFFIC}"
+    else:
+        cause = "accounts trade with all others alike, not in groups"
     return (
         f"{NO_STRUCTURE}: {pct_before:.1f} % of the transactions cross clusters now, and with the best plan"
         f" found {pct_after:.1f} % would; a plan must save at least {min_gain_points:.1f} points."
@@ -320,56 +348,143 @@ def trial_observer(observer: Observer, weight: int) -> Observer:
     return lambda event: observer({**event, "trial": True, "weight": weight})
 
 
-def _find_placement(
-    graph: Hypergraph,
-    current: Ids,
-    options: Options,
-    locked: Flags | None,
-    observer: Observer | None,
-    start: Ids | None = None,
-    after_search: Callable[[], None] | None = None,
-) -> tuple[Ids, str]:
-    """Search for a placement that respects ``options``. Returns it and the name of the method that found it.
+class _Found(NamedTuple):
+    placement: Ids
+    method: str
+    placed: Placed
 
-    ``after_search`` is called between the main search and the final refinement. At that point, the search has
-    released its memory and one CPU core.
-    """
-    k, price, max_moves = options.k, options.price_in_scale, options.max_moves
-    limit = limits(graph, k, options.epsilon, options.load_epsilon)
-    result = partition(
-        graph, k, limit, options.seed, current=current, price=price, locked=locked,
-        flat_only=options.flat_only, start=start, effort=QUICK, observer=observer,
-    )  # fmt: skip
-    if after_search is not None:
+
+class _Search:
+    """The search for a placement that respects ``options``. ``graph`` has all accounts."""
+
+    def __init__(self, graph: Hypergraph, busy: Busy, options: Options, observer: Observer | None) -> None:
+        self._whole_graph, self._graph = graph, _among(graph, busy.accounts)
+        self._busy, self._options = busy, options
+        self._observer = observer and _naming_accounts(observer, busy.accounts)
+        self._locked = busy.is_fixed if busy.is_fixed.any() else None
+        self._stay_reward = stay_rewards(self._graph, busy.homes, options.k, options.price_in_scale)
+        self._seeds = seed_state(options.seed)
+        self._method = MULTILEVEL
+
+    def run(self, trial: _Found | None = None, after_search: Callable[[], None] = lambda: None) -> _Found:
+        """``after_search`` is called when the main search has released its memory and one CPU core."""
+        busy = self._busy
+        # The trial used at least half of the window, so its placement is a good start for the final search.
+        # The exception is a result of the *flat* method, which only improves the current placement.
+        start = None if trial is None or trial.method == FLAT else trial.placement[busy.accounts]
+        placed = busy.placed(
+            lambda: self._partitioned(start, after_search),
+            self._refined,
+            flat_only=self._options.flat_only,
+            trusts_groups=trial is not None and trial.placed.is_grouped,
+        )
+        if placed.is_grouped:
+            self._method = MULTILEVEL
+        return _Found(busy.room.made(self._within_budget(placed)), self._method, placed)
+
+    def _limit(self, slack: float) -> Ints:
+        limit = limits(self._graph, self._options.k, None, slack)
+        limit[ACCOUNTS] = self._busy.room.at_most(self._busy.accounts).min()
+        return limit
+
+    def _partitioned(self, start: Ids | None, after_search: Callable[[], None]) -> Ints:
+        options, slack = self._options, self._busy.slack.aimed
+        result = partition(
+            self._graph, options.k, self._limit(slack), options.seed, current=self._busy.homes,
+            price=options.price_in_scale, locked=self._locked, flat_only=options.flat_only, start=start,
+            effort=QUICK, observer=self._observer,
+        )  # fmt: skip
         after_search()
-    stay_reward = stay_rewards(graph, current, k, price)
-    seeds = seed_state(options.seed)
-    part, method = result.part, result.method
-    if method != FLAT:
+        self._method = result.method
         # Only the flat method has applied the price so far. Undo the moves that save less than the price.
-        constraints = make_terms(limit, k, pull=stay_reward, locked=locked)
-        part, _gain, _overload = refine(
-            to_graph_arrays(graph), part, k, constraints, seeds, stall=QUICK.stall
-        )
-    if max_moves is None or int((part != current).sum()) <= max_moves:
-        return part, method
-    # There are too many moves. Refine twice with ``max_moves`` as a constraint, and use the better result.
-    # One run starts after the best ``max_moves`` moves, and the other starts from the current placement.
-    constraints_with_budget = make_terms(
-        limit, k, pull=stay_reward, home=current, budget=max_moves, locked=locked
+        part = result.part if result.method == FLAT else self._fm(result.part, slack, self._stay_reward)
+        return part.astype(np.int64)
+
+    def _refined(self, part: Ints, slack: float, tolls: Floats | None) -> Ints:
+        k, price, pull = self._options.k, self._options.price_in_scale, self._stay_reward
+        if tolls is not None:
+            return self._fm(part, slack, pull - (price * tolls).astype(np.int64)).astype(np.int64)
+        refined = self._fm(part, slack, pull, observer=self._observer)
+        result = evaluate_partition(self._graph, refined, k, self._limit(slack), self._busy.homes, MULTILEVEL)
+        report_quality(self._observer, self._graph, result, k)
+        return refined.astype(np.int64)
+
+    def _fm(
+        self,
+        part: Ids | Ints,
+        slack: float,
+        pull: Ints,
+        budget: int | None = None,
+        observer: Observer | None = None,
+    ) -> Ids:
+        k, homes = self._options.k, self._busy.homes
+        terms = make_terms(self._limit(slack), k, pull=pull, home=homes, budget=budget, locked=self._locked)
+        label = {"method": MULTILEVEL, "level": 0, "price": self._options.price_in_scale}
+        return refine(
+            to_graph_arrays(self._graph), part.astype(np.int32), k, terms, self._seeds, stall=QUICK.stall,
+            observer=observer, label=label,
+        )[0]  # fmt: skip
+
+    def _within_budget(self, placed: Placed) -> Ids:
+        """With too many moves, refine twice with the budget as a constraint, and use the better result.
+
+        One run starts after the best moves, and the other starts from the current placement.
+        """
+        busy, options = self._busy, self._options
+        target = busy.target(placed.part)
+        if options.max_moves is None or busy.room.moves(target) <= options.max_moves:
+            return target
+        partly_moved = self._partly_moved(target)[busy.accounts]
+        budget, limit = int(np.count_nonzero(partly_moved != busy.homes)), self._limit(placed.slack)
+        results = []
+        for start, method in ((partly_moved, self._method), (busy.homes, FLAT)):
+            part = self._fm(start, placed.slack, self._stay_reward, budget)
+            results.append(evaluate_partition(self._graph, part, options.k, limit, busy.homes, method))
+        best = min(results, key=lambda candidate: result_sort_key(candidate, options.price_in_scale))
+        self._method = best.method
+        return self._partly_moved(busy.target(best.part))  # its moves may displace more idle accounts
+
+    def _partly_moved(self, target: Ids) -> Ids:
+        room = self._busy.room
+        order = _ordered_moves(self._whole_graph, room.current, room.made(target), self._options)[:, 0]
+        moving = room.affordable(order[room.is_busy[order]], target)
+        placement = room.current.copy()
+        placement[moving] = target[moving]
+        return placement
+
+
+def _sample_of(seen: Window) -> Sample:
+    sample = Sample(seen.vertices, seen.start, seen.accounts, seen.reads)
+    if sample.count == seen.count:
+        return sample
+    return sample.reordered(np.repeat(np.arange(sample.count), seen.weight))
+
+
+def _among(graph: Hypergraph, accounts: Ints) -> Hypergraph:
+    """The hypergraph in which vertex i is ``accounts[i]``. No other account may be in a net."""
+    if len(accounts) == graph.vertices:
+        return graph
+    index = np.zeros(graph.vertices, dtype=np.int32)
+    index[accounts] = np.arange(len(accounts))
+    return replace(
+        graph,
+        pins=index[graph.pins],
+        vertex_weight=graph.vertex_weight[accounts],
+        vertex_start=graph.vertex_start[np.r_[accounts, graph.vertices]],
     )
-    moves = _ordered_moves(graph, current, part, options)[:max_moves]
-    partly_moved = current.copy()
-    accounts, targets = moves[:, 0], moves[:, 2]
-    partly_moved[accounts] = targets
-    results = []
-    for initial_part, initial_method in ((partly_moved, method), (current, FLAT)):
-        refined_part, _gain, _overload = refine(
-            to_graph_arrays(graph), initial_part, k, constraints_with_budget, seeds, stall=QUICK.stall
-        )
-        results.append(evaluate_partition(graph, refined_part, k, limit, current, initial_method))
-    best = min(results, key=lambda candidate: result_sort_key(candidate, price))
-    return best.part, best.method
+
+
+def _naming_accounts(observer: Observer, accounts: Ints) -> Observer:
+    """Pass on the events of a search among ``accounts``, with these as the vertices of the finest level."""
+    account_of = accounts.tolist()
+
+    def observe(event: dict[str, Any]) -> None:
+        if event["k"] == "hg.moves" and not event.get("level"):
+            for move in event["moves"]:
+                move[0] = account_of[move[0]]
+        observer(event)
+
+    return observe
 
 
 def _ordered_moves(graph: Hypergraph, current: Ids, target: Ids, options: Options) -> Ints:

@@ -69,9 +69,9 @@ class SearchLog:
         return {name: value for name, value in event.items() if name not in ("weight", "cut", "price")}
 
     def _gain(self, event: dict[str, Any]) -> int:
-        """By how much the moves lower the cut. The flat method has taken their price off their gains."""
+        """By how much the moves lower the cut. A refinement with a price has taken it off their gains."""
         vertex, source, target, gain = np.array(event["moves"], dtype=np.int64).reshape(-1, 4).T
-        if event["method"] != "flat":
+        if event["method"] != "flat" and "price" not in event:
             return int(gain.sum())
         home, price = self._current[vertex], event.get("price", self._price)
         return int(gain.sum() + price * ((source == home).sum() - (target == home).sum()))
@@ -102,15 +102,15 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
     traffic = window(sample.vertices, sample.start, sample.accounts, reads=sample.reads)
     options = Options(
         k=request.k,
-        epsilon=request.epsilon,
-        load_epsilon=request.load_epsilon,
+        epsilon=request.account_limit,
+        load_epsilon=request.load_limit,
         price=request.price,
         max_moves=request.max_moves,
         flat_only=request.flat_only,
         seed=request.seed,
     )
     moves_tried = 0
-    vertices = np.count_nonzero(sample.uses() + sample.reads) if request.quick else request.vertices
+    vertices = np.count_nonzero(sample.uses() + sample.reads)
     search = SearchLog(int(vertices), sample.count, current, options.price_in_scale)
 
     def forward_event(event: dict[str, Any]) -> None:
@@ -125,12 +125,13 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
     if request.given:
         new_plan = quick.adopt(sample, current, np.frombuffer(request.given, "<i4"), request.k)
     elif request.quick:
-        new_plan = quick.plan(
-            sample, current, options, np.array(request.locked, dtype=np.int64), forward_event
-        )
+        staying = np.array(request.locked, dtype=np.int64)
+        new_plan = quick.plan(sample, current, options, staying, forward_event, request.earlier_groups)
     else:
         locked = np.isin(np.arange(request.vertices), request.locked) if request.locked else None
-        new_plan = plan(traffic, current, options, locked=locked, observer=forward_event)
+        new_plan = plan(
+            traffic, current, options, locked=locked, observer=forward_event, groups=request.earlier_groups
+        )
     return {
         **document(request, new_plan),
         "moves_told": min(moves_tried, MOVES_SENT_MAX),  # the moves sent as events

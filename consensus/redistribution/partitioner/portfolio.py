@@ -39,6 +39,7 @@ from consensus.redistribution.partitioner.parallel import Parallel
 from consensus.redistribution.partitioner.refine import PATIENT, Observer, Stall, refine
 
 FLAT: Final = "flat"
+MULTILEVEL: Final = "multilevel"
 WORK: Final = 1_200_000
 """The budget for V-cycles and repeated runs, so that large hypergraphs get fewer of them.
 
@@ -228,7 +229,7 @@ def _multilevel_search(
         best = record(start, "v-cycle")
     repeats, cycles = rounds(graph, effort, again=start is not None)
     for _repeat in range(repeats):
-        label = {"method": "multilevel"}
+        label = {"method": MULTILEVEL}
         part = multilevel(
             graph,
             k,
@@ -240,7 +241,7 @@ def _multilevel_search(
             observer=observer,
             label=label,
         )
-        result = record(part, "multilevel")
+        result = record(part, MULTILEVEL)
         if best is None or result_sort_key(result, price=0) < result_sort_key(best, price=0):
             best = result
     assert best is not None

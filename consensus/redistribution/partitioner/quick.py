@@ -2,7 +2,7 @@
 
 Compiling the partitioner takes half a minute, and this module plans until it is done. It holds out traffic
 and refuses as :mod:`.planner` does. It searches a graph, in which a transaction ties its first account to
-each of the others, and it moves no idle account.
+each of the others.
 """
 
 from __future__ import annotations
@@ -13,9 +13,11 @@ from typing import Any, Final
 import numpy as np
 
 from consensus.redistribution.partitioner import planner
-from consensus.redistribution.partitioner.groups import Ties, coarsen, find_groups, labels_of, ties_of
+from consensus.redistribution.partitioner.busy import Busy, Placed
+from consensus.redistribution.partitioner.groups import Ties, coarsen, find_groups, labels_of
 from consensus.redistribution.partitioner.labels import assignment
 from consensus.redistribution.partitioner.move_list import explained, group_by_group, km1
+from consensus.redistribution.partitioner.packing import Floats
 from consensus.redistribution.partitioner.planner import SCALE, Figures, Options, Plan
 from consensus.redistribution.partitioner.refine import Observer
 from consensus.redistribution.partitioner.request import SETTLED_PCT, coverage
@@ -128,50 +130,62 @@ class Refinement:
 
 
 class _Search:
-    """The search for a placement of the accounts that ``sample`` uses."""
+    """The search for a placement of the ``busy`` accounts."""
 
-    def __init__(
-        self, sample: Sample, current: Ids, options: Options, locked: Ints, observer: Observer
-    ) -> None:
-        k, load = options.k, sample.uses() + sample.reads
-        self._current, self._options, self._locked, self._observer = current, options, locked, observer
-        self._active = active = np.flatnonzero(load)
-        self._graph = ties_of(sample, active)
-        self._weight = np.column_stack((np.ones_like(active), load[active]))
-        self._pull = np.zeros((len(active), k), dtype=np.int64)
-        price = np.where(np.isin(active, locked), LOCKED_PULL, options.price_in_scale)
-        self._pull[np.arange(len(active)), current[active]] = price
-        sizes = np.bincount(current, minlength=k)
-        accounts_max = max(int((1 + options.epsilon) * len(current) / k), sizes.max())
-        load_max = load.sum() if options.load_epsilon is None else (1 + options.load_epsilon) * load.sum() / k
-        idle = sizes - np.bincount(current[active], minlength=k)
-        self._room = np.column_stack((accounts_max - idle, np.full(k, max(int(load_max) + 1, load.max()))))
-        self.groups = np.arange(len(current))
+    def __init__(self, busy: Busy, options: Options, observer: Observer) -> None:
+        self._busy, self._options, self._observer = busy, options, observer
+        self._weight = np.column_stack((np.ones_like(busy.accounts), busy.load.astype(np.int64)))
+        self._homes = np.eye(options.k, dtype=np.int64)[busy.homes]
+        self._pull = self._homes * np.where(busy.is_fixed, LOCKED_PULL, options.price_in_scale)[:, None]
+        self._levels: list[tuple[Ints, Ties]] = []
 
-    def best(self, earlier: Ids | None = None) -> Ids:
+    def run(self, earlier: Ids | None = None, *, trusts_groups: bool = False) -> tuple[Ints, Ids, Placed]:
+        """The accounts that move, in order and within the budget, and the placement afterwards."""
+        busy, room = self._busy, self._busy.room
+        placed = busy.placed(
+            lambda: self._best(earlier),
+            self._improved,
+            flat_only=self._options.flat_only,
+            trusts_groups=trusts_groups,
+        )
+        groups, target = np.arange(len(room.current)), busy.target(placed.part)
+        shown = busy.groups if placed.is_grouped else None
+        groups[busy.accounts] = labels_of(len(placed.part), self._levels) if shown is None else shown
+        order = room.affordable(group_by_group(busy.window, room.current, target, groups), target)
+        placement = room.current.copy()
+        placement[order] = target[order]
+        placement = room.made(placement)
+        return room.interleaved(order, placement), placement, placed
+
+    def _best(self, earlier: Ids | None) -> Ints:
         """The best of: groups placed from scratch, ``earlier`` refined, and the current placement refined."""
-        levels = [] if self._options.flat_only else coarsen(self._graph, self._rng())
-        self.groups[self._active] = self._active[labels_of(len(self._active), levels)]
-        results = [self._refined(levels, None, METHOD)]
+        busy, slack = self._busy, self._busy.slack.aimed
+        if not self._options.flat_only:
+            self._levels = coarsen(busy.ties, np.random.default_rng(self._options.seed))
+        results = [self._refined(self._levels, None, METHOD, slack)]
         if earlier is not None:
-            results.append(self._refined([], earlier, "flat"))
-        elif levels and results[0][1] > SCALE * SETTLED_PCT / 100 * self._graph.weights.sum():
+            results.append(self._refined([], earlier[busy.accounts], "flat", slack))
+        elif self._levels and results[0][1] > SCALE * SETTLED_PCT / 100 * busy.ties.weights.sum():
             # The groups explain little. Traffic with hubs does better from where it is.
-            results.append(self._refined([], self._current, "flat"))
-        placement = self._current.copy()
-        placement[self._active] = min(results, key=lambda result: result[:2])[2]
-        placement[self._locked] = self._current[self._locked]
-        return placement
+            results.append(self._refined([], busy.homes, "flat", slack))
+        return min(results, key=lambda result: result[:2])[2]
 
-    def _rng(self) -> np.random.Generator:
-        return np.random.default_rng(self._options.seed)
+    def _improved(self, part: Ints, slack: float, tolls: Floats | None) -> Ints:
+        return self._refined([], part, METHOD, slack, 0 if tolls is None else tolls.astype(np.int64))[2]
 
     def _refined(
-        self, levels: list[tuple[Ints, Ties]], start: Ids | None, method: str
+        self,
+        levels: list[tuple[Ints, Ties]],
+        start: Ids | Ints | None,
+        method: str,
+        slack: float,
+        tolls: Ints | int = 0,
     ) -> tuple[float, int, Ints]:
         """Refine from the coarsest level down. Returns the overload, the cost and the partition."""
-        graphs, weights, pulls = [self._graph], [self._weight], [self._pull]
-        homes = [np.eye(self._options.k, dtype=np.int64)[self._current[self._active]]]
+        busy, price = self._busy, self._options.price_in_scale
+        room = np.ceil(busy.limits(slack)).astype(np.int64)
+        graphs, weights, homes = [busy.ties], [self._weight], [self._homes]
+        pulls = [self._pull - price * tolls]
         for level, (onto, graph) in enumerate(levels, 1):
             graphs.append(graph)
             for tables in (weights, pulls, homes):
@@ -179,9 +193,9 @@ class _Search:
                 np.add.at(tables[-1], onto, tables[-2])
             self._tell("hg.level", method, level=level, vertices=graph.vertices, nets=len(graph.tails) // 2)
         # A group starts in the block that has most of its accounts.
-        part = homes[-1].argmax(axis=1) if start is None else start[self._active].astype(np.int64)
+        part = homes[-1].argmax(axis=1) if start is None else start.astype(np.int64)
         for level in range(len(levels), -1, -1):
-            fm = Refinement(graphs[level], weights[level], pulls[level], self._room, part)
+            fm = Refinement(graphs[level], weights[level], pulls[level], room, part)
             for number in range(0 if fm.overload() else 1, PASSES_MAX + 1):
                 moves = fm.run_pass(rebalances=number == 0)
                 cut = SCALE * graphs[level].cut(np.array(fm.part))
@@ -189,18 +203,24 @@ class _Search:
                 if number and not moves:
                     break
             part = np.array(fm.part)[levels[level - 1][0]] if level else np.array(fm.part)
-        moved = int((part != self._current[self._active]).sum())
+        part = np.where(busy.is_fixed, busy.homes, part)
+        moved = int((part != busy.homes).sum())
         sizes = np.bincount(part, minlength=self._options.k)
         imbalance = round(float(sizes.max() / sizes.mean() - 1), 6)
         self._tell("hg.quality", method, km1=cut, imbalance=imbalance, moved=moved, final=False)
-        return fm.overload(), cut + self._options.price_in_scale * moved, part
+        return fm.overload(), cut + price * moved, part
 
     def _tell(self, kind: str, method: str, **fields: Any) -> None:
         self._observer({"k": kind, "method": method, **fields})
 
 
 def plan(
-    sample: Sample, current: Ids, options: Options, locked: Ints, observer: Observer = lambda event: None
+    sample: Sample,
+    current: Ids,
+    options: Options,
+    locked: Ints,
+    observer: Observer = lambda event: None,
+    groups: Ids | None = None,
 ) -> Plan:
     """Like :func:`.planner.plan`; ``locked`` lists the accounts that must not move."""
     options.check()
@@ -209,20 +229,12 @@ def plan(
     window_coverage = coverage(sample.count, sample.uses())
     if not window_coverage.is_enough:
         return planner.refused_plan(window_coverage.refusal, before, before)
-
-    def moves_of(search: _Search, window: Sample, target: Ids) -> tuple[Ints, Ids]:
-        """The accounts that move, in order and within the budget, and the placement afterwards."""
-        order = group_by_group(window, current, target, search.groups)[: options.max_moves]
-        placement = current.copy()
-        placement[order] = target[order]
-        return order, placement
-
+    room = options.room(sample, current, locked, groups)
     held_out_share = planner.held_out_share_of(sample.count)
     is_held_out = np.arange(sample.count) >= int((1 - held_out_share) * sample.count)
     training, held_out = sample.select(~is_held_out), sample.select(is_held_out)
     trial_observer = planner.trial_observer(observer, SCALE * training.count)
-    search = _Search(training, current, options, locked, trial_observer)
-    _, trial_placement = moves_of(search, training, search.best())
+    _, trial_placement, tried = _Search(options.busy(training, room), options, trial_observer).run()
     trial = planner.Trial(
         held_out_share,
         training.cross_shard_pct(trial_placement),
@@ -230,15 +242,15 @@ def plan(
         held_out.cross_shard_pct(trial_placement),
         Figures(**held_out.figures(trial_placement, k)),
     )
-    if refusal := trial.refusal(before, options):
+    if refusal := trial.refusal(before, options, sample):
         return refusal
-    if for_balance := trial.balance_only(options):
-        rival = plan(sample, current, for_balance, locked, observer)
+    if not tried.is_grouped and (for_balance := trial.balance_only(options)):
+        rival = plan(sample, current, for_balance, locked, observer, groups)
         if trial.is_matched_by(rival):
             return rival
-    search = _Search(sample, current, options, locked, observer)
-    order, target = moves_of(search, sample, search.best(earlier=trial_placement))
-    predicted = trial.prediction(Figures(**sample.figures(target, k)))
+    search = _Search(options.busy(sample, room), options, observer)
+    order, target, placed = search.run(trial_placement, trusts_groups=tried.is_grouped)
+    predicted = trial.prediction(Figures(**sample.figures(target, k)), placed.forgone_points)
     return plan_of(sample, current, target, order, k, predicted, METHOD)
 
 

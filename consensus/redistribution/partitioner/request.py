@@ -22,6 +22,16 @@ PRICE: Final = 0.5
 TOO_THIN: Final = "window too thin"
 NO_STRUCTURE: Final = "no structure"
 """The reason for a refused plan begins with one of these two prefixes, followed by a colon."""
+MORE_TRAFFIC: Final = "more traffic may show groups"
+TRANSFERS_PER_ACCOUNT_THIN: Final = 5.0
+"""With fewer transactions for each account, a window can hide groups that trade much with outsiders."""
+
+
+class DefaultLimit(float):
+    """A limit that nobody has asked for. It is more lenient: see :mod:`.idle` and :mod:`.load_slack`."""
+
+
+DEFAULT_LIMIT: Final = DefaultLimit(0.03)
 
 
 class Coverage(NamedTuple):
@@ -44,6 +54,10 @@ class Coverage(NamedTuple):
         return self.active > self.unseen and self.transactions >= TRANSFERS_PER_ACCOUNT_MIN * self.active
 
     @property
+    def may_hide_groups(self) -> bool:
+        return not self.is_enough or self.transactions < TRANSFERS_PER_ACCOUNT_THIN * self.active
+
+    @property
     def refusal(self) -> str:
         """The reason for refusing a plan: the fixed prefix :data:`TOO_THIN`, then an explanation."""
         if not self.active:
@@ -51,6 +65,7 @@ class Coverage(NamedTuple):
         return (
             f"{TOO_THIN}: {self.transactions} transactions over {self.active} accounts do not show who trades"
             f" with whom; it takes {TRANSFERS_PER_ACCOUNT_MIN:g} for each account, about {self.needed} in all"
+            f"; {MORE_TRAFFIC}"
         )
 
 
@@ -101,6 +116,22 @@ class Request(msgspec.Struct):
     """If not 0, plan by periods of so many transactions."""
     misses: list[float] = []
     """By how many points earlier predictions were off."""
+    groups: bytes = b""
+    """The group that an earlier plan has put each vertex with, or -1, encoded like ``current``."""
+    is_epsilon_default: bool = False
+    is_load_epsilon_default: bool = False
+
+    @property
+    def account_limit(self) -> float:
+        return DEFAULT_LIMIT if self.is_epsilon_default else self.epsilon
+
+    @property
+    def load_limit(self) -> float | None:
+        return DEFAULT_LIMIT if self.is_load_epsilon_default else self.load_epsilon
+
+    @property
+    def earlier_groups(self) -> Ids | None:
+        return np.frombuffer(self.groups, "<i4") if self.groups else None
 
 
 def request_of(sample: Sample, current: Ids, k: int, **options: Any) -> Request:
@@ -112,6 +143,8 @@ def request_of(sample: Sample, current: Ids, k: int, **options: Any) -> Request:
         sample.reads.astype("<i8").tobytes(),
         current.astype("<i4").tobytes(),
         k,
+        is_epsilon_default="epsilon" not in options,
+        is_load_epsilon_default="load_epsilon" not in options,
         **options,
     )
 

@@ -69,6 +69,13 @@ class Sample:
         accounts = np.array([account - 1 for row in rows for account in row], dtype=np.int32)
         return cls(vertices, start, accounts, np.zeros(vertices, dtype=np.int64))
 
+    @classmethod
+    def joined(cls, samples: Sequence[Sample]) -> Sample:
+        """The traffic of one or more ``samples``, one after the other."""
+        start = np.concatenate([[0], *(np.diff(sample.start) for sample in samples)]).cumsum()
+        accounts = np.concatenate([sample.accounts for sample in samples])
+        return cls(samples[0].vertices, start, accounts, np.sum([sample.reads for sample in samples], axis=0))
+
     @property
     def count(self) -> int:
         """The number of transactions."""

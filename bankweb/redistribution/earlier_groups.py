@@ -1,0 +1,32 @@
+"""The groups that earlier plans have brought together. A later plan keeps them whole while they are idle."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+import numpy as np
+
+from bankweb.redistribution import records
+from consensus.redistribution.partitioner.groups import newer_groups
+from consensus.redistribution.partitioner.traffic import Ids
+
+PLANS_MAX: Final = 10
+"""One plan is not enough, since it knows only the accounts that traded in its window."""
+
+
+async def earlier_groups(incarnation: int | None, accounts: int) -> Ids:
+    """The group of each account in the newest plan that had one for it, or -1."""
+    return await asyncio.to_thread(
+        _merged, await records.newest_planner_pictures(incarnation, PLANS_MAX), accounts
+    )
+
+
+def _merged(pictures: list[bytes | None], accounts: int) -> Ids:
+    merged = np.full(accounts, -1, dtype=np.int32)
+    for picture in map(records.unpacked, reversed(pictures)):
+        if picture and picture["accounts"] == accounts:
+            groups = np.full(accounts, -1, dtype=np.int32)
+            groups[np.array(picture["dots"]) - 1] = picture["groups"]
+            merged = newer_groups(groups, merged)
+    return merged

@@ -1,0 +1,187 @@
+"""What all three planners do around their search among the busy accounts.
+
+A search fits the accidents of its window. It tears a group to even out loads that differ by chance, and moves
+a group away from most of its members for a few chance ties with other groups. So its result has a rival: the
+groups that the map shows, each whole and where most of it is. The search wins if it is better beyond chance.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final, NamedTuple
+
+import numpy as np
+import numpy.typing as npt
+
+from consensus.redistribution.partitioner.groups import Ties, find_groups, joined_pieces, ties_of
+from consensus.redistribution.partitioner.idle import Mask, Room
+from consensus.redistribution.partitioner.load_slack import LoadSlack
+from consensus.redistribution.partitioner.packing import Floats, Packing, sums
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
+
+GROUPED_MAX: Final = 50_000
+"""With more busy accounts, finding their groups would take about as long as the search."""
+CHANCE_GAIN: Final = 0.5
+"""In a random graph, a search saves about this many times the root of a vertex's ties, for each vertex."""
+LOAD_ERROR_MAX: Final = 0.2
+"""The most that chance is taken to change the load of a group, as a fraction."""
+
+Refine = Callable[[Ints, float, Floats | None], Ints]
+"""A planner's own refinement of a partition, under a slack of the load.
+
+The last argument, if given, says for each block how many more moves an account in it costs.
+"""
+
+
+class Placed(NamedTuple):
+    """A partition of the busy accounts, and the slack of the load that it got.
+
+    Attributes:
+        is_grouped: whether the rival has won.
+        forgone_points: how much lower the window's share across was with the result that it has beaten.
+    """
+
+    part: Ints
+    slack: float
+    is_grouped: bool
+    forgone_points: float = 0.0
+
+
+@dataclass(frozen=True)
+class Busy:
+    """The accounts of a search. Vertex i is the account ``accounts[i]``.
+
+    Attributes:
+        is_fixed: the vertices that must stay.
+        price: of a move, in transactions across blocks.
+        expected: the ties and loads to plan for, if they are not those of ``window``.
+    """
+
+    window: Sample
+    room: Room
+    accounts: Ints
+    is_fixed: Mask
+    slack: LoadSlack
+    price: float
+    expected: tuple[Ties, Floats] | None = None
+
+    @classmethod
+    def of(cls, window: Sample, room: Room, slack: LoadSlack, price: float) -> Busy:
+        """Locked accounts take part even if they are idle, since they take room."""
+        is_searched = room.is_busy | room.is_locked
+        if is_searched.sum() < room.k:  # a partitioner needs a vertex for each block
+            is_searched[: room.k] = True
+        accounts = np.flatnonzero(is_searched)
+        return cls(window, room, accounts, (room.is_locked | ~room.is_busy)[accounts], slack, price)
+
+    @cached_property
+    def homes(self) -> Ids:
+        return self.room.current[self.accounts]
+
+    @cached_property
+    def ties(self) -> Ties:
+        return self.expected[0] if self.expected else ties_of(self.window, self.accounts)
+
+    @cached_property
+    def load(self) -> Floats:
+        accesses = (self.window.uses() + self.window.reads)[self.accounts]
+        return self.expected[1] if self.expected else accesses.astype(np.float64)
+
+    @cached_property
+    def groups(self) -> Ints | None:
+        """The group of each vertex, in which it may be alone. None if the window shows no groups."""
+        if len(self.accounts) > GROUPED_MAX or (groups := find_groups(self.window)[self.accounts]).max() < 0:
+            return None
+        labels = np.unique(np.where(groups < 0, -1 - np.arange(len(groups)), groups), return_inverse=True)[1]
+        return joined_pieces(ties_of(self.window, self.accounts) if self.expected else self.ties, labels)
+
+    def target(self, part: Ints | Ids) -> Ids:
+        """The placement of all accounts, before the idle ones make room."""
+        target = self.room.current.copy()
+        target[self.accounts] = part
+        return target
+
+    def placed(
+        self,
+        search: Callable[[], Ints],
+        refine: Refine,
+        *,
+        flat_only: bool = False,
+        trusts_groups: bool = False,
+    ) -> Placed:
+        """The result of ``search``, or its rival.
+
+        Args:
+            flat_only: there is no rival.
+            trusts_groups: the rival has won the trial, so there is no search if the window shows groups.
+        """
+        if flat_only or self.groups is None:
+            return self._priced(Placed(search(), self.slack.aimed, is_grouped=False), refine)
+        found = None if trusts_groups else search()
+        placed = self._grouped(self.groups, refine)
+        if found is not None and self._is_better(found, placed.part, self.groups):
+            placed = Placed(found, self.slack.aimed, is_grouped=False)
+        elif found is not None:
+            shares = [self.window.cross_shard_pct(self.target(part)) for part in (placed.part, found)]
+            placed = placed._replace(forgone_points=max(shares[0] - shares[1], 0.0))
+        return self._priced(placed, refine)
+
+    def _priced(self, placed: Placed, refine: Refine) -> Placed:
+        """Take back the moves that do not also earn the price of the idle account that they displace."""
+        is_full = self.room.displaced(self.target(placed.part)) > 0
+        if not is_full.any():
+            return placed
+        part = refine(placed.part, placed.slack, is_full.astype(np.float64))
+        return placed._replace(part=part) if self._moves(part) < self._moves(placed.part) else placed
+
+    def _grouped(self, groups: Ints, refine: Refine) -> Placed:
+        k, count = self.room.k, int(groups.max()) + 1
+        # A fixed account that is left behind by its group loses its ties.
+        lost = self._transactions(np.bincount(self.ties.tails, self.ties.weights, len(groups)))
+        staying = np.where(self.is_fixed, lost / max(self.price, 0.1), 1)
+        weight = np.column_stack((np.ones(len(groups)), self.load))
+        fixed = sums(self.homes, weight * self.is_fixed[:, None], k)
+        packing = Packing(
+            sums(groups, weight * ~self.is_fixed[:, None], count),
+            np.bincount(groups * k + self.homes, staying, count * k).reshape(count, k).astype(np.float64),
+            self.limits(self.slack.aimed) - fixed,
+            self.room.beside_idle(self.accounts) - fixed[:, 0].astype(np.int64),
+        )
+        part = np.where(self.is_fixed, self.homes, packing.solved()[groups])
+        # One access more than the groups need, lest rounding tear one.
+        needed = (np.bincount(part, self.load).max() + 1) * k / self.load.sum() - 1
+        slack = float(np.clip(needed, *self.slack))
+        return Placed(refine(part, slack, None), slack, is_grouped=True)
+
+    def _is_better(self, found: Ints, grouped: Ints, groups: Ints) -> bool:
+        if self._excess(found) != self._excess(grouped):
+            return self._excess(found) < self._excess(grouped)
+        saved = self._transactions(self.ties.cut(grouped) - self.ties.cut(found))
+        # To relieve a block, a search saves moves by taking the groups that were busiest by chance.
+        load_error = min(np.sqrt((groups.max() + 1) / self.window.count), LOAD_ERROR_MAX)
+        more_moves = self._moves(found) - (1 - load_error) * self._moves(grouped)
+        tails, heads, weights, _ = self.ties
+        outward = self._transactions(np.bincount(groups[tails], weights * (groups[tails] != groups[heads])))
+        by_chance = CHANCE_GAIN * np.sqrt(outward).sum() if more_moves >= 0 else 0.0
+        return bool(saved - by_chance > self.price * more_moves)
+
+    def _transactions(self, weight: npt.ArrayLike) -> Floats:
+        """A weight of ties in transactions of the window."""
+        pairs = len(self.window.accounts) - self.window.count
+        return np.asarray(weight) * (2 * pairs / max(int(self.ties.weights.sum()), 1))
+
+    def _moves(self, part: Ints) -> int:
+        return self.room.moves(self.target(part))
+
+    def limits(self, slack: float) -> Floats:
+        """Shape (k, 2): the accounts and the load that the vertices may bring to each block."""
+        load_max = max((1 + slack) * self.load.sum() / self.room.k, self.load.max())
+        return np.column_stack((self.room.at_most(self.accounts), np.full(self.room.k, load_max)))
+
+    def _excess(self, part: Ints) -> tuple[float, ...]:
+        """The accounts, and the load, beyond what is tolerated."""
+        used = sums(part, np.column_stack((np.ones(len(part)), self.load)), self.room.k)
+        excess = np.maximum(used - np.ceil(self.limits(self.slack.tolerated)), 0)
+        return tuple(excess.sum(axis=0).round().tolist())

@@ -1,0 +1,116 @@
+"""The limit on accounts, and the idle accounts that make room under it. All three planners use it.
+
+An account is *idle* if the window has neither a transaction nor a read of it. A planner searches among the
+other accounts only, as if the idle ones took no room. Those then leave the blocks that have become too full.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+import numpy.typing as npt
+
+from consensus.redistribution.partitioner.request import DEFAULT_LIMIT, DefaultLimit, coverage
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
+
+Mask = npt.NDArray[np.bool_]
+
+
+class Room:
+    """The room for accounts in each block. A ``target`` is a placement in which no idle account has moved.
+
+    Args:
+        window: it tells which accounts are idle. None of them moves if it is too thin to tell.
+        epsilon: the fraction by which a block may exceed the mean. Under the default, a block that is above
+            the limit already need not shrink.
+        locked: the accounts that must not move.
+        groups: for each account the group that an earlier plan has put it with, or -1.
+    """
+
+    def __init__(
+        self,
+        window: Sample,
+        current: Ids,
+        k: int,
+        epsilon: float = DEFAULT_LIMIT,
+        *,
+        max_moves: int | None = None,
+        locked: npt.ArrayLike = (),
+        groups: Ids | None = None,
+    ) -> None:
+        self.current, self.k, self._max_moves, self._groups = current, k, max_moves, groups
+        uses, sizes = window.uses(), self._sizes(current)
+        self.is_busy: Mask = uses + window.reads > 0
+        self.is_locked: Mask = np.zeros(len(current), dtype=np.bool_)
+        self.is_locked[np.asarray(locked, dtype=np.int64)] = True
+        can_tell = coverage(window.count, uses).is_enough
+        self._may_yield = ~self.is_busy & ~self.is_locked & (current >= 0) & can_tell
+        self._yielding = self._sizes(current[self._may_yield])
+        total = int(sizes.sum())
+        self._limit = max(int((1 + epsilon) * total / k), -(-total // k))
+        is_affordable = max_moves is None or np.maximum(sizes - self._limit, 0).sum() <= max_moves
+        must_shrink = not isinstance(epsilon, DefaultLimit) and can_tell and is_affordable
+        self._size_max: Ints = np.full(k, self._limit) if must_shrink else np.maximum(sizes, self._limit)
+
+    def _sizes(self, blocks: Ids | Ints) -> Ints:
+        return np.bincount(blocks[blocks >= 0], minlength=self.k)
+
+    def beside_idle(self, accounts: Ints) -> Ints:
+        """How many of ``accounts`` each block can hold if all other accounts stay."""
+        return self._size_max - self._sizes(self.current) + self._sizes(self.current[accounts])
+
+    def at_most(self, accounts: Ints) -> Ints:
+        """How many of ``accounts`` each block can hold if the idle accounts make room."""
+        room: Ints = np.clip(self.beside_idle(accounts) + self._yielding, 0, self._limit)
+        return room
+
+    def displaced(self, target: Ids) -> Ints:
+        """How many idle accounts must leave each block."""
+        return self._displaced_at(self._sizes(target))
+
+    def _displaced_at(self, sizes: Ints) -> Ints:
+        displaced: Ints = np.clip(sizes - self._size_max, 0, self._yielding)
+        return displaced
+
+    def moves(self, target: Ids) -> int:
+        """The number of all moves that ``target`` takes."""
+        return int(np.count_nonzero(target != self.current) + self.displaced(target).sum())
+
+    def affordable(self, order: Ints, target: Ids) -> Ints:
+        """The first accounts of ``order``: as many as ``max_moves`` allows, with those that they displace."""
+        if self._max_moves is None or self.moves(target) <= self._max_moves:
+            return order
+        order, block = order[: self._max_moves], np.eye(self.k, dtype=np.int64)
+        sizes = self._sizes(self.current) + (block[target[order]] - block[self.current[order]]).cumsum(axis=0)
+        counts = np.arange(1, len(order) + 1)
+        is_affordable = counts + self._displaced_at(sizes).sum(axis=1) <= self._max_moves
+        return order[: counts[is_affordable].max(initial=0)]
+
+    def made(self, target: Ids) -> Ids:
+        """``target``, after the displaced accounts have gone to the blocks with the most room."""
+        leaving = self._in_turn(np.flatnonzero(self._may_yield))
+        displaced, homes = self.displaced(target), self.current[leaving]
+        leaving = np.concatenate([leaving[homes == block][:count] for block, count in enumerate(displaced)])
+        free = np.maximum(self._size_max - self._sizes(target), 0)
+        emptiest_first = np.argsort(-free, kind="stable")
+        placement = target.copy()
+        placement[leaving] = np.repeat(emptiest_first, free[emptiest_first])[: len(leaving)]
+        return placement
+
+    def _in_turn(self, idle: Ints) -> Ints:
+        """Those without a group first, and then group after group.
+
+        The highest numbers go first, since users fill a bank from the lowest.
+        """
+        idle = idle[::-1]
+        return idle if self._groups is None else idle[np.argsort(self._groups[idle], kind="stable")]
+
+    def interleaved(self, order: Ints, placement: Ids) -> Ints:
+        """All accounts that move: the busy ones in their ``order``, and the idle ones spread between them.
+
+        A block thus loses its idle accounts at the pace at which the busy ones arrive.
+        """
+        idle = self._in_turn(np.flatnonzero((placement != self.current) & ~self.is_busy))
+        route = self.current[idle].astype(np.int64) * self.k + placement[idle]
+        runs = [idle[route == one] for one in np.unique(route)] + [order[self.is_busy[order]]]
+        progress = np.concatenate([np.arange(len(run)) / max(len(run), 1) for run in runs])
+        return np.concatenate(runs)[np.argsort(progress, kind="stable")]

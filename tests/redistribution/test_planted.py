@@ -1,0 +1,110 @@
+"""All three planners on banks in which few accounts trade, or all. ``planted.py`` has the cases."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from consensus.redistribution.partitioner.traffic import Sample
+from tests.redistribution.planted import PLANNERS, Case, after, plan, sample_of
+
+pytestmark = pytest.mark.long
+each_planner = pytest.mark.parametrize("planner", PLANNERS)
+
+CROWDED = Case(300, accounts=1_200)
+"""All groups lie in the first cluster, so that idle accounts must make room in the others."""
+
+
+def accounts_of(made):
+    return np.array([move[0] for move in made["moves"]], dtype=np.int64)
+
+
+def idle_moved(made, sample):
+    accounts = accounts_of(made)
+    return accounts[sample.uses()[accounts] == 0]
+
+
+@each_planner
+@pytest.mark.parametrize(
+    "case", [Case(30), Case(30, "scattered"), Case(300), Case(900), *map(Case.drawn, range(6))], ids=str
+)
+def test_planted_groups_are_found(planner, case):
+    assert not case.misses(planner)
+
+
+@pytest.mark.deep
+@each_planner
+@pytest.mark.parametrize(
+    "case", [Case(3_000), Case(9_000, size=30), Case(3_000, accounts=1_000_000)], ids=str
+)
+def test_planted_groups_are_found_in_large_cases(planner, case):
+    assert case.is_judged and not case.misses(planner)
+
+
+@each_planner
+def test_idle_accounts_move_only_to_make_room_and_keep_pace_with_the_busy_ones(planner):
+    sample, blocks = CROWDED.traffic(), CROWDED.current.copy()
+    made = plan(planner, sample, blocks)
+    for account, _, target, *_ in made["moves"]:
+        blocks[account] = target
+        assert np.bincount(blocks).max() <= 1.1 * 400 + 1
+    sources = np.unique(CROWDED.current[idle_moved(made, sample)])
+    assert sources.tolist() == [1, 2] and (np.bincount(blocks)[sources] == CROWDED.accounts_max).all()
+
+
+@each_planner
+def test_accounts_that_are_read_locked_or_grouped_earlier_do_not_make_room(planner):
+    kind = np.arange(CROWDED.accounts) % 4
+    sample = replace(CROWDED.traffic(), reads=(kind == 1).astype(np.int64))
+    earlier = np.where(kind == 2, 0, -1).astype("<i4").tobytes()
+    made = plan(planner, sample, CROWDED.current, locked=list(range(303, 1_200, 4)), groups=earlier)
+    assert set(kind[idle_moved(made, sample)]) == {0}
+
+
+@each_planner
+@pytest.mark.parametrize("max_moves", [0, 60, 200])
+def test_the_budget_counts_idle_accounts(planner, max_moves):
+    made = plan(planner, CROWDED.traffic(), CROWDED.current, max_moves=max_moves)
+    assert 0.7 * max_moves <= len(made["moves"]) <= max_moves
+    assert np.bincount(after(CROWDED.current, made["moves"])).max() <= CROWDED.accounts_max
+
+
+def test_no_idle_account_moves_for_a_thin_window():
+    case = Case(300, "scattered", accounts=1_200)
+    strangers = sample_of(1_200, np.setdiff1d(np.arange(1_200), np.concatenate(case.groups))[::2])
+    sample = Sample.joined([strangers, case.traffic(1_200)])
+    made = plan("forecast", sample, case.current)
+    assert made["moves"] and not len(idle_moved(made, sample))
+
+
+@each_planner
+def test_chance_tears_no_group_unless_a_limit_is_set(planner):
+    case = Case(30, inside=1.0, seed=1)
+    sample = case.traffic()
+    by_default, as_asked = (
+        sample.figures(after(case.current, plan(planner, sample, case.current, **limit)["moves"]), 3)
+        for limit in ({}, {"load_epsilon": 0.03})
+    )
+    assert by_default["cross_shard_pct"] == 0 and by_default["load_imbalance_pct"] > 5
+    assert as_asked["load_imbalance_pct"] < 3.3
+
+
+@each_planner
+@pytest.mark.parametrize("case", [Case(30), CROWDED, Case(900, size=30, accounts=900)], ids=str)
+def test_a_second_plan_moves_almost_nothing(planner, case):
+    first = plan(planner, case.traffic(), case.current)["moves"]
+    for turn in (0, 1):
+        assert (
+            len(plan(planner, case.traffic(turn=turn), after(case.current, first))["moves"])
+            <= len(first) / 50
+        )
+
+
+@each_planner
+@pytest.mark.parametrize("count", [2_500, 18_000])
+def test_uniform_traffic_is_refused(planner, count):
+    case = Case(900, size=900, accounts=900)
+    made = plan(planner, case.traffic(count), case.current)
+    assert made["reason"].startswith("no structure:") and not made["moves"]
+    if planner != "forecast":  # the site words its refusals
+        assert ("more traffic may show groups" in made["reason"]) is (count == 2_500)
