@@ -45,9 +45,10 @@ from bankweb.ledger.visits import Visits
 from bankweb.observatory.consumers import LiveConsumer
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import growth, start_over
+from bankweb.orchestration.actions import LinkFaultsAtConnection
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.consumers import WorkerConsumer
-from bankweb.orchestration.node_connections import run_at_first_connection
+from bankweb.orchestration.node_connections import connections, run_at_first_connection
 from bankweb.redistribution import owners
 from bankweb.redistribution.last_traffic import keeper
 from bankweb.redistribution.partitions import partitions
@@ -127,6 +128,7 @@ live_feed()
 steps.steps()
 owners.watch()
 keeper()
+connections().listeners.append(LinkFaultsAtConnection())
 growth.before_restarts.append(lambda: gatherer().gather(fresh_s=0))  # the traffic, for the plan that fills
 start_over.background_work |= {
     "a benchmark": lambda: benchmarks().running,

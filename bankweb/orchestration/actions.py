@@ -17,13 +17,14 @@ from functools import partial
 from typing import Any, Final
 from urllib.parse import unquote
 
+import msgspec
 from django.http import HttpRequest
 
 from bankweb.identity import action_log
 from bankweb.orchestration import faults, processes
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.faults import FaultyLink
-from bankweb.orchestration.node_connections import connections
+from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.orchestration.nodes import ACTIONS, state_of
 from bankweb.rest.problems import Problem, Unanswered
 from bankweb.tasks import finish
@@ -54,8 +55,8 @@ async def act_on_node(actor: str, node: NodeId, action: str, scenario: str = "")
         operation = partial(connections().call, node, action)
     asked_us = _now_us()
     await run_logged(actor, action, {"node": node}, operation, scenario)
-    if action in ("kill", "restart"):
-        faults.forget_links(node)
+    if action == "restart":
+        _report_links_healed(node, asked_us)
     _show_effect(node, NODE_ACTIONS[action], asked_us)
     return f"Node {node} {NODE_ACTIONS[action].words.result}."
 
@@ -106,6 +107,28 @@ def _link_event(link: FaultyLink, asked_us: int) -> dict[str, Any]:
     fault = link.fault
     loss = 1.0 if fault.cut else fault.loss
     return {"k": "link.cut", **endpoints, "delay": fault.delay_ms, "loss": loss, "what": str(fault)}
+
+
+class LinkFaultsAtConnection(Listener):
+    """Takes a node's link faults from its first report, since it or the site may have restarted meanwhile."""
+
+    def __init__(self) -> None:
+        self._awaited: set[NodeId] = set()
+
+    def on_connect(self, node: NodeId) -> None:
+        self._awaited.add(node)
+
+    def on_report(self, node: NodeId, status: dict[str, Any], *_: object) -> None:
+        if node not in self._awaited or "links" not in status:
+            return
+        self._awaited.remove(node)
+        known = {link.target: link.fault for link in faults.links() if link.source == node}
+        reported = msgspec.convert(status["links"], dict[NodeId, LinkFault], str_keys=True)
+        for target in sorted(known.keys() | reported.keys()):
+            if known.get(target) != reported.get(target):
+                link = FaultyLink(node, target, reported.get(target, LinkFault()))
+                faults.note_link(link)
+                connections().on_event(_link_event(link, _now_us()))
 
 
 async def heal(actor: str, scenario: str = "") -> str:

@@ -476,6 +476,31 @@ async def test_heal_keeps_the_link_faults_of_a_disconnected_node(site: Site, wor
     assert [fault.source for fault in faults.links()] == [3]
 
 
+@pytest.mark.parametrize("ending", ["/api/faults/heal/", "/api/nodes/3/restart/"])
+async def test_a_cut_leaves_the_pages_when_its_killed_node_starts_again(site, workers, supervisor, ending):
+    from bankweb.observatory.live import live_feed
+
+    await _wait_for_reports(workers)
+    await site.post("/api/links/", {"from": 3, "to": 1, "cut": True})
+    await site.post("/api/nodes/3/kill/")
+    assert (await site.post(ending)).status == 200
+    assert live_feed().state["cuts"] == {}
+
+
+async def test_a_node_that_connects_says_which_of_its_links_have_faults(site, workers):
+    from bankweb.observatory.live import live_feed
+    from bankweb.orchestration import actions, faults
+
+    await _wait_for_reports(workers)
+    await site.post("/api/links/", {"from": 3, "to": 1, "cut": True})
+    listener = actions.LinkFaultsAtConnection()
+    listener.on_connect(3)
+    listener.on_report(3, {"links": {"2": {"cut": False, "delay_ms": 40.0, "loss": 0.0}}}, [], 0)
+    listener.on_report(3, {"links": {}}, [], 0)  # a later report may be older than a command's answer
+    assert [link.sentence() for link in faults.links()] == ["link 3 → 2 delayed by 40 ms"]
+    assert list(live_feed().state["cuts"]) == ["3>2"]
+
+
 # --- views, performance, health ---------------------------------------------------------------------
 
 
