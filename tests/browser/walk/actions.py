@@ -80,8 +80,6 @@ def _strike(walker: Walker, fault: str) -> str | None:
         how = walker.click(walker.page.locator(f"#node-{node}").get_by_role("button", name=fault).first)
     else:
         how = walker.bank.post(f"nodes/{node}/{fault}/")
-    if fault == "kill":  # a link's fault is kept by its sender
-        walker.bank.cuts -= {link for link in walker.bank.cuts if link[0] == node}
     return f"n{node}, {how}"
 
 
@@ -160,7 +158,7 @@ def _moved(walker: Walker, words: str) -> str:
     newest = next(iter(walker.bank.redistributions()), None)
     if newest and newest["id"] not in walker.known_plans:
         walker.known_plans.add(newest["id"])
-        walker.past = walker.past._replace(plan=newest["id"])
+        walker.past = walker.past._replace(plans=walker.past.plans | {newest["id"]})
     return words
 
 
@@ -168,7 +166,7 @@ def reset(walker: Walker) -> str:
     status = walker.bank.post("reset/", {})
     if status == "200":
         walker.bank.cuts.clear()
-        walker.past = walker.past._replace(outcome="", plan="")
+        walker.past = walker.past._replace(outcome="", plans=frozenset())
     return status
 
 

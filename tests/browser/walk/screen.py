@@ -66,8 +66,8 @@ class Past(NamedTuple):
     """Of the last transfer from the form. A reset takes it back."""
     errors: frozenset[str] = frozenset()
     """Those that appeared while the bank had a fault."""
-    plan: str = ""
-    """The last redistribution, unless the bank was reset since."""
+    plans: frozenset[str] = frozenset()
+    """The redistributions since the last reset."""
 
 
 def contradictions(screen: Screen, bank: Bank, past: Past) -> Iterator[str]:
@@ -125,7 +125,7 @@ def _accounts_in(label: str) -> int | None:
     label = label.replace(",", "")
     if found := re.search(r"accounts (\d+)[^\d ](\d+)", label):
         return int(found[2]) - int(found[1]) + 1
-    if found := re.search(r"(\d+) accounts?\b", label):
+    if found := re.search(r"(\d+) accounts?\b", label) or re.search(r"\| (\d+)(?: \||$)", label):
         return int(found[1])
     return 0 if re.search("drained|no accounts", label) else None
 
@@ -147,8 +147,8 @@ def _wrong_share(screen: Screen, bank: Bank, past: Past) -> Iterator[str]:
         yield f"share: REST has {headline}, but the map says {screen.share!r}"
     if headline.get("of") == "ambient" and not re.search("ambient|own", screen.share):
         yield f"share: nothing says that {screen.share!r} is the site's own traffic"
-    last = next(iter(bank.redistributions()), {})
-    if last.get("id") == past.plan and last["purpose"] == "plan" and last["status"] == "done":
+    last = next((each for each in bank.redistributions() if each["progress"]["moved"]), {})
+    if last.get("id") in past.plans and last["purpose"] == "plan" and last["status"] == "done":
         measured = (last["observed"] or {}).get("cross_shard_pct", shown)
         if abs(shown - measured) > NOISE_POINTS:
             yield f"share: the last plan has left {measured} %, but the map says {screen.share!r}"

@@ -82,7 +82,7 @@ class Walk:
             walker.go_live()
             yield
         if opens:
-            plans = walker.bank.redistributions()
+            plans = [plan for plan in walker.bank.redistributions() if plan["progress"]["moved"]]
             if plans and choice < 0.2:
                 path = f"/redistributions/{plans[int(choice * 5 * len(plans))]['id']}/"
             self.steps.append(f"      open {path}")
