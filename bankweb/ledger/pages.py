@@ -183,7 +183,7 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
 
 
 async def _outcome(request: HttpRequest, tx_id: str) -> HttpResponse:
-    found = await history.find(tx_id)
+    found = await look_up(tx_id)
     if found is None or found.outcome == UNKNOWN:
         return HttpResponse(status=204)
     return render(request, "partials/outcome.html", {"transaction": found})

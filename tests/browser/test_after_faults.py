@@ -51,14 +51,14 @@ def test_two_followers_die_live_and_the_refusal_goes_with_its_cause(visit: Visit
     # The client tries for 20 seconds.
     expect(page.locator("[data-refused]")).to_contain_text("nothing was done", timeout=40_000)
     expect(page.locator("[data-result]")).to_have_attribute("data-result", "refused")
-    details_url = str(page.get_by_role("link", name="Details").get_attribute("href"))
     shelf = visit().open_live_page("/recordings/")
     expect(shelf.locator("#bank-now [data-state=down]")).to_have_count(2)
 
     visitor.heal()
     expect(page.locator("[data-refused]")).to_have_count(0, timeout=40_000)
     expect(shelf.locator("#bank-now [data-state=down]")).to_have_count(0)
-    page.goto(details_url)
+    page.goto("/transactions/")
+    page.get_by_role("link", name="Details").first.click()
     expect(page.locator(".finding")).to_contain_text("no majority")
     expect(page.locator("#stage, .miniature, #steps, a:has-text('Ask again')")).to_have_count(0)
     heal_and_wait(visitor)

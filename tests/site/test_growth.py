@@ -156,3 +156,22 @@ async def test_an_adding_that_has_stopped_is_unconfirmed_and_holds_up_redistribu
     assert (answer.status, answer.json["detail"]) == (504, "adding cluster 3 has stopped")
     answer = await site.post("/api/redistributions/", {"dry_run": True})
     assert (answer.status, answer.json["detail"]) == (409, "adding cluster 3 has stopped")
+
+
+@pytest.mark.parametrize("growth", [{}, {"cluster": 3, "step": "restarting n2"}])
+async def test_a_node_that_stops_is_planned_only_while_a_cluster_is_added(
+    growth: dict[str, Any], site: Site, workers: dict[int, FakeWorker], supervisor: FakeSupervisor
+) -> None:
+    supervisor.growth = growth
+    await site.get("/api/nodes/")  # asks the supervisor
+    await site.sign_in()
+    page = site.live()
+    await page.connect()
+    await page.receive_from(10)
+    await workers[2].close()
+    stops: list[dict[str, Any]] = []
+    while not stops:
+        events = json.loads(await page.receive_from(10)).get("events", [])
+        stops = [event for event in events if event["k"] == "node.down"]
+    await page.disconnect()
+    assert stops[0].get("planned", False) == bool(growth)
