@@ -284,7 +284,7 @@ class Growth:
                 with self._experiments_kept_out("start over", START_OVER_TITLE):
                     admin = AdminClient(topology, self._bank.secret)
                     async with admin, admin.exclusive(START_OVER_TITLE):
-                        new_bank = start_over.decide(self._bank.folder, bank, first)
+                        new_bank = start_over.decide(self._bank.folder, bank, topology, first)
                         self._has_started = False
                         stop_nodes()
             except ClientError as error:

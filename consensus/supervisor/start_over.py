@@ -1,10 +1,11 @@
 """Replaces a local bank that has gained clusters by a new one with the topology that it had before.
 
 1. While the bank runs, :func:`decide` writes ``start-over.json``. That decides it. The record names the old
-   bank, and the identity, the incarnation and the topology of the new one.
+   bank and its nodes, and the identity, the incarnation and the topology of the new one.
 2. The supervisor stops the nodes and the site, and starts the bank as after any other stop.
 3. Before each start, :func:`complete` looks for the record. It gives each node of the new topology a new
-   folder, deletes those of the other nodes, writes the files that list nodes, and removes the record.
+   state, deletes that of the other nodes, writes the files that list nodes, and removes the record. Only
+   what a node has written is deleted.
 
 No node runs while the record exists, so step 3 can be repeated after a kill at any point. A node's label
 changes last, and at once from the old identity to the new. So as long as the data folder holds either bank,
@@ -45,23 +46,25 @@ class NewBank(msgspec.Struct, frozen=True):
 class _Record(msgspec.Struct, frozen=True):
     format: Literal[1]
     old_bank: str
+    old_nodes: list[NodeId]
     new: NewBank
     topology: str
     """The text of the new ``nodes.yaml``."""
 
 
-def decide(folder: DataFolder, old_bank: str, topology: Topology) -> NewBank:
-    """Record that ``old_bank`` is to be replaced by a bank of ``topology``. No reset may run meanwhile.
+def decide(folder: DataFolder, old_bank: str, grown: Topology, first: Topology) -> NewBank:
+    """Record that ``old_bank`` is to be replaced by a bank of topology ``first``. No reset may run meanwhile.
 
     Raises:
         StartOverError: the folder holds another bank, or the record cannot be written.
     """
+    nodes = list(grown.nodes)
     try:
-        if (present := _banks_in(folder)) != {old_bank}:
+        if (present := _banks_of(folder, nodes)) != {old_bank}:
             named = " and ".join(sorted(present)) or "not known yet"
             raise StartOverError(f"this bank's identity is {named}, not {old_bank!r}; nothing was done")
-        new = NewBank(secrets.token_hex(8), _highest_incarnation(folder) + 1)
-        record = _Record(1, old_bank, new, topology_file.dump(topology))
+        new = NewBank(secrets.token_hex(8), _highest_incarnation(folder, nodes) + 1)
+        record = _Record(1, old_bank, nodes, new, topology_file.dump(first))
         write_durably(folder.start_over_path, msgspec.json.encode(record) + b"\n")
     except (OSError, StorageError) as error:
         folder.start_over_path.unlink(missing_ok=True)  # only its sync may have failed
@@ -106,7 +109,7 @@ def _load(folder: DataFolder) -> _Record:
 
 
 def _holds_bank_of(record: _Record, folder: DataFolder) -> bool:
-    present, recorded = _banks_in(folder), {record.old_bank, record.new.bank}
+    present, recorded = _banks_of(folder, record.old_nodes), {record.old_bank, record.new.bank}
     if present & recorded and (others := present - recorded):
         raise FolderError(f"a node's folder in {folder.path} is of bank {min(others)}; move it away")
     return bool(present & recorded)
@@ -116,7 +119,7 @@ def _replace_bank(folder: DataFolder, record: _Record) -> None:
     topology = topology_file.parse(record.topology)
     for node in topology.nodes:
         _renew_node(folder, topology, node, record.new)
-    for node in _node_folders(folder).keys() - topology.nodes.keys():
+    for node in record.old_nodes - topology.nodes.keys():
         _delete_node(folder, node)
     write_durably(folder.topology_path, record.topology)
     added_clusters.store(folder, [])
@@ -139,25 +142,19 @@ def _delete_node(folder: DataFolder, node: NodeId) -> None:
     """Its lock is taken too, since the node of a supervisor that was just killed may still be running."""
     with closing(NodeFolder(folder.path, node, BALLOT_NONE, segment_bytes=0)) as own:
         _delete_data(own.path)
-    for path in list(own.path.iterdir()):
+    for path in (*own.path.glob(f"{label.FILE}*"), own.path / "lock"):
         path.unlink()
-    if not own.path.is_symlink():
+    if not (own.path.is_symlink() or own.path.is_mount() or any(own.path.iterdir())):
         own.path.rmdir()
 
 
 def _delete_data(node_folder: Path) -> None:
-    """Only the label and the lock are not in subfolders."""
-    for path in filter(Path.is_dir, list(node_folder.iterdir())):
+    for path in (*node_folder.glob("incarnation[-.]*"), *node_folder.glob("restored[-.]*")):
         shutil.rmtree(path)
 
 
-def _node_folders(folder: DataFolder) -> dict[NodeId, Path]:
-    paths = {path.name.removeprefix("node-"): path for path in folder.path.glob("node-*") if path.is_dir()}
-    return {int(node): path for node, path in paths.items() if node.isdecimal()}
-
-
-def _banks_in(folder: DataFolder) -> set[str]:
-    return set(map(_bank_of, _node_folders(folder).values())) - {""}
+def _banks_of(folder: DataFolder, nodes: list[NodeId]) -> set[str]:
+    return {_bank_of(folder.path / f"node-{node}") for node in nodes} - {""}
 
 
 def _bank_of(node_folder: Path) -> str:
@@ -170,7 +167,8 @@ def _bank_of(node_folder: Path) -> str:
         return ""
 
 
-def _highest_incarnation(folder: DataFolder) -> int:
+def _highest_incarnation(folder: DataFolder, nodes: list[NodeId]) -> int:
     """The disks know it also while nodes are down."""
-    numbers = (path.name.removeprefix("incarnation-") for path in folder.path.glob("node-*/incarnation-*"))
+    paths = (path for node in nodes for path in folder.path.glob(f"node-{node}/incarnation-*"))
+    numbers = (path.name.removeprefix("incarnation-") for path in paths)
     return max(map(int, filter(str.isdecimal, numbers)), default=0)

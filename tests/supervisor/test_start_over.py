@@ -113,7 +113,7 @@ def is_killed_at(step, path, monkeypatch):
 def test_starting_over_completes_after_two_kills_at_any_step(tmp_path, monkeypatch):
     monkeypatch.setattr(Files, "sync", lambda *_: None)
     monkeypatch.setattr(Files, "sync_folder", lambda *_: None)
-    new = start_over.decide(grown_folder(tmp_path / "decided"), "old", FIRST)
+    new = start_over.decide(grown_folder(tmp_path / "decided"), "old", GROWN, FIRST)
     assert new.bank not in ("", "old")
     for step in count():
         path = Path(shutil.copytree(tmp_path / "decided", tmp_path / "killed"))
@@ -132,7 +132,7 @@ def test_starting_over_completes_after_two_kills_at_any_step(tmp_path, monkeypat
 
 def test_a_record_that_comes_back_does_not_empty_the_new_bank(tmp_path):
     folder = grown_folder(tmp_path)
-    start_over.decide(folder, "old", FIRST)
+    start_over.decide(folder, "old", GROWN, FIRST)
     record = folder.start_over_path.read_bytes()
     assert (complete(tmp_path), complete(tmp_path)) == (True, False)
     (tmp_path / "node-1/incarnation-8/payments").write_text("made since")
@@ -144,7 +144,7 @@ def test_a_record_that_comes_back_does_not_empty_the_new_bank(tmp_path):
 
 @pytest.mark.parametrize("other_bank", ["other", ""])
 def test_a_record_deletes_no_other_bank(other_bank, tmp_path):
-    start_over.decide(grown_folder(tmp_path / "a"), "old", FIRST)
+    start_over.decide(grown_folder(tmp_path / "a"), "old", GROWN, FIRST)
     other = grown_folder(tmp_path / "b", other_bank)
     shutil.copy(tmp_path / "a/start-over.json", other.path)
     before = contents(other.path)
@@ -154,14 +154,14 @@ def test_a_record_deletes_no_other_bank(other_bank, tmp_path):
 
 def test_one_node_of_another_bank_stops_everything(tmp_path):
     folder = grown_folder(tmp_path)
-    new = start_over.decide(folder, "old", FIRST)
-    with open_node(tmp_path, 9) as own:
+    new = start_over.decide(folder, "old", GROWN, FIRST)
+    with open_node(tmp_path, 4) as own:
         own.relabel(Label(bank="other"))
     before = contents(tmp_path)
     with pytest.raises(FolderError, match="of bank other"):
         complete(tmp_path)
     assert contents(tmp_path) == before
-    shutil.rmtree(tmp_path / "node-9")
+    shutil.rmtree(tmp_path / "node-4")
     complete(tmp_path)
     check_new_bank(tmp_path, new)
 
@@ -170,11 +170,42 @@ def test_a_damaged_label_a_lost_folder_and_a_running_node_do_not_spoil_the_new_b
     folder = grown_folder(tmp_path)
     (tmp_path / "node-1/label.json").write_text("[oops")
     shutil.rmtree(tmp_path / "node-2")
-    new = start_over.decide(folder, "old", FIRST)
+    new = start_over.decide(folder, "old", GROWN, FIRST)
     with open_node(tmp_path, 3), pytest.raises(FolderError, match="in use"):
         complete(tmp_path)
     complete(tmp_path)
     check_new_bank(tmp_path, new)
+
+
+def test_what_no_node_has_written_stays(tmp_path):
+    folder = grown_folder(tmp_path)
+    shutil.copytree(tmp_path / "node-1", tmp_path / "node-101")
+    for name in ("node-1/lost+found/1", "node-3/notes.txt", "node-3/copy/label.json", "node-2027/notes.txt"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(name)
+    copy = contents(tmp_path / "node-101")
+    start_over.decide(folder, "old", GROWN, FIRST)
+    assert complete(tmp_path)
+    assert sorted(os.listdir(tmp_path / "node-3")) == ["copy", "notes.txt"]
+    assert (tmp_path / "node-1/lost+found/1").exists() and (tmp_path / "node-2027/notes.txt").exists()
+    assert contents(tmp_path / "node-101") == copy
+
+
+def test_a_copy_of_an_old_node_is_not_taken_for_the_bank(tmp_path):
+    folder = grown_folder(tmp_path / "a")
+    start_over.decide(folder, "old", GROWN, FIRST)
+    other = grown_folder(tmp_path / "b", "")
+    shutil.copytree(folder.path / "node-1", other.path / "node-101")
+    shutil.copy(folder.start_over_path, other.path)
+    assert not complete(other.path)
+
+
+def test_the_new_bank_starts_over_beside_a_copy_of_an_old_node(tmp_path):
+    shutil.copytree(grown_folder(tmp_path / "a").path / "node-1", tmp_path / "b/node-101")
+    folder = grown_folder(tmp_path / "b", "second")
+    new = start_over.decide(folder, "second", GROWN, FIRST)
+    complete(folder.path)
+    check_new_bank(folder.path, new)
 
 
 @pytest.mark.parametrize("text", ["", '{"format": 2}'])
@@ -190,14 +221,14 @@ def test_nothing_is_decided_for_another_identity_or_on_a_full_disk(tmp_path, mon
     folder = grown_folder(tmp_path)
     for bank in ("other", ""):
         with pytest.raises(StartOverError, match="identity is old"):
-            start_over.decide(folder, bank, FIRST)
+            start_over.decide(folder, bank, GROWN, FIRST)
 
     def fail(*_):
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(Files, "sync_folder", fail)  # the record has its name by then
     with pytest.raises(StartOverError, match="No space"):
-        start_over.decide(folder, "old", FIRST)
+        start_over.decide(folder, "old", GROWN, FIRST)
     assert not folder.start_over_path.exists()
 
 
