@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import pytest
+from msgspec import convert
 
+from consensus.cli.shell.steering import state_text
+from consensus.client.site_clusters import ClusterState
 from tests.site.fakes import until
 from tests.site.test_steering import ACCOUNTS, nodes, record, restart_site, scattered_groups, topology_path
 
@@ -69,11 +72,12 @@ async def test_accounts_are_listed_without_a_cluster_that_owns_none_of_them(node
 
 
 async def knowledge(nodes):
-    """Whether REST, the metrics and a cluster's menu give figures."""
+    """Whether REST, the shell, the metrics and a cluster's menu give figures."""
     rows = (await nodes.site.get("/api/clusters/")).json["results"]
     metrics = (await nodes.site.get("/api/metrics/")).text
     menu = (await nodes.site.get("/shards/clusters/1/")).text
-    return {*(row["known"] for row in rows), *(name in metrics for name in FIGURES), "not known" not in menu}
+    in_words = ("not known" not in text for text in (menu, state_text(convert(rows[0], ClusterState))))
+    return {*(row["known"] for row in rows), *(name in metrics for name in FIGURES), *in_words}
 
 
 async def test_a_restarted_site_gives_no_figures_until_a_node_has_told_the_placement(nodes):

@@ -34,6 +34,8 @@ def parse_cluster(text: str) -> ClusterId:
 
 
 def state_text(cluster: ClusterState) -> str:
+    if not cluster.known:
+        return f"c{cluster.id}: not known yet"
     return f"c{cluster.id}: {cluster.state}, {cluster.accounts:,} account{'s' * (cluster.accounts != 1)}"
 
 
