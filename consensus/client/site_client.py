@@ -181,6 +181,8 @@ class SiteClient(BankClient):
         self._api = api
         self._site_names_bank = False
         """The sites of releases up to 0.6 do not."""
+        self.bulk_incarnation = 0
+        """The incarnation of the bank in which the latest bulk ran; 0 before the first."""
         self._tasks: set[asyncio.Task[Any]] = set()
         self._resendable_legs: dict[TxId, tuple[int, ...]] = {}
         """The legs of the transactions that :meth:`resolve` can send again."""
@@ -293,6 +295,7 @@ class SiteClient(BankClient):
                 if parts[-1].id and len(progress.ids) == number:
                     progress = progress._replace(ids=(*progress.ids, parts[-1].id))
             newest = max((part.incarnation for part in parts), default=0)
+            self.bulk_incarnation = newest or self.bulk_incarnation
             parts = [
                 await self._look_up_bulk(part.id, len(part.codes)) if 0 < part.incarnation < newest else part
                 for part in parts
