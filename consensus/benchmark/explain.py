@@ -49,7 +49,7 @@ class Figures:
         self.committed = int(result.get("committed") or 0)
         self.reads = int(result.get("reads") or 0)
         self.unknown = int(result.get("unknown") or 0)
-        self.aborted = sum(self.aborts.values())
+        self.aborted: int = sum(self.aborts.values())
         self.refused = sum(self.refusals.values())
         self.answered = self.committed + self.reads + self.aborted
         self.finished_count = self.answered + self.unknown + self.refused
@@ -59,7 +59,7 @@ class Figures:
         self.replayed = bool(self.parameters.get("replay"))
         self.requested_rate = 0.0 if self.replayed else float(self.parameters.get("rate") or 0)
         self.achieved_rate = self.answered / self.duration_s if self.duration_s else 0.0
-        """With aborts, which the bank has also answered. Only a comparison shows it, as "answered"."""
+        """With aborts, which the bank has also answered. It is not the run's rate."""
         succeeded_rate = (self.committed + self.reads) / self.duration_s if self.duration_s else 0.0
         self.throughput = float(result.get("throughput_tps") or succeeded_rate)
 
