@@ -18,7 +18,7 @@ from consensus.redistribution.partitioner import planner, planning, quick
 from consensus.redistribution.partitioner.groups import find_groups, newer_groups
 from consensus.redistribution.partitioner.idle import Room
 from consensus.redistribution.partitioner.move_list import group_by_group
-from consensus.redistribution.partitioner.request import NO_STRUCTURE, Request, sample_of
+from consensus.redistribution.partitioner.request import Request, sample_of
 from consensus.redistribution.partitioner.traffic import Sample
 
 METHOD: Final = "forecast + FM"
@@ -63,7 +63,7 @@ def answer(request: Request) -> dict[str, Any]:
     )
     refusal = trial.refusal(before, planner.Options(k, load_epsilon=request.load_limit), periods[-1])
     if not len(moved):
-        refusal = planner.refused_plan(f"{NO_STRUCTURE}: no move would earn its price", before, predicted)
+        refusal = planner.refused_plan(planner.NO_MOVE_PAYS, before, predicted)
     if refusal:
         return planning.document(request, refusal)
     order = room.interleaved(group_by_group(sample, current, target, groups), target)

@@ -5,6 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from consensus.redistribution.partitioner.groups import find_groups, newer_groups
 from consensus.redistribution.partitioner.traffic import Sample
 from tests.redistribution.planted import PLANNERS, Case, after, plan, sample_of
 
@@ -108,3 +109,39 @@ def test_uniform_traffic_is_refused(planner, count):
     assert made["reason"].startswith("no structure:") and not made["moves"]
     if planner != "forecast":  # the site words its refusals
         assert ("more traffic may show groups" in made["reason"]) is (count == 2_500)
+
+
+@each_planner
+@pytest.mark.parametrize("max_moves", [20, 50, 90])
+def test_a_plan_that_its_budget_cuts_short_keeps_the_limit_on_accounts(planner, max_moves):
+    case = Case(160, size=160, accounts=300)
+    options = {"max_moves": max_moves, "epsilon": 0.001, "load_epsilon": None}
+    made = plan(planner, case.traffic(), case.current, **options)
+    assert np.bincount(after(case.current, made["moves"])).tolist() == [100, 100, 100]
+
+
+@each_planner
+def test_a_plan_without_a_move_is_refused(planner):
+    """The newest transfers are even by chance, so that the trial seems to gain."""
+    sample = sample_of(4, [(0, 1)] * 150 + [(0, 1), (2, 3)] * 75)
+    made = plan(planner, sample, np.array([0, 0, 1, 1], dtype=np.int32), 2, locked=[0, 1, 2, 3])
+    assert made["status"] == "refused"
+
+
+def test_a_bank_of_one_cluster_has_nothing_to_gain():
+    case = Case(30, k=1)
+    assert plan("quick", case.traffic(), case.current, 1)["status"] == "refused"
+
+
+@pytest.mark.parametrize("busy", [30, 300, 450])
+def test_plans_come_to_rest_beside_two_populations_that_trade_in_turn(busy):
+    """Each window has only one of them, so that the other is idle."""
+    populations = Case(busy, accounts=900), Case(busy, "last", seed=1, accounts=900)
+    blocks, groups, moves = populations[0].current, np.full(900, -1), []
+    for turn in range(8):
+        sample = populations[turn % 2].traffic(turn=turn)
+        made = plan("forecast", sample, blocks, groups=groups.astype("<i4").tobytes())
+        blocks, groups = after(blocks, made["moves"]), newer_groups(find_groups(sample), groups)
+        moves.append(len(made["moves"]))
+    assert sum(moves[4:]) == 0, moves
+    assert all(population.later.cross_shard_pct(blocks) < 10 for population in populations)

@@ -143,8 +143,8 @@ async def test_click_plans_from_an_earlier_load_but_not_from_a_lesson(
     from bankweb.redistribution.traffic import loads
 
     loads()  # it listens from the site's start
-    async with experiments().turn(Experiment(what, "inside one cluster", "/earlier/")):
-        nodes.record([[1, 2], [2, 3], [3, 1]] * 50)
+    async with experiments().turn(Experiment(what, "inside each cluster", "/earlier/")):
+        nodes.record([[1, 2], [2, 3], [3, 1], [31, 32], [32, 33], [33, 31]] * 25)
     ended = await settled(site, (await site.post(URL, CLICK)).json["id"])
     assert (ended["cause"], ended["own_traffic"]) == (("together", False) if is_load else (None, True))
 

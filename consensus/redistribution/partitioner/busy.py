@@ -92,7 +92,9 @@ class Busy:
     @cached_property
     def groups(self) -> Ints | None:
         """The group of each vertex, in which it may be alone. None if the window shows no groups."""
-        if len(self.accounts) > GROUPED_MAX or (groups := find_groups(self.window)[self.accounts]).max() < 0:
+        if len(self.accounts) > GROUPED_MAX or self.room.k == 1:
+            return None
+        if (groups := find_groups(self.window)[self.accounts]).max() < 0:
             return None
         labels = np.unique(np.where(groups < 0, -1 - np.arange(len(groups)), groups), return_inverse=True)[1]
         return joined_pieces(ties_of(self.window, self.accounts) if self.expected else self.ties, labels)
@@ -134,7 +136,7 @@ class Busy:
         if not is_full.any():
             return placed
         part = refine(placed.part, placed.slack, is_full.astype(np.float64))
-        return placed._replace(part=part) if self._moves(part) < self._moves(placed.part) else placed
+        return placed._replace(part=part) if self._cost(part) < self._cost(placed.part) else placed
 
     def _grouped(self, groups: Ints, refine: Refine) -> Placed:
         k, count = self.room.k, int(groups.max()) + 1
@@ -171,6 +173,9 @@ class Busy:
         """A weight of ties in transactions of the window."""
         pairs = len(self.window.accounts) - self.window.count
         return np.asarray(weight) * (2 * pairs / max(int(self.ties.weights.sum()), 1))
+
+    def _cost(self, part: Ints) -> float:
+        return float(self._transactions(self.ties.cut(part))) + self.price * self._moves(part)
 
     def _moves(self, part: Ints) -> int:
         return self.room.moves(self.target(part))

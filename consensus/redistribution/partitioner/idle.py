@@ -39,7 +39,8 @@ class Room:
     ) -> None:
         self.current, self.k, self._max_moves, self._groups = current, k, max_moves, groups
         uses, sizes = window.uses(), self._sizes(current)
-        self.is_busy: Mask = uses + window.reads > 0
+        self._load = uses + window.reads
+        self.is_busy: Mask = self._load > 0
         self.is_locked: Mask = np.zeros(len(current), dtype=np.bool_)
         self.is_locked[np.asarray(locked, dtype=np.int64)] = True
         can_tell = coverage(window.count, uses).is_enough
@@ -87,6 +88,7 @@ class Room:
 
     def made(self, target: Ids) -> Ids:
         """``target``, after the displaced accounts have gone to the blocks with the most room."""
+        target = self._fitting(target)
         leaving = self._in_turn(np.flatnonzero(self._may_yield))
         displaced, homes = self.displaced(target), self.current[leaving]
         leaving = np.concatenate([leaving[homes == block][:count] for block, count in enumerate(displaced)])
@@ -95,6 +97,18 @@ class Room:
         placement = target.copy()
         placement[leaving] = np.repeat(emptiest_first, free[emptiest_first])[: len(leaving)]
         return placement
+
+    def _fitting(self, target: Ids) -> Ids:
+        """``target`` without the least busy arrivals that find no room. A budget can leave such ones."""
+        target, size_max = (
+            target.copy(),
+            np.maximum(self._size_max + self._yielding, self._sizes(self.current)),
+        )
+        while (excess := self._sizes(target) - size_max).max() > 0:
+            arriving = np.flatnonzero((target == excess.argmax()) & (target != self.current))
+            staying = arriving[np.argsort(self._load[arriving], kind="stable")[: excess.max()]]
+            target[staying] = self.current[staying]
+        return target
 
     def _in_turn(self, idle: Ints) -> Ints:
         """Those without a group first, and then group after group.
@@ -111,6 +125,7 @@ class Room:
         """
         idle = self._in_turn(np.flatnonzero((placement != self.current) & ~self.is_busy))
         route = self.current[idle].astype(np.int64) * self.k + placement[idle]
-        runs = [idle[route == one] for one in np.unique(route)] + [order[self.is_busy[order]]]
+        busy = order[self.is_busy[order] & (placement != self.current)[order]]
+        runs = [idle[route == one] for one in np.unique(route)] + [busy]
         progress = np.concatenate([np.arange(len(run)) / max(len(run), 1) for run in runs])
         return np.concatenate(runs)[np.argsort(progress, kind="stable")]

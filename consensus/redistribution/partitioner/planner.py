@@ -77,6 +77,7 @@ The exponent was measured (ADR 52).
 """
 BALANCE_PRICE: Final = 1e6
 """A price that no move earns, so that only those are made which the limits require."""
+NO_MOVE_PAYS: Final = f"{NO_STRUCTURE}: no move would earn its price"
 TABLE_SHARES: Final = (0.05, 0.1, 0.25, 0.5, 0.75, 1.0)
 """The fractions of a plan's moves for which ``Plan.table`` reports the benefit."""
 
@@ -316,6 +317,8 @@ def plan(
     target_placement, method, placed = _Search(graph, options.busy(sample, room), options, observer).run(
         tried
     )
+    if (target_placement == current).all():
+        return refused_plan(NO_MOVE_PAYS, figures_before, figures_before)
     move_rows = _ordered_moves(graph, current, target_placement, options)
     on_window = _measure_placement(seen, graph, target_placement, options.k)
     figures_after = trial.prediction(on_window, placed.forgone_points)

@@ -12,7 +12,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any, Final
 
 import msgspec
@@ -156,7 +156,7 @@ def document(request: Request, made: Plan) -> dict[str, Any]:
 
 def plan_to_dict(made: Plan) -> dict[str, Any]:
     """Convert the plan ``made`` to plain values. Each move becomes a list of the fields of ``Move``."""
-    document = asdict(made)
+    document = asdict(replace(made, moves=[]))  # it would copy each move, slowly
     document["moves"] = [list(move) for move in made.moves]
     document["before"] = made.before._asdict()
     document["predicted"] = made.predicted._asdict()

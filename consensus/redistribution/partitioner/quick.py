@@ -250,6 +250,8 @@ def plan(
             return rival
     search = _Search(options.busy(sample, room), options, observer)
     order, target, placed = search.run(trial_placement, trusts_groups=tried.is_grouped)
+    if not len(order):
+        return planner.refused_plan(planner.NO_MOVE_PAYS, before, before)
     predicted = trial.prediction(Figures(**sample.figures(target, k)), placed.forgone_points)
     return plan_of(sample, current, target, order, k, predicted, METHOD)
 
