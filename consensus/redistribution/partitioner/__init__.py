@@ -5,6 +5,7 @@ transaction, and the *pins* of a net are its vertices. A partition assigns each 
 which stand for the clusters.
 
 Start reading at ``planner.py``. It calls ``portfolio.py``, which searches for a good partition.
+``busy.py`` and ``idle.py`` hold what it shares with ``quick.py`` and with the planner of ``next_epoch``.
 """
 
 from typing import Final
