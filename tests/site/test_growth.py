@@ -160,8 +160,13 @@ async def test_an_adding_that_has_stopped_is_unconfirmed_and_holds_up_redistribu
 
 @pytest.mark.parametrize("growth", [{}, {"cluster": 3, "step": "restarting n2"}])
 async def test_a_node_that_stops_is_planned_only_while_a_cluster_is_added(
-    growth: dict[str, Any], site: Site, workers: dict[int, FakeWorker], supervisor: FakeSupervisor
+    growth: dict[str, Any],
+    site: Site,
+    workers: dict[int, FakeWorker],
+    supervisor: FakeSupervisor,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    monkeypatch.setattr("bankweb.orchestration.processes.FRESH_S", 0)
     supervisor.growth = growth
     await site.get("/api/nodes/")  # asks the supervisor
     await site.sign_in()

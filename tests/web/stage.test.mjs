@@ -248,16 +248,18 @@ test("cutting off the leader plays its election, and any other cut is one beat",
 });
 
 const down = (...ids) => ids.map((n) => ({ k: "node.down", n, ts: n }));
+const PLANNED = { k: "node.down", n: 2, ts: 1, planned: true };
 const PAUSE = { k: "node.pause", n: 5, ts: 20 };
 for (const [events, sentence] of [
-  [down(2), "n2 is down. Cluster 1 carries on with a majority, led by n1."],
+  [down(3), "n3 is down. Cluster 1 carries on with a majority, led by n1."],
   [[...down(2, 8), PAUSE], "n2 and n8 are down. n5 is paused. Clusters 1, 2 and 3 carry on with a majority."],
   [[...down(2, 3), PAUSE], "Cluster 1 has no majority. It decides nothing until a node is back. n5 is paused."],
   [down(2, 3, 8, 9), "Clusters 1 and 3 have no majority, so they decide nothing."],
   [[...down(1), PAUSE], "Cluster 1 has no leader at the moment. n1 is down. n5 is paused."],
   [[...cut(3, 1, 1), ...cut(3, 2, 2), ...cut(4, 5, 3)], "n3 is cut off. Link n4 ↔ n5: cut. Clusters 1 and 2 carry on with a majority."],
   [[...cut(1, 4, 1), ...cut(1, 7, 2)], "2 links have faults."],
-  [[{ ...down(2)[0], planned: true }], "A cluster is being added. The nodes restart in turn to learn of it, and now n2 does."],
+  [[PLANNED, { k: "node.up", n: 2, ts: 500_000 }, PAUSE], "The nodes restart in turn to learn of a new cluster. n5 is paused."],
+  [[PLANNED, { k: "agg", ts: 30e6, window: 1, nodes: {} }], "n2 is down. Cluster 1 carries on with a majority, led by n1."],
 ]) {
   test(`at rest, the sentence names every fault: ${sentence}`, () => {
     assert.equal(restCaption({ view: foldAll(bank(3), events), isConnected: true }), sentence);

@@ -8,6 +8,8 @@ import { list } from "../stage/phrases.js";
 
 /** Traffic above this many transactions a second is a load, not the site's own background. */
 const LOAD_PER_S = 50;
+/** The sentence on planned restarts stays this long, so that it does not flicker between two of them. */
+const TURN_US = 2_000_000;
 
 export const isOffline = (store) => !store.isConnected && !store.held;
 
@@ -39,8 +41,10 @@ function lackOfMajority(store) {
 }
 
 function plannedRestart(view) {
-  const node = Object.values(view.nodes).find((each) => isRestarting(view, each));
-  return node && `A cluster is being added. The nodes restart in turn to learn of it, and now n${node.id} does.`;
+  const isUnderWay =
+    view.feed.some(({ planned, ts }) => planned && view.ts - ts < TURN_US) ||
+    Object.values(view.nodes).some((node) => isRestarting(view, node));
+  return isUnderWay && "The nodes restart in turn to learn of a new cluster.";
 }
 
 function lackOfLeader(view) {
