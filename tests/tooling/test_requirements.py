@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import importlib.util
+import itertools
+import re
 import tomllib
 from pathlib import Path
 from typing import Any
 
 import pytest
+from packaging.requirements import Requirement
 
 ROOT = Path(__file__).parents[2]
 _spec = importlib.util.spec_from_file_location("requirements", ROOT / "scripts" / "requirements.py")
@@ -70,6 +73,20 @@ def test_uv_run_installs_what_builds_the_manual() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     installed = requirements.declared_ranges(project, project["tool"]["uv"]["default-groups"])
     assert any(name.startswith("zensical") for name in installed)
+
+
+@pytest.mark.parametrize("package", ["numba", "numpy", "cryptography"])
+def test_uv_gives_the_versions_of_intel_macs_to_no_other_machine(package: str) -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    pins = (ROOT / "requirements.txt").read_text(encoding="utf-8")
+    [for_intel_macs] = re.findall(rf"(?m)^{package}==(\S+) ; platform_machine == 'x86_64' and sys_pl", pins)
+    declared = project["project"]["dependencies"] + project["tool"]["uv"].get("constraint-dependencies", [])
+    ranges = [each for each in map(Requirement, declared) if each.name == package]
+    for system, machine in itertools.product(("linux", "darwin"), ("x86_64", "arm64")):
+        environment = {"sys_platform": system, "platform_machine": machine}
+        binding = [each for each in ranges if not each.marker or each.marker.evaluate(environment)]
+        is_allowed = all(for_intel_macs in each.specifier for each in binding)
+        assert is_allowed == ((system, machine) == ("darwin", "x86_64")), environment
 
 
 def test_repository_requirements_files_are_up_to_date() -> None:
