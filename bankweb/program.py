@@ -21,6 +21,15 @@ ALIASES: Final = {RUN: "runbank"}
 HIDDEN_COMMANDS: Final = frozenset({"runbank", "runserver", "runsite"})
 """Commands not listed in the help: the first two appear as ``run``, and ``runsite`` is internal."""
 HELP_WORDS: Final = ("--help", "-h", "help")
+HELP_GROUPS: Final = {
+    "Start with these": (RUN, "bankshell", "testset", "scenario", "bench"),
+    "Teach and mark": ("report", "mark", "judge", "maelstrom"),
+    "Check for faults": ("verify", "simulate", "check-history"),
+    "Place accounts": ("redistribute", "partition"),
+    "Keep the data": ("backup", "restore", "history"),
+    "Set up several hosts": ("topology", "certificates", "secret", "units", "node", "init", "site"),
+    "Operate several hosts": ("rollout", "replace", "grow"),
+}
 
 
 def data_folder(arguments: list[str]) -> str:
@@ -178,13 +187,14 @@ def overview() -> str:
     }
     summaries = {RUN: "Start a bank and its site, and open the browser (the default)", **summaries}
     width = max(map(len, summaries))
-    lines = [f"  {name:{width}}  {text}" for name, text in summaries.items()]
+    lines = []
+    for heading, names in HELP_GROUPS.items():
+        lines += [f"{heading}:", *(f"  {name:{width}}  {summaries[name]}" for name in names), ""]
     return "\n".join(
         [
             "usage: paxos-bank [COMMAND] [OPTIONS]",
             "",
             *lines,
-            "",
             "paxos-bank COMMAND --help describes its options. Data are kept in the folder var, or where",
             "--data-dir or PAXOS_BANK_DATA says.",
         ]

@@ -29,7 +29,9 @@ def test_help_lists_every_visible_command(tmp_path):
     result = run_program("--help", folder=tmp_path)
     assert result.returncode == 0, result.stderr
     names = [line.split()[0] for line in result.stdout.splitlines() if line.startswith("  ")]
-    assert names == ["run", *sorted(set(program.commands()) - program.HIDDEN_COMMANDS)]
+    assert sorted(names) == sorted({"run", *program.commands()} - program.HIDDEN_COMMANDS)
+    first_group = result.stdout.split("\n\n")[1].splitlines()[1:]
+    assert len(first_group) == 5 and names[0] == "run"
     assert {"bench", "testset", "verify"} < set(names)
 
 
