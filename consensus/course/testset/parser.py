@@ -55,6 +55,7 @@ __all__ = ["COLUMNS", "COMMANDS_MAX", "LEVELS", "Command", "TestSet", "parse", "
 COMMANDS_MAX: Final = 100_000
 TOO_MANY_MESSAGE: Final = f"more than {COMMANDS_MAX:,} commands; split the file"
 
+_ACCOUNT_OR_AMOUNT: Final = re.compile(r"\d|^\s*[A-J]\b")
 _SET_NUMBER_PREFIX: Final = re.compile(r"(?:test)?\s*(?:set|case)?\s*#?\s*", re.IGNORECASE)
 
 
@@ -153,8 +154,8 @@ def _plain_set(data: bytes, first_rows: list[Row], other_rows: Table, error_as_s
     try:
         return _set_of_table(data)
     except TableError as error:
-        has_digits = any(re.search(r"\d", cell.text) for row in first_rows for cell in row)
-        may_be_plain = has_digits and not has_row_of_a_set and not any(map(is_header, first_rows))
+        has_accounts = any(_ACCOUNT_OR_AMOUNT.search(cell.text) for row in first_rows for cell in row)
+        may_be_plain = has_accounts and not has_row_of_a_set and not any(map(is_header, first_rows))
         if not (error.is_of_transfers or may_be_plain):
             raise error_as_sets from None
         raise FaultError(error.line or 1, 1, error.cause if error.line else f"the file {error}") from error

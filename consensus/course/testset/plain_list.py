@@ -51,7 +51,7 @@ _LIVE_NODES: Final = re.compile(
     r"|[\[{]\s*+(?:n\d|s\d++[\s,;]++s\d)|\bn\d++[\s,;-]++n\d",
     re.IGNORECASE,
 )
-_TAB_BETWEEN_NUMBERS: Final = re.compile(r"(?<=\d)\t(?=\d)")
+_TAB_BETWEEN_NUMBERS: Final = re.compile(r"(?<=\d)\t(?= *\d)")
 _SPACED_TRANSFER: Final = re.compile(
     rf"({_ACCOUNT})[^\S\n]+({_ACCOUNT})[^\S\n]+(\d+)(?=\s*+(?:#|//|$))", re.IGNORECASE
 )
