@@ -84,6 +84,7 @@ def _shelf(files: list[Path]) -> dict[str, Any]:
     chapters = listed["chapters"]
     if own:  # students come for these
         chapters = {COURSE_CHAPTER: {"title": "Your course", "about": ""}} | chapters
+        listed |= {"first_path": ()}
     if len(stories) > len(built_in):
         chapters = chapters | {OWN_CHAPTER: {"title": "More stories", "about": ""}}
     return listed | {"stories": stories, "exercises": exercises, "chapters": chapters}

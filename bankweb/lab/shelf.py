@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 from django.urls import reverse
@@ -14,6 +14,9 @@ from consensus.simulation.sandbox.stories import CHAPTERS, chapter_of, one_value
 from consensus.simulation.sandbox.variants import VARIANTS
 from consensus.simulation.stepping.rules import RULES as BANK_RULES
 from consensus.text_files.small_graph import graph_of
+
+FIRST_PATH: Final = ("agreeing", "one-round", "leader-dies", "plain-commit", "across-clusters", "plain-move")
+"""The stories that Learn shows first, above its chapters."""
 
 
 def shelf() -> dict[str, Any]:
@@ -37,6 +40,7 @@ def shelf() -> dict[str, Any]:
     return {
         "chapters": {name: chapter._asdict() for name, chapter in CHAPTERS.items()},
         "stories": listed,
+        "first_path": FIRST_PATH,
         "exercises": [
             msgspec.to_builtins(each.published())
             | {"chapter": "partitioner" if each.nets else chapter_of(each.bank, each.start), "number": number}

@@ -8,11 +8,13 @@
 (() => {
   if (window !== window.top) return;
   const SCAN_MS = 250;
-  const CONTROLS = "button, input:not([type=hidden]), select, textarea, summary, a[href], canvas[tabindex], .term[tabindex], "
-    + "[role=button], [role=switch], [role=tab], [role=slider], [role=option], [role=menuitem]";
+  const CONTROLS =
+    "button, input:not([type=hidden]), select, textarea, summary, a[href], canvas[tabindex], .term[tabindex], " +
+    "[role=button], [role=switch], [role=tab], [role=slider], [role=option], [role=menuitem]";
   const PLACES = "section, dialog, nav, fieldset, .toasts";
   // These attributes hold state, so they cannot name a control.
-  const STATE_DATA = /^data-(state|role|lead|hue|cut|off|timed|term|live|tab|why|follow|copy|location|f|tint|look|picture)$/;
+  const STATE_DATA =
+    /^data-(state|role|lead|hue|cut|off|timed|term|live|tab|why|follow|copy|location|f|tint|look|picture)$/;
   const seen = new Set();
   const used = new Set();
   const keyCache = new WeakMap();
@@ -26,14 +28,27 @@
   };
 
   // A container that listens on behalf of its children is not a widget.
-  const isWidget = (element) => listenerTargets.has(element) && !element.querySelector(CONTROLS) && !element.matches("form, main, body, ol, ul, [data-picture], svg[role=group]");
+  const isWidget = (element) =>
+    listenerTargets.has(element) &&
+    !element.querySelector(CONTROLS) &&
+    !element.matches("form, main, body, ol, ul, [data-picture], svg[role=group]");
   const isControl = (element) => element instanceof Element && (element.matches(CONTROLS) || isWidget(element));
   const isVisible = (element) => element.checkVisibility({ visibilityProperty: true });
   const isDisabled = (element) => element.matches(":disabled, [aria-disabled=true]");
 
-  const normalize = (text) => (text ?? "").replace(/\s+/g, " ").trim().replace(/\b[\da-f]{16,}\b/g, "#").replace(/[\d.,]*\d/g, "#");
+  const normalize = (text) =>
+    (text ?? "")
+      .replace(/\s+/g, " ")
+      .trim()
+      .replace(/\b[\da-f]{16,}\b/g, "#")
+      .replace(/[\d.,]*\d/g, "#");
   // All scenarios count as one page.
-  const routeOf = (path) => path.replace(/(?<=\/scenarios\/)[^/]+/, "<id>").split("/").map((part) => (/\d/.test(part) ? "<id>" : part)).join("/");
+  const routeOf = (path) =>
+    path
+      .replace(/(?<=\/scenarios\/)[^/]+/, "<id>")
+      .split("/")
+      .map((part) => (/\d/.test(part) ? "<id>" : part))
+      .join("/");
 
   /** The label, without the status after a colon and without the screen-reader text that names its row. */
   function labelOf(element) {
@@ -59,7 +74,10 @@
 
   function dataName(element) {
     const attr = element.getAttributeNames().find((name) => name.startsWith("data-") && !STATE_DATA.test(name));
-    return attr && `${attr.slice("data-".length)}${element.getAttribute(attr) ? `=${normalize(element.getAttribute(attr)).split(" ")[0]}` : ""}`;
+    return (
+      attr &&
+      `${attr.slice("data-".length)}${element.getAttribute(attr) ? `=${normalize(element.getAttribute(attr)).split(" ")[0]}` : ""}`
+    );
   }
 
   function nameOf(element) {
@@ -68,7 +86,7 @@
     if (element.matches("[data-copy]")) return `Copy ${element.closest("figure").querySelector(".label").textContent}`;
     if (element.matches("[data-pick=account]")) return "an account";
     if (element.matches(".pill")) return `a ${element.dataset.pick}`;
-    if (element.matches("[data-story]")) return "a story's card";
+    if (element.matches("[data-story], [data-first-story]")) return "a story's card";
     if (element.matches(".recording-name")) return "the recording's name";
     if (element.matches("button[data-phase]")) return "button phase"; // its value says only whether it is past
     if (element.matches(".u-over")) return "plot";
@@ -93,13 +111,15 @@
     if (page === "error") return "a page that is not there";
     // The map's page also answers at /redistributions/, and its stage goes on to a plan's address without loading.
     const route = routeOf(location.pathname);
-    if (route === "/redistributions/" || (route === "/redistributions/<id>/" && element.closest("#stage"))) return "/shards/";
+    if (route === "/redistributions/" || (route === "/redistributions/<id>/" && element.closest("#stage")))
+      return "/shards/";
     // A simulation's form is posted to /lab/, which shows /lab/verify/ again if it has errors.
     return document.querySelector("#simulate-title") ? "/lab/verify/" : route;
   }
 
   function keyOf(element) {
-    if (!keyCache.has(element)) keyCache.set(element, `${[pageOf(element), placeOf(element)].join(" ").trim()}: ${nameOf(element)}`);
+    if (!keyCache.has(element))
+      keyCache.set(element, `${[pageOf(element), placeOf(element)].join(" ").trim()}: ${nameOf(element)}`);
     return keyCache.get(element);
   }
 
@@ -149,8 +169,11 @@
 
   // Ignore clicks made by page scripts. Scripted input and change events count: only Playwright makes them.
   const watch = (type, isUse) => onWindow(type, (event) => isUse(event) && onUse(event), { capture: true });
-  const isKeyUse = ({ isTrusted, key, target }) => isTrusted && !["Tab", "Escape", "Shift"].includes(key)
-    && target instanceof Element && !target.matches("input:not([type=range]), select, textarea, button, a, summary");
+  const isKeyUse = ({ isTrusted, key, target }) =>
+    isTrusted &&
+    !["Tab", "Escape", "Shift"].includes(key) &&
+    target instanceof Element &&
+    !target.matches("input:not([type=range]), select, textarea, button, a, summary");
   watch("click", (event) => event.isTrusted);
   watch("input", () => true);
   watch("change", () => true);

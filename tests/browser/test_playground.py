@@ -135,7 +135,7 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     page.on("pageerror", lambda error: problems.append(error))
     page.goto(".")
     base = page.url
-    expect(page.locator("[data-story] svg").first).to_be_visible()
+    expect(page.locator(".learn-path svg").first).to_be_visible()
     page.locator("[data-story]").first.click()
     settled(page)
     page.keyboard.press(".")

@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 from consensus.simulation.sandbox.exercises.exercise import fragment_of
 from consensus.simulation.sandbox.exercises.files import puzzles
 from consensus.simulation.sandbox.stories import CHAPTERS
-from tests.browser.stage import save
+from tests.browser.stage import play_to_the_end, save
 from tests.browser.test_by_hand import PATH, opened, pick, settled
 from tests.browser.test_exercise_page import copied_answer
 from tests.course.mark.test_marking import marks_of
@@ -41,6 +41,24 @@ def test_learns_index_leads_to_each_chapter_and_counts_its_puzzles(visit):
         assert heading.bounding_box()["y"] >= index.bounding_box()["y"] + index.bounding_box()["height"]
     expect(page.locator(".learn-puzzles li")).to_have_count(len(puzzles()))
     expect(page.locator("section:has(#chapter-clusters) [data-exercise=vote-on-disk]")).to_be_visible()
+
+
+def test_learn_opens_with_a_path_that_next_story_follows(visit):
+    page = visit().page
+    page.goto("/lab/")
+    cards = page.locator(".learn-path").first.get_by_role("link")
+    expect(cards).to_have_count(6)
+    cards.nth(2).click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("3 of 6 The leader dies")
+    settled(page)
+    page.get_by_role("button", name="The next in line").click()
+    page.get_by_role("button", name="Continue").click()
+    play_to_the_end(page)
+    page.get_by_role("button", name="Next story").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("4 of 6 All or nothing")
+    page.goto("/lab/")
+    expect(cards.nth(2).get_by_role("img", name="done")).to_be_visible()
+    expect(page.locator("[data-progress]")).to_contain_text("1 of")
 
 
 @pytest.mark.parametrize(("story", "beats", "pixels"), [("write-in-a-move", 10, 23), ("one-round", 8, 26)])

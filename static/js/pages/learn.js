@@ -15,8 +15,8 @@ const ONE_SCALE = 1.7;
 
 function showProgress() {
   const seen = seenNames();
-  for (const card of findAll("[data-story], [data-exercise]")) {
-    const isSeen = seen.has(card.dataset.story ?? card.dataset.exercise);
+  for (const card of findAll("[data-story], [data-first-story], [data-exercise]")) {
+    const isSeen = seen.has(card.dataset.story ?? card.dataset.firstStory ?? card.dataset.exercise);
     attribute(card, "data-seen", isSeen ? "" : null);
     find("[data-tick]", card).hidden = !isSeen;
   }
@@ -66,4 +66,4 @@ const observer = new IntersectionObserver((entries) => {
     toast(`The pictures cannot be drawn: ${error.message}`, "warn"),
   );
 });
-for (const card of findAll("[data-story]")) observer.observe(card);
+for (const card of findAll("[data-story], [data-first-story]")) observer.observe(card);

@@ -6,7 +6,7 @@
 
 import { find, findAll, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
-import { currentAddress, replaceAddress } from "../base/query.js";
+import { currentAddress, queryParameter, replaceAddress } from "../base/query.js";
 import { copyLink } from "../shell/clipboard.js";
 import { toast } from "../shell/toasts.js";
 import { Asking } from "../stage/asking.js";
@@ -179,6 +179,8 @@ export class SandboxPage {
     if (shelf.board?.title) return [shelf.board.title, ""];
     if (this.banner.exercise) return [exercise.title, ""];
     if (exercise) return [`Rule on: ${exercise.title}`, shelf.bank_rules[exercise.rule]?.source ?? ""];
+    if (this.#placeOnFirstPath >= 0)
+      return [`${this.#placeOnFirstPath + 1} of ${shelf.first_path.length}  ${telling.title}`, telling.about];
     if (telling.title)
       return [link.story ? `${shelf.stories.indexOf(story) + 1}  ${telling.title}` : telling.title, telling.about];
     if (link.reenacts)
@@ -205,6 +207,20 @@ export class SandboxPage {
     for (const part of [parts.answer, parts.again]) show(part, Boolean(sandbox.setup.goal));
     show(parts.real, Boolean(story?.scenario));
     if (story?.scenario) parts.real.href = story.scenario;
+  }
+
+  /** Where the story stands on Learn's first path; -1 unless the reader follows that path. */
+  get #placeOnFirstPath() {
+    return queryParameter("path") === "first" ? this.shelf.first_path.indexOf(this.link.story) : -1;
+  }
+
+  /** The story that comes next, with the query of its address. After the first path, the chapters go on. */
+  #storyAfter(listed) {
+    const { stories, first_path: firstPath } = this.shelf;
+    const name = this.#placeOnFirstPath >= 0 && firstPath[this.#placeOnFirstPath + 1];
+    if (!name) return stories[stories.indexOf(listed) + 1];
+    const { query } = stories.find((story) => story.name === name);
+    return { name, query: `${query ? `${query}&` : "?"}path=first` };
   }
 
   /** The story as the shelf has it. A playground also lists a teacher's stories, whose links hold all of them. */
@@ -249,11 +265,7 @@ export class SandboxPage {
 
   /** The words on the button that leads on from here, and what it does. */
   #leadOn({ end, next }, isOver) {
-    const {
-      shelf: { stories },
-      listed,
-      sandbox,
-    } = this;
+    const { listed, sandbox } = this;
     const go =
       (fields, { link, query = "" } = {}) =>
       () =>
@@ -265,7 +277,7 @@ export class SandboxPage {
     if (this.exercise) return this.#leadFromExercise(end, go);
     if (end === "broken" && sandbox.setup.one && !listed)
       return ["With all rules", go({ one: sandbox.setup.one, moves: movesOf(sandbox.path, true), at: "end" })];
-    const following = listed && stories[stories.indexOf(listed) + 1];
+    const following = listed && this.#storyAfter(listed);
     return following && isOver ? ["Next story", go({ story: following.name }, following)] : [];
   }
 
