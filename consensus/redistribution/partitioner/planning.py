@@ -13,6 +13,7 @@ import os
 import sys
 from collections.abc import Callable
 from dataclasses import asdict, replace
+from itertools import pairwise
 from typing import Any, Final
 
 import msgspec
@@ -207,23 +208,25 @@ def partners(seen: Window, current: Ids, made: Plan) -> list[list[list[int]]]:
     Only the first :data:`EXPLAINED_MAX` moves are covered. Each gets at most :data:`PARTNERS_SHOWN` rows of
     (partner's vertex, number of shared transactions, partner's block at the time of the move).
     """
-    part = current.copy()
-    net_of_pin = np.repeat(np.arange(len(seen.weight)), np.diff(seen.start))
-    # Sort the pins by account, so that a binary search finds all pins of one account.
-    pin_order = np.argsort(seen.accounts, kind="stable")
-    sorted_accounts = seen.accounts[pin_order]
-    partners_by_move: list[list[list[int]]] = []
-    for move in made.moves[:EXPLAINED_MAX]:
-        first_pin, end_pin = np.searchsorted(sorted_accounts, [move.account, move.account + 1])
-        count_by_partner: dict[int, int] = {}
-        for net in net_of_pin[pin_order[first_pin:end_pin]].tolist():
-            for partner in seen.accounts[seen.start[net] : seen.start[net + 1]].tolist():
-                if partner != move.account:
-                    count_by_partner[partner] = count_by_partner.get(partner, 0) + int(seen.weight[net])
-        top_partners = sorted(count_by_partner.items(), key=lambda item: (-item[1], item[0]))[:PARTNERS_SHOWN]
-        partners_by_move.append([[partner, count, int(part[partner])] for partner, count in top_partners])
-        part[move.account] = move.target
-    return partners_by_move
+    if not made.moves:
+        return []
+    movers, _, targets = np.array([move[:3] for move in made.moves[:EXPLAINED_MAX]]).T
+    turn_of, moved = np.full(seen.vertices, len(movers)), current.copy()
+    turn_of[movers], moved[movers] = np.arange(len(movers)), targets
+    # Pair each pin of a moving account with all pins of its net.
+    pins = np.flatnonzero(turn_of[seen.accounts] < len(movers))
+    nets = np.searchsorted(seen.start, pins, side="right") - 1
+    lengths = np.diff(seen.start)[nets]
+    other_pins = np.arange(lengths.sum()) + np.repeat(seen.start[nets] + lengths - lengths.cumsum(), lengths)
+    account, partner = np.repeat(seen.accounts[pins], lengths), seen.accounts[other_pins]
+    is_other = account != partner
+    keys, pair = np.unique((turn_of[account] * seen.vertices + partner)[is_other], return_inverse=True)
+    shared = np.bincount(pair, np.repeat(seen.weight[nets], lengths)[is_other]).astype(np.int64)
+    turn, partner = np.divmod(keys, seen.vertices)
+    block = np.where(turn_of[partner] < turn, moved[partner], current[partner])
+    rows = np.column_stack((partner, shared, block))[np.lexsort((-shared, turn))]
+    starts = np.searchsorted(turn, np.arange(len(movers) + 1)).tolist()
+    return [rows[start:end][:PARTNERS_SHOWN].tolist() for start, end in pairwise(starts)]
 
 
 def snapshot(seen: Window, current: Ids, made: Plan) -> dict[str, Any]:
