@@ -5,6 +5,7 @@ import { test } from "node:test";
 
 import { begin, foldAll } from "../../static/js/feed/reducer.js";
 import { restCaption } from "../../static/js/panels/restcaption.js";
+import { dress } from "../../static/js/sandbox/dress.js";
 import { followWordOf, parseFollowWord } from "../../static/js/stage/address.js";
 import { Awaited } from "../../static/js/stage/awaited.js";
 import { beatsOf } from "../../static/js/stage/beats.js";
@@ -286,6 +287,13 @@ test("in a replay, the cells of others name no step, and housekeeping has words 
   assert.deepEqual(textsIn(marks).filter((text) => /commit$|session|other/.test(text)).slice(0, 3), ["other", "other", "other"]);
   assert.ok(!textsIn(marks).includes("session"));
   assert.ok(all(marks).some(({ tag, children }) => tag === "title" && children[0].includes("session")));
+});
+
+test("in the sandbox, the end record keeps its word, since the stories speak of it", () => {
+  const scene = restScene(foldAll(bank(), [accepted(1, 5), { ...accepted(1, 6), s: 2 }]));
+  const cellOf = (word) => ({ state: "chosen", ballot: b, deeds: [{ word }] });
+  scene.clusters[0].nodes[0].cells = { 1: cellOf("session"), 2: cellOf("finish") };
+  assert.deepEqual(textsIn(drawn(dress({ ...scene, messages: [] }))).filter((text) => /^(session|end)$/.test(text)), ["end"]);
 });
 
 for (const count of [1, 2, 3, 4, 5, 6]) {

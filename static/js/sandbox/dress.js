@@ -107,6 +107,7 @@ function dressCell({ deeds, ballot, replaced, ...cell }, isEarlier, { hueOf, sho
     ...(isEarlier && deeds[0].word === "transfer" ? { label: "setup" } : lettering(deeds)),
     hue: isMinor ? undefined : hueOf(ballot),
     isMinor,
+    isNamed: !isEarlier && deeds[0].word === "finish", // the stories speak of the end record
     replaced: replaced && { text: deedWords(replaced[0]), short: shortly(replaced) },
   };
 }

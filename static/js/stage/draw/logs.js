@@ -194,8 +194,8 @@ function cellOf(node, cell, place, size) {
 
 /** Housekeeping has its word only in its tooltip, and another transaction's step must not pass for the subject's. */
 function asWritten(cell, { isOther, namesUpkeep }) {
-  const { state, isMinor, txs = [], label } = cell;
-  if (isMinor && state !== "conflict" && !namesUpkeep) return { state, label: " " };
+  const { state, isMinor, isNamed, txs = [], label } = cell;
+  if (isMinor && state !== "conflict" && !isNamed && !namesUpkeep) return { state, label: " " };
   return isOther && txs.length === 0 && STEP.test(label) ? { state, label: "other" } : cell;
 }
 
