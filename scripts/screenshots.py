@@ -216,6 +216,7 @@ def shoot_map(site: Site, folder: Path) -> bytes:
     show_state(page, "groups")
     site.shoot("map-groups")
     page.emulate_media(color_scheme="light")
+    page.get_by_role("button", name="More").click()
     return stage.save(page, folder).read_bytes()
 
 
