@@ -207,6 +207,8 @@ class Execution:
         sample = without_ambient(traffic.traffic.since(now_ms(), span_s))
         if not sample.count:
             return {}
+        if self.load.is_running:
+            keeper().note_result(sample)
         rate = {"throughput_tps": measured_tps(self.load, span_s), **conditions(self.load)}
         # The plan fits the ties that it was made from better than any others, so they would flatter it.
         picture = self.row.picture and records.packed(

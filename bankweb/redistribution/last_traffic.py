@@ -68,8 +68,10 @@ class LastTraffic:
 
     def newer(self) -> Sample:
         """The real transactions of the last minutes that came after it."""
-        at_ms = now_ms()
-        span_s = min(PARTNERS_SPAN_S, (at_ms - self.newer_from_ms) / 1_000)
+        at_ms, from_ms = now_ms(), self.newer_from_ms
+        if self.origin != "user" and loads().flowing_ms <= self.ended_ms:
+            from_ms = max(from_ms, loads().ended_ms + 1_000 * STRAGGLERS_S)  # the load's last may come late
+        span_s = min(PARTNERS_SPAN_S, (at_ms - from_ms) / 1_000)
         return without_ambient(gatherer().traffic.since(at_ms, span_s))
 
     def share_pct(self, blocks: Ids) -> float:
@@ -91,6 +93,11 @@ class Keeper(Listener):
         self._kept: LastTraffic | None = None
         self._has_read = False
         self._grouped_until_ms = 0.0
+        self._result: tuple[float, Sample] | None = None
+
+    def note_result(self, measured: Sample) -> None:
+        """Until more flow, these trial transfers are the ones to keep, so that map and result agree."""
+        self._result = now_ms(), measured
 
     async def stored(self) -> LastTraffic | None:
         """The sample as it is, if it is of the bank and the incarnation whose placement is known."""
@@ -130,9 +137,20 @@ class Keeper(Listener):
         else:
             grouping = await asyncio.to_thread(grouping_of, window)
             self._grouped_until_ms = ended_ms
-        sample = await asyncio.to_thread(_sample_of, window, origin)
+        shown = self._trial_transfers(window) if origin == "trial" else window
+        sample = await asyncio.to_thread(_sample_of, shown, traffic.placement.blocks.copy())
         self._kept = LastTraffic(incarnation, bank, origin, ended_ms, sample, grouping)
         records.save_only_row(await asyncio.to_thread(_to_row, self._kept))
+
+    def _trial_transfers(self, window: Sample) -> Sample:
+        """The newest came after the plan, so they do not flatter it."""
+        import numpy as np
+
+        if self._result is not None:
+            measured_ms, measured = self._result
+            if measured_ms >= loads().flowing_ms and measured.count > FEW_MAX:
+                return measured
+        return window.select(np.arange(window.count) >= window.count - SAMPLED_MAX)
 
     def _has_groups_of(self, window: Sample) -> bool:
         if self._grouped_until_ms <= max(loads().began_ms, loads().reset_ms):
@@ -159,16 +177,17 @@ def _origin() -> TrafficOrigin:
     return "load" if last.flowing_ms > last.reset_ms and not is_followed else "user"
 
 
-def _sample_of(window: Sample, origin: TrafficOrigin) -> Sample:
-    """The newest trial transfers came after the plan, so they do not flatter it.
-
-    The newest of any others may be the end of a bulk, where those across clusters gather.
-    """
+def _sample_of(transactions: Sample, blocks: Ids) -> Sample:
+    """A random part, in which the same share crosses clusters as in the whole."""
     import numpy as np
 
-    places = np.arange(window.count)
-    ranks = places[::-1] if origin == "trial" else np.random.default_rng(0).permutation(places)
-    return window.select(ranks < SAMPLED_MAX)
+    count = transactions.count
+    if count <= SAMPLED_MAX:
+        return transactions
+    order = np.lexsort((np.random.default_rng(0).random(count), transactions.crosses(blocks)))
+    is_drawn = np.zeros(count, dtype=np.bool_)
+    is_drawn[order[np.arange(SAMPLED_MAX) * count // SAMPLED_MAX]] = True
+    return transactions.select(is_drawn)
 
 
 def _to_row(kept: LastTraffic) -> models.LastTraffic:

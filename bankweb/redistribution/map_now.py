@@ -3,17 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import datetime
 import time
 from functools import cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from bankweb.orchestration import growth, processes
-from bankweb.redistribution import clusters, documents, schemas
+from bankweb.redistribution import clusters, documents, records, schemas
 from bankweb.redistribution.last_traffic import LastTraffic, keeper
 from bankweb.redistribution.latency import watch
+from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import current_load
+from bankweb.redistribution.records import DONE, PLAN, REFUSED
 from bankweb.redistribution.service import redistributions
-from bankweb.redistribution.traffic import FEW_MAX, are_ambient, gatherer, loads, now_ms, without_ambient
+from bankweb.redistribution.traffic import (
+    FEW_MAX,
+    STRAGGLERS_S,
+    are_ambient,
+    gatherer,
+    loads,
+    now_ms,
+    without_ambient,
+)
 
 if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Sample
@@ -24,6 +35,7 @@ SPAN_TRANSACTIONS_MIN: Final = 200
 TIES_NOW_MAX: Final = 200
 SHARED_S: Final = 0.4
 """Open maps share an answer for so long. It is less than the pause between two polls of one map."""
+_LIMITS: Final = frozenset({"max_moves", "price", "epsilon", "load_epsilon"})
 LAST_TRANSFERS: Final = {
     "trial": "the last trial transfers",
     "load": "the last load's transfers",
@@ -91,18 +103,36 @@ async def subject() -> Subject:
     return await _subject(_recent())
 
 
-def _last_traffic_row(last: LastTraffic, *, is_flowing: bool) -> schemas.LastTraffic:
+def _did_its_best(row: Redistribution) -> bool:
+    """Whether the planner, with no limits of the user's, has made all its moves or found none that pay."""
+    is_planners = row.purpose == PLAN and row.origin == "hand" and row.method != "uploaded"
+    is_free = not (row.options.keys() & _LIMITS) and row.options.get("traffic") != "few"
+    is_complete = (row.status == DONE and row.moved == row.total) or (row.status == REFUSED and not row.cause)
+    return is_planners and is_free and is_complete
+
+
+async def _is_planned_for(last: LastTraffic) -> bool:
+    stragglers = datetime.timedelta(seconds=STRAGGLERS_S)
+    return any(
+        row.ended and row.ended + stragglers >= last.ended and _did_its_best(row)
+        for row in await records.newest(1)
+    )
+
+
+async def _last_traffic_row(last: LastTraffic, *, is_flowing: bool) -> schemas.LastTraffic:
     from consensus.redistribution.picture import verdict_of  # it needs NumPy
 
     blocks = gatherer().placement.blocks
+    verdict = verdict_of(last.sample, blocks, last.grouping)
     return schemas.LastTraffic(
         origin=last.origin,
         ended=last.ended.isoformat(),
         age_s=round(last.age_s, 1),
         transactions=last.grouping.transactions,
         cross_shard_pct=last.share_pct(blocks),
-        verdict=verdict_of(last.sample, blocks, last.grouping),
+        verdict=verdict,
         newer_ties=[] if is_flowing else sorted(gatherer().ties_of(last.newer(), TIES_NOW_MAX)),
+        is_planned_for=verdict == "scattered" and await _is_planned_for(last),
     )
 
 
@@ -113,6 +143,7 @@ async def _answer() -> schemas.TrafficNow:
     standings = await clusters.standings()
     recent = _recent()
     kind, judged, last = await _subject(recent)
+    last_row = None if last is None else await _last_traffic_row(last, is_flowing=kind == "flowing")
     blocks = traffic.placement.blocks
     few = None if recent.is_busy else traffic.few_transfers()
     crossing = 0 if few is None else int(few.crosses(blocks).sum())
@@ -136,7 +167,7 @@ async def _answer() -> schemas.TrafficNow:
         few={"transfers": few.transactions(), "crossing": crossing} if few and crossing else None,
         redistribution=documents.summary(service.active) if service.active else None,
         headline=schemas.Headline(kind, judged.count, share_pct(judged)),
-        last_traffic=last and _last_traffic_row(last, is_flowing=kind == "flowing"),
+        last_traffic=last_row,
         ambient_ties=traffic.ties_of(recent.newest.select(are_ambient(recent.newest)), TIES_NOW_MAX),
         needs_trial=traffic.needs_trial(),
     )

@@ -309,6 +309,9 @@ class LastTraffic(Body):
     cross_shard_pct: float
     verdict: Verdict
     newer_ties: Annotated[list[list[int]], about("The few real transactions since then, like `ties`.")]
+    is_planned_for: Annotated[
+        bool, about("The groups are scattered although the last plan, which saw this traffic, did its best.")
+    ]
 
 
 class Headline(Body):

@@ -49,7 +49,7 @@ def test_shards_keeps_the_result_of_one_click_until_it_is_undone(visitor: Visito
 
     for arrive in (page.get_by_role("link", name="Shards", exact=True).click, page.reload):
         arrive()
-        assert share_at_rest(page) == pytest.approx(after, abs=3)
+        assert share_at_rest(page) == pytest.approx(after, abs=0.52), "only rounding may differ"
         expect(picture).to_have_attribute("data-layout", "homes")
         expect(caption).not_to_contain_text("Redistribute")
     expect_dots(page, api_get(visitor, "/api/shard-map/")["cells"])

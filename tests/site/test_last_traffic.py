@@ -104,6 +104,12 @@ async def test_a_move_and_its_undo_change_the_share_also_after_a_restart(site, b
     assert await headline(site) == ("last_traffic", 0)
 
 
+async def test_the_sample_has_the_share_across_of_the_whole_traffic(site):
+    record(([[1, 2]] * 37 + [[1, 61]] * 3) * 1_000, ago_s=30)
+    shown = (await now(site))["headline"]
+    assert (shown["transactions"], shown["cross_shard_pct"]) == (10_000, 7.5)
+
+
 async def test_the_sample_feeds_no_plan(site, bank_nodes):
     async def planned_moves():
         plan = await bank_nodes.post("clusters/1/fill", {"dry_run": True})
@@ -142,6 +148,19 @@ async def test_a_load_is_live_while_it_flows_and_is_kept_afterwards(site, monkey
     monkeypatch.setattr(map_now, "SPANS_S", (1e-6, 1e-6))
     assert await headline(site) == ("last_traffic", 0)
     assert (await now(site))["last_traffic"]["origin"] == "load"
+
+
+async def test_the_last_transfers_of_a_load_are_not_newer_ones_if_the_nodes_report_them_late(site):
+    from bankweb.redistribution import traffic
+
+    loads = traffic.loads()
+    loads.began_ms = loads.flowing_ms = traffic.now_ms() - 40_000
+    loads.ended_ms = traffic.now_ms() - 20_000
+    record(TOGETHER, ago_s=25)
+    assert (await now(site))["last_traffic"]["origin"] == "load"
+    record([[1, 61]] * 50, ago_s=21)
+    record([[2, 3]], ago_s=15)
+    assert (await now(site))["last_traffic"]["newer_ties"] == [[2, 3, 1, 1]]
 
 
 async def test_the_end_of_a_redistribution_stores_the_sample_without_an_open_map(

@@ -136,6 +136,21 @@ async def test_one_click_brings_traffic_moves_measures_and_is_taken_back(site: S
     assert back_picture["ties_after"] == []
 
 
+@pytest.mark.parametrize(("limits", "is_planned_for"), [({}, True), ({"max_moves": 8}, False)])
+async def test_the_map_knows_when_a_plan_had_to_leave_a_group_torn(
+    site: Site, nodes: Nodes, limits: dict[str, int], is_planned_for: bool
+) -> None:
+    async def last_traffic() -> tuple[str, bool]:
+        last = (await site.get("/api/map/now/")).json["last_traffic"]
+        return last["verdict"], last["is_planned_for"]
+
+    groups = [range(first, 61, 3) for first in (1, 2, 3)]  # three groups for two clusters
+    nodes.record([[a, b] for group in groups for a in group for b in group if a < b], ago_s=15)
+    assert await last_traffic() == ("scattered", False)
+    await settled(site, (await site.post(URL, CLICK | limits | {"traffic": "recorded"})).json["id"])
+    assert await last_traffic() == ("scattered", is_planned_for)
+
+
 @pytest.mark.parametrize(("what", "is_load"), [(SCENARIO, False), (TESTSET, False), (BENCHMARK, True)])
 async def test_click_plans_from_an_earlier_load_but_not_from_a_lesson(
     site: Site, nodes: Nodes, what: str, is_load: bool

@@ -156,8 +156,8 @@ function atRest(verdict, share, { picture = GROUPED, newer = [], ...more } = {})
 
 test("at rest the headline is the last traffic's, with its origin and its age", () => {
   const { share, rate } = figuresOf(atRest("together", 7.6), "traffic", GROUPED.owners);
-  assert.deepEqual([share.values, share.age, rate], [["8 %"], "sent 3 min ago", null]);
-  assert.match(share.label, /trial transfers/);
+  assert.deepEqual([share.values, rate], [["8 %"], null]);
+  assert.match(share.label, /trial transfers.*3\smin\sago/);
   assert.match(figuresOf({ picture: PICTURE, now: nowOf("ambient", 25) }, "traffic", PICTURE.owners).share.label, /ambient/);
 });
 
@@ -175,6 +175,13 @@ test("Redistribute is urged only where groups are scattered", () => {
   }
   assert.deepEqual(["scattered", "together"].map((verdict) => hasNothingToGain(atRest(verdict, 30))), [false, true]);
   assert.doesNotMatch(beatsOf({ picture: pictureOf(90, 3, 0), now: nowOf("flowing", 66) })[0].caption, /Redistribute/);
+});
+
+test("Redistribute is not urged for torn groups that the last plan could not join", () => {
+  const tale = atRest("scattered", 30);
+  tale.now.last_traffic.is_planned_for = true;
+  assert.ok(hasNothingToGain(tale));
+  assert.doesNotMatch(beatsOf(tale)[0].caption, /Redistribute/);
 });
 
 test("a cluster without a majority, and a lost connection, come before the traffic", () => {

@@ -5,7 +5,6 @@
  * @property {string[]} values one value, or the value before and the value after
  * @property {string} label
  * @property {boolean} [isPredicted]
- * @property {string} [age] when the transfers were sent that it is counted on
  * @property {object} [headline] that of /api/map/now/, if it shows that
  *
  * @typedef {{share: ?Figure, rate: ?Figure, meters: {was: number, value: number}[]}} Figures `meters` are the shares as bars
@@ -14,7 +13,7 @@
 import { count } from "../base/format.js";
 import { crossing } from "./dots.js";
 import { isForBalance, isOver, sawNothing } from "./story.js";
-import { accounts, LAST_TRANSFERS, percent, when } from "./words.js";
+import { accounts, LAST_TRANSFERS, percent, unbroken, when } from "./words.js";
 
 /** A narrower range of a prediction is not worth telling. */
 const SURE_POINTS = 8;
@@ -56,11 +55,9 @@ const HEADLINES = {
     return { ...figures, rate: isFilling || state === "groups" ? null : rateOf(rate) };
   },
   last_traffic({ now: { headline, last_traffic: last }, polledAt }) {
-    const age = `sent ${when(polledAt - 1_000 * last.age_s)}`;
-    return withShares([headline.cross_shard_pct], `of ${LAST_TRANSFERS[last.origin]} would cross clusters now`, {
-      headline,
-      age,
-    });
+    const age = unbroken(`(sent ${when(polledAt - 1_000 * last.age_s)})`);
+    const label = `of ${LAST_TRANSFERS[last.origin]} would cross clusters ${age}`;
+    return withShares([headline.cross_shard_pct], label, { headline });
   },
   few({ now: { headline } }) {
     const crossed = Math.round((headline.cross_shard_pct * headline.transactions) / 100);

@@ -26,7 +26,7 @@ export class MapView {
     root.classList.add("map-picture");
     this.picture = new MapPicture(root);
     this.names = make("div", { class: "map-names" });
-    this.figures = ["share", "rate"].map((name) => make("p", { class: "map-figure", "data-figure": name }, make("strong"), make("i", { class: "map-meter" }, make("i"), make("i")), make("span"), make("small")));
+    this.figures = ["share", "rate"].map((name) => make("p", { class: "map-figure", "data-figure": name }, make("strong"), make("i", { class: "map-meter" }, make("i"), make("i")), make("span")));
     root.append(this.names, ...this.figures);
     this.card = new AccountCard(root, this.picture, sources);
     this.picture.addEventListener("layout", () => this.#placeNames());
@@ -60,7 +60,7 @@ export class MapView {
   #showFigure(element, figure, meter) {
     show(element, figure !== null);
     if (!figure) return;
-    const [number, bar, label, age] = element.children;
+    const [number, bar, label] = element.children;
     if (number.textContent !== figure.values.join(" → ")) {
       number.replaceChildren(...(figure.values.length > 1 ? [make("span", {}, `${figure.values[0]} → `)] : []), make("b", {}, figure.values.at(-1)));
     }
@@ -69,7 +69,6 @@ export class MapView {
     attribute(element, "data-of", figure.headline?.of ?? null);
     attribute(element, "data-pct", figure.headline?.cross_shard_pct?.toString() ?? null);
     text(label, figure.label);
-    text(age, figure.age ?? "");
     if (meter) [meter.was, meter.value].forEach((share, index) => bar.children[index].style.setProperty("width", `${share}%`));
   }
 

@@ -395,7 +395,7 @@ export class MapPicture extends EventTarget {
       // A red line is equally strong however many there are, so that more across never looks like less.
       const red = this.scene.state === "traffic" && box.width >= 600 ? { ...style, alpha: Math.max(style.alpha, Math.min(1, 0.55 * paint.ratio) * visible) } : style;
       const grown = ({ born }) => easeCubicOut(clamp((now - born) / GROW_MS));
-      for (const tie of this.ambientTies) if (tie.born <= now) this.#drawTie(tie.ends, { colour: paint.colours.muted, alpha: 0.5 * visible, width: 1, end: grown(tie) });
+      for (const tie of this.ambientTies) if (tie.born <= now) this.#drawTie(tie.ends, { colour: paint.colours.muted, alpha: 0.35 * visible, width: 1, end: grown(tie) });
       // While accounts move, half of the ties leave them room and time.
       const drawn = this.scene.state === "move" ? ties.slice(-TIES_MAX / 2) : ties;
       for (const tie of drawn) if (tie.born <= now) this.#drawTie(tie.ends, { ...(crosses(tie) ? red : style), end: grown(tie) });

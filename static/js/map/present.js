@@ -8,7 +8,7 @@ import { aboutDots, accounts } from "./words.js";
 export const RARE_PCT = 15;
 /** Groups are drawn as such while this share of their accounts is at home. By chance, about half are or fewer. */
 const GROUPED_MIN = 0.7;
-/** The verdicts under which a plan has nothing to gain. */
+/** The verdicts under which the map sees nothing that a plan could gain. */
 const SETTLED = ["together", "no_groups", "hubs"];
 const PURPOSE = "Redistribute moves those who pay each other into one cluster.";
 
@@ -23,7 +23,10 @@ export const lastTrafficOf = ({ run, now }) => (!run && now?.headline.of === "la
 
 export const isGrouped = (picture) => picture.verdict !== "few" && shareAtHome(picture, picture.owners) >= GROUPED_MIN;
 
-export const hasNothingToGain = (tale) => SETTLED.includes((lastTrafficOf(tale) ?? tale.picture).verdict);
+export function hasNothingToGain(tale) {
+  const last = lastTrafficOf(tale);
+  return Boolean(last?.is_planned_for) || SETTLED.includes((last ?? tale.picture).verdict);
+}
 
 /** What there is to say of the clusters, before the traffic; "" if nothing. */
 function clustersCaption({ now, drained = [], down = [] }) {
@@ -41,15 +44,15 @@ function clustersCaption({ now, drained = [], down = [] }) {
 
 /** For each verdict: what the traffic is like, and what follows from that. */
 const FINDINGS = {
-  together: (_, share) => [
+  together: (_, { cross_shard_pct: share }) => [
     `${share < RARE_PCT ? "Those who pay each other share" : "Each group shares"} a cluster.`,
     share > 0 ? "Only the red transfers cross." : "No transfer crosses.",
   ],
-  scattered: (picture) => [
+  scattered: (picture, last) => [
     isGrouped(picture) ? "Some groups are torn apart." : "Those who pay each other are scattered over the clusters.",
-    "Redistribute brings them together.",
+    last.is_planned_for ? "The last plan found no better placement." : "Redistribute brings them together.",
   ],
-  no_groups: () => ["Everybody pays everybody alike.", "No placement is better than another."],
+  no_groups: () => ["These transfers show no clear groups.", "Red ones need two-phase commit."],
   hubs: () => ["A few hubs trade with everybody.", "Wherever a hub lives, most of its partners live elsewhere."],
   too_little: () => ["These transfers are too few to show groups.", "Red ones need two-phase commit."],
 };
@@ -70,7 +73,7 @@ const CAPTIONS = {
     return `${dots} Red transfers need two-phase commit.${hasNothingToGain(tale) ? "" : " Redistribute tries to make them rare."}`;
   },
   last_traffic({ picture, now: { last_traffic: last } }) {
-    const [finding, consequence] = FINDINGS[last.verdict](picture, last.cross_shard_pct);
+    const [finding, consequence] = FINDINGS[last.verdict](picture, last);
     return `${finding} ${last.newer_ties.length ? newerSentence(last.newer_ties) : consequence}`;
   },
   few: ({ now }) => fewCaption(now.headline.cross_shard_pct > 0),

@@ -17,7 +17,7 @@
 import { count } from "../base/format.js";
 import { crossing, flippedAt, flippedBy, ownersAfter, shareAtHome } from "./dots.js";
 import { fewCaption, isGrouped, lastTrafficOf, oneClusterCaption, presentCaption, presentFacts, RARE_PCT } from "./present.js";
-import { aboutDots, accounts, percent, scaleOf } from "./words.js";
+import { aboutDots, accounts, percent, scaleOf, unbroken } from "./words.js";
 
 export const PHASES = { traffic: "Traffic", groups: "Groups", plan: "Plan", move: "Move", result: "Result" };
 const STATES = Object.keys(PHASES);
@@ -33,13 +33,12 @@ const SAVED_MIN = 3;
 const UNSEEN_TOLD_PCT = 10;
 const REFUSALS = {
   too_little: "Nothing moved: there were too few transfers to learn from.",
-  no_groups: "Nothing moved: where everybody pays everybody, no placement is better than another.",
+  no_groups: "Nothing moved: the transfers showed no groups to bring together.",
   hubs: "Nothing moved: wherever a hub lives, most of its partners live elsewhere.",
   together: "Nothing needed to move: those who traded shared a cluster already.",
 };
 const SINCE = { moved: "Accounts have moved since.", reset: "The bank has been reset since." };
 
-const unbroken = (words) => words.replaceAll(" ", "\u00a0");
 const sentence = (words) => `${words[0].toUpperCase()}${words.slice(1)}${words.endsWith(".") ? "" : "."}`;
 export const isOver = (run) => run?.step === "over";
 /** Whether a user has decided what moves, and not the planner. */
@@ -104,8 +103,8 @@ function trafficCaption(tale, tense) {
 function groupsCaption({ picture }, tense) {
   if (picture.group_count === 0) {
     if (picture.verdict === "too_little") return `So few transfers ${tense("show no groups yet", "showed no groups")}.`;
-    const instead = picture.verdict === "hubs" ? `A few hubs ${tense("trade", "traded")} with everybody` : `Everybody ${tense("pays", "paid")} everybody alike`;
-    return `There ${tense("are", "were")} no groups. ${instead}.`;
+    const hubs = picture.verdict === "hubs" ? ` A few hubs ${tense("trade", "traded")} with everybody.` : "";
+    return `These transfers ${tense("show", "showed")} no clear groups.${hubs}`;
   }
   const groups = picture.group_count === 1 ? "one group" : `${count(picture.group_count)} groups`;
   const where = byWholeness(picture, picture.owners, [
@@ -144,9 +143,14 @@ function moveCaption({ run }, tense) {
   return `The accounts ${run.origin === "rollback" ? tense("go back", "went back") : `at the rim ${tense("move", "moved")}`} in batches, ${meanwhile}`;
 }
 
+function refusalCaption({ cause, reason }) {
+  const mayHideGroups = cause === "no_groups" && reason.endsWith("more traffic may show groups");
+  return (REFUSALS[cause] ?? sentence(reason)) + (mayHideGroups ? " More traffic may show some." : "");
+}
+
 function resultCaption({ picture, run, batches, drained = [], since }, tense) {
   const { moved, total } = run.progress;
-  if (run.status === "refused") return REFUSALS[run.cause] ?? sentence(run.reason);
+  if (run.status === "refused") return refusalCaption(run);
   if (run.status === "failed" || !run.started) return sentence(run.reason ?? `it has ${run.status}`);
   const isMeasured = run.before && !sawNothing(run) && run.observed && picture.verdict !== "few";
   const change = isMeasured ? `: ${unbroken(`${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)}`)} across clusters.` : ".";

@@ -4,6 +4,7 @@ import { ago, count } from "../base/format.js";
 
 export const percent = (value) => `${value > 0 && value < 0.95 ? value.toFixed(1) : Math.round(value)} %`;
 export const accounts = (number) => `${count(number)} account${number === 1 ? "" : "s"}`;
+export const unbroken = (words) => words.replaceAll(" ", "\u00a0");
 
 /** Whose the last traffic is, by its `origin`. */
 export const LAST_TRANSFERS = {

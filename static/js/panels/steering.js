@@ -136,8 +136,10 @@ export class ClusterControls {
     findAll("button", this.offers).forEach((button, index) => {
       const land = picture.lands?.get(this.needy[index]);
       if (!land) return;
-      const { x, y } = picture.onScreen(land);
-      Object.assign(button.style, { left: `${x}px`, top: `${y}px` });
+      const { x, y, r } = picture.onScreen(land);
+      const isNameOnLeft = picture.layout.lands.get(this.needy[index])?.open?.x > 0;
+      const shift = isNameOnLeft ? Math.max(0, button.offsetWidth / 2 - r) : 0;
+      Object.assign(button.style, { left: `${x + shift}px`, top: `${y}px` });
     });
   }
 }
