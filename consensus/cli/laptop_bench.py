@@ -15,11 +15,14 @@ import tempfile
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from statistics import median
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from unittest.mock import patch
 from urllib.request import HTTPCookieProcessor, build_opener
+
+import msgspec
 
 from consensus.benchmark.http import Site
 from consensus.benchmark.options import BenchOptions
@@ -35,12 +38,13 @@ from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
 from consensus.client.rest import RestApi
 from consensus.client.results import COMMITTED, TxResult
+from consensus.client.site_clusters import Clusters, Redistribution
 from consensus.protocol import topology_file
 from consensus.redistribution.plans import compile_first
 from consensus.supervisor.folder import DataFolder
 from consensus.supervisor.launcher import PROJECT, StartError
 from consensus.supervisor.ports import free_ports
-from consensus.supervisor.temporary_bank import private_bank, to_stderr
+from consensus.supervisor.temporary_bank import private_bank, temporary_folder, to_stderr
 
 SETTLE_S: Final = 5.0
 """Delay before measuring, so that a bank and its site can finish their start-up work."""
@@ -55,6 +59,8 @@ FAILOVER_TIMEOUT_S: Final = 10.0
 SOCKETS: Final = 100
 CLIENTS: Final = 100
 CLICK_POLL_S: Final = 0.5
+COMMUNITY_TRANSFERS: Final = 50_000
+PLAN_TIMEOUT_S: Final = 300.0
 
 Measurement = Callable[[float], Awaitable[list[Figure]]]
 
@@ -373,6 +379,48 @@ async def _measure_one_click(seconds: float) -> list[Figure]:
     ]
 
 
+async def _measure_fill_and_drain(seconds: float) -> list[Figure]:
+    """Go on as the tutorial does after a redistribution: add a cluster, fill it, and drain the first."""
+    load = BenchOptions(clients=CLIENTS, transactions=COMMUNITY_TRANSFERS, population="communities")
+    await compile_first(to_stderr)
+    with temporary_folder() as folder:
+        async with served_bank(standard_topology(), data_path=folder / "data", can_grow=True) as bank:
+            topology = DataFolder(folder / "data").stored_topology()
+            assert topology is not None
+            await run_bench(topology, bank.secret, load)
+            ask = partial(RestApi(bank.url).ask, timeout_s=PLAN_TIMEOUT_S)
+            answer = await ask("POST", "redistributions/", {"dry_run": False})
+            if answer.status >= HTTPStatus.BAD_REQUEST:
+                raise StartError(f"the redistribution was refused: {answer.body['detail']}")
+            return await asyncio.to_thread(_add_fill_and_drain, Clusters(bank.url), answer.body)
+
+
+def _add_fill_and_drain(clusters: Clusters, started: dict[str, Any]) -> list[Figure]:
+    def finished(redistribution: Redistribution) -> Redistribution:
+        redistribution = clusters.wait(redistribution)
+        if redistribution.status != "done":
+            raise StartError(f"the redistribution is {redistribution.status}: {redistribution.reason}")
+        return redistribution
+
+    def timed(title: str, begin: Callable[[], Redistribution]) -> Figure:
+        began_s = time.monotonic()
+        done = finished(begin())
+        details = {"moves": float(done.progress.moved)}
+        if done.before and done.predicted:
+            details["% across before"] = done.before.cross_shard_pct
+            details["predicted"] = done.predicted.cross_shard_pct
+        return Figure(title, time.monotonic() - began_s, details=details)
+
+    finished(msgspec.convert(started, Redistribution))
+    began_s = time.monotonic()
+    added = clusters.add()
+    return [
+        Figure("adding a cluster, s", time.monotonic() - began_s),
+        timed("filling it, s", partial(clusters.fill, added.id)),
+        timed("draining the first, s", partial(clusters.drain, 1)),
+    ]
+
+
 ROWS: Final[dict[str, Row]] = {
     "start": Row("a start", seconds=0, run=_measure_start),
     "import": Row("an import", seconds=0, run=_measure_import),
@@ -384,6 +432,7 @@ ROWS: Final[dict[str, Row]] = {
     "rest": Row("REST", seconds=8, run=_measure_rest_api),
     "watchers": Row("many open pages", seconds=4, run=_measure_watchers),
     "redistribute": Row("one click", seconds=0, run=_measure_one_click),
+    "fill": Row("an add, a fill and a drain", seconds=0, run=_measure_fill_and_drain),
 }
 
 
