@@ -308,7 +308,8 @@ class BenchmarkHtml(BankView):
             "machine": row.machine,
         }
         title = f"Benchmark {row.pk}: {row.name}"
-        content = await asyncio.to_thread(htmlfile.text, row.result, title, run_facts)
+        marks = [(mark["seconds"], mark["text"]) for mark in row.marks or ()]
+        content = await asyncio.to_thread(htmlfile.text, row.result, title, run_facts, marks)
         return attachment(content, "text/html", f"benchmark-{benchmark}.html")
 
 

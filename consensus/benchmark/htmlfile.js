@@ -2,6 +2,7 @@
 /* Draws the charts of a benchmark's report from the JSON result embedded in it. */
 (() => {
   const result = JSON.parse(document.getElementById("result").textContent);
+  const MARK_ROWS = 4;
   const dark = matchMedia("(prefers-color-scheme: dark)");
   const settings = {
     responsive: true, displaylogo: false, showSendToCloud: false, toImageButtonOptions: { format: "png", scale: 2 },
@@ -30,12 +31,26 @@
     return { x, y, name, mode: "lines", line: { color: hue, width: 2 }, ...more };
   }
 
+  // The later steps of a sweep lie beyond the timeline.
+  function marks() {
+    const listed = [...document.querySelectorAll("[data-seconds]")].map(({ dataset }) => ({ x: Number(dataset.seconds), text: dataset.text }));
+    const shown = listed.filter(({ x }) => x <= result.duration_s);
+    return {
+      shapes: shown.map(({ x }) => ({ type: "line", x0: x, x1: x, yref: "paper", y0: 0, y1: 1, line: { width: 1, color: "#888" } })),
+      annotations: shown.map(({ x, text }, i) => ({
+        x, text, yref: "paper", y: 1, yshift: -14 * (i % MARK_ROWS), xanchor: "left", yanchor: "top", showarrow: false,
+      })),
+    };
+  }
+
   function timeline() {
     const bin = result.timeline.bin_ms;
     const succeeded = result.timeline.succeeded.slice(0, Math.max(1, Math.floor(result.duration_s * 1000 / bin)));
     return [[lines(succeeded.map((_, i) => (i * bin) / 1000), succeeded.map((n) => (n * 1000) / bin), "succeeded", hues()[0],
-      { hovertemplate: "%{x:.1f} s: %{y:.0f}/s" })], layout("Operations per second over time", { title: { text: "seconds" } },
-      { title: { text: "operations per second" } })];
+      { hovertemplate: "%{x:.1f} s: %{y:.0f}/s" })], {
+      ...layout("Operations per second over time", { title: { text: "seconds" } }, { title: { text: "operations per second" } }),
+      ...marks(),
+    }];
   }
 
   function distribution() {

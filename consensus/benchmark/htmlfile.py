@@ -9,7 +9,7 @@ from __future__ import annotations
 import datetime
 import json
 import math
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from importlib.resources import files
 from pathlib import Path
 from typing import Any, Final
@@ -30,8 +30,16 @@ def write_html(path: str, result: dict[str, Any], title: str) -> None:
     Path(path).write_text(text(result, title), encoding="utf-8")
 
 
-def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None) -> str:
-    """``about`` has the keys ``began``, ``version``, ``commit`` and ``machine``; by default the result's."""
+def text(
+    result: dict[str, Any],
+    title: str,
+    about: dict[str, Any] | None = None,
+    marks: Sequence[tuple[float, str]] = (),
+) -> str:
+    """``about`` has the keys ``began``, ``version``, ``commit`` and ``machine``; by default the result's.
+
+    Each of the ``marks`` is a second of the run, and what happened to the bank then.
+    """
     about = result.get("about", {}) if about is None else about
     by_kind = {"all": result, **result["by_kind"], **result.get("by_operation", {})}
     return templates.render(
@@ -44,6 +52,7 @@ def text(result: dict[str, Any], title: str, about: dict[str, Any] | None = None
         epochs=report.table(result["epochs"]) if "epochs" in result else None,
         latencies=LATENCIES,
         timeline=_timeline(result),
+        marks=marks,
         facts={name: about.get(name) for name in ("began", "version", "commit")} | about.get("machine", {}),
         parameters=[(label(name), format_value(name, value)) for name, value in result["parameters"].items()],
         # Escape "<" so that nothing in the JSON can close the script element.

@@ -141,6 +141,11 @@ async def test_all_figures_has_the_load_as_it_ran_and_the_release(site):
     assert "7 % transfers across clusters" in page
 
 
+async def test_latencies_are_rounded_as_by_the_command(site):
+    latencies = dict.fromkeys(("mean", "p50", "p95", "p99", "p999", "max"), 27.185)
+    assert (await page_of(site, committed=5, latency_ms=latencies)).count(f">{27.185:.2f}<") == len(latencies)
+
+
 async def test_a_run_in_which_nothing_succeeded_says_that_first_and_is_not_green(site):
     page = await page_of(site, aborted={"insufficient_funds": 600})
     assert page.index("Nothing succeeded") < page.index("operations a second")

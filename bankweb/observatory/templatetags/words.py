@@ -42,6 +42,12 @@ def rate(per_second: object) -> str:
 
 
 @register.filter
+def milliseconds(latency: float) -> str:
+    """Rounded as by the command and in reports. ``floatformat`` rounds 27.185 the other way."""
+    return f"{latency:,.2f}"
+
+
+@register.filter
 def without_ids(name: str) -> str:
     """A recording's name without the ids of its redistributions, which only programs need."""
     return re.sub(r"Redistribution [0-9a-f]{8}(, Redistribution [0-9a-f]{8})?", "Redistribution", name)

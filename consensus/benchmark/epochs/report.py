@@ -58,7 +58,7 @@ def sentences(result: Mapping[str, Any]) -> list[str]:
     unseen = f"{summary['unseen_pct']:.0f} % of the transfers involved an account that no plan had seen."
     if summary["predictions"]:
         unseen += f" {summary['predictions_held']} of {summary['predictions']} predicted ranges held."
-    return [outcome, f"To compare, {baselines}.", unseen, _rate(summary)]
+    return [outcome, f"To compare, {baselines}.", unseen, _rate(summary, span)]
 
 
 def beyond_slack(summary: Mapping[str, Any], slack_pct: float) -> list[str]:
@@ -80,11 +80,11 @@ def _baseline(baseline: Mapping[str, Any], first: int) -> str:
     return f"{words} at an imbalance of {fmean(baseline['load_imbalance_pct'][first:]):.0f} %"
 
 
-def _rate(summary: Mapping[str, Any]) -> str:
+def _rate(summary: Mapping[str, Any], span: str) -> str:
     if summary["throughput_tps"] is None:
         return "This was a dry run: the shares are counted, and no bank ran."
     return (
-        f"The bank ran {summary['throughput_tps']:,.0f} transfers a second, or "
+        f"In {span}, the bank ran {summary['throughput_tps']:,.0f} transfers a second, or "
         f"{summary['throughput_with_moves_tps']:,.0f} with the {summary['move_s']:.1f} s of moves. "
         f"Planning took another {summary['plan_s']:.1f} s."
     )

@@ -5,6 +5,7 @@ import { pictureOf } from "./chartpicture.js";
 
 const LEGEND_EM = 2.5;
 const MARK_ROWS = 4;
+const SPOKEN_MARKS = 5;
 const OFF_PLOT_PX = -10;
 const KEY_STEPS = { ArrowLeft: -1, ArrowRight: 1, PageUp: -10, PageDown: 10 };
 const SECONDS = { label: "time", caption: "seconds since measuring began", format: (value) => `${value} s` };
@@ -63,7 +64,11 @@ export class TimeChart {
       cursor: { points: { size: 6 }, drag: { x: false, y: false } },
       legend: { markers: { dash: (_, index) => markerOf(lines[index - 1]?.[3]) } },
       hooks: { draw: [(plot) => this.#drawMarks(plot, em, fontFamily)] },
-      scales: { x: { time: false, ...(startsAtZero && { range: () => [0, this.rows.at(-1)?.[0] ?? 1] }) }, y: { range: (_, low, high) => [0, Math.max(4, high ?? 0) * 1.1] } },
+      scales: {
+        x: { time: false, ...(startsAtZero && { range: () => [0, this.rows.at(-1)?.[0] ?? 1] }) },
+        // The labels of marks stand above the lines.
+        y: { range: (_, low, high) => [0, Math.max(4, high ?? 0) * (this.marks.length ? 1.35 : 1.1)] },
+      },
       axes: [
         { ...axis, size: 2 * em, space: 5 * em, ...x.axis, values: (_, ticks) => ticks.map(x.format) },
         { ...axis, size: 4.5 * em, space: 2 * em, values: (_, ticks) => ticks.map(tickText) },
@@ -147,7 +152,9 @@ export class TimeChart {
     const row = this.cursorRow === null ? this.rows.at(-1) : this.rows[this.cursorRow];
     const when = this.cursorRow === null ? "latest values" : `at ${this.spec.x.format(row[0])}`;
     const values = lines.map(([name, , column]) => `${name} ${row && row[column] !== null ? format(row[column]) : "–"}`);
-    attribute(this.root, "aria-label", `${label}, ${when}: ${values.join(", ")}. Arrow keys move along it.`);
+    const events = this.cursorRow === null ? this.marks.slice(-SPOKEN_MARKS) : [];
+    const spoken = events.map(({ seconds, text }) => ` At ${this.spec.x.format(seconds)}, ${text}.`).join("");
+    attribute(this.root, "aria-label", `${label}, ${when}: ${values.join(", ")}.${spoken} Arrow keys move along it.`);
   }
 
   #size() {
