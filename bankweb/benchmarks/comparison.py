@@ -17,6 +17,8 @@ POINTS_MAX: Final = 5
 PERCENTILES: Final = (("p50", "Median wait, p50"), ("p99", "Long wait, p99"))
 INCIDENTAL: Final = frozenset(("preset", "seed", "transfer_seed", "transactions", "duration_s", "warmup_s"))
 """Parameters that do not set two runs apart: they only choose a sample of the same load."""
+WHO_PAYS: Final = ("cross_pct", "distribution", "skewness")
+SET_BY_FILE: Final = (*WHO_PAYS, "duration_s", "warmup_s", "rate", "read_pct", "amount_max")
 
 
 class Run:
@@ -30,18 +32,38 @@ class Run:
         self.across_pct: float = row["result"].get("cross_shard_pct") or 0.0
         # The result names a temporary copy of the file, and lacks the parameters of later releases.
         self.parameters = {"transfer_seed": 0, **self.figures.parameters}
+        self.parameters.pop("dry_run", None)  # a run with a rate was none
         if self.figures.replayed:
             self.parameters["replay"] = row["parameters"].get("replay")
+
+    @property
+    def settings_without_effect(self) -> tuple[str, ...]:
+        """A result has a value for every parameter, also for those that its load has ignored."""
+        if self.figures.replayed:
+            return SET_BY_FILE
+        length = ("duration_s",) if self.parameters.get("transactions") else ()
+        return (*length, *WHO_PAYS) if self.parameters.get("population") == COMMUNITIES else length
+
+    def value_of(self, name: str) -> str:
+        is_ignored = name in self.settings_without_effect
+        return "–" if is_ignored else format_value(name, self.parameters.get(name))
 
     @property
     def bank(self) -> str:
         return bank_name(self.row["bank"])
 
     @property
+    def answered_rate(self) -> float:
+        """Derived from the run's own rate if it can be, because the duration in its result is rounded."""
+        figures = self.figures
+        succeeded = figures.committed + figures.reads
+        return figures.throughput * (figures.answered / succeeded) if succeeded else figures.achieved_rate
+
+    @property
     def load(self) -> str:
         """The kind of load. Runs of different kinds do different work, whatever their settings."""
         if self.figures.replayed:
-            return f"the file {self.parameters['replay']}" + " in epochs" * ("epochs" in self.row["result"])
+            return "a file" + " in epochs" * ("epochs" in self.row["result"])
         if self.parameters.get("mix", TRANSFERS) != TRANSFERS:
             return f"the mix {self.parameters['mix']}"
         if self.parameters.get("read_pct") == 100:
@@ -94,6 +116,8 @@ def _obstacles(runs: Sequence[Run]) -> Iterator[str]:
     run_by_load = {run.load: run for run in reversed(runs)}
     if len(run_by_load) > 1:
         yield "The loads differ: " + ", ".join(f"{load} in run {run.id}" for load, run in run_by_load.items())
+    elif len({run.value_of("replay") for run in runs}) > 1:
+        yield "The runs replayed different files"
     for run in runs:
         if run.figures.was_held_back and run.figures.replayed:
             yield f"Run {run.id} kept to the times of its file"
@@ -153,7 +177,11 @@ def _differing_values(runs: Sequence[Run]) -> dict[str, list[str]]:
     names = {name for run in runs for name in run.parameters}
     # Names listed in LABELS come first, in its order; the others follow alphabetically.
     ordered_names = [*(name for name in LABELS if name in names), *sorted(names - LABELS.keys())]
-    values = {name: [format_value(name, run.parameters.get(name)) for run in runs] for name in ordered_names}
+    values = {
+        name: [run.value_of(name) for run in runs]
+        for name in ordered_names
+        if len({format_value(name, run.parameters.get(name)) for run in runs}) > 1
+    }
     return {name: texts for name, texts in values.items() if len(set(texts)) > 1}
 
 
@@ -161,7 +189,7 @@ def figure_rows(runs: Sequence[Run]) -> list[tuple[str, list[str]]]:
     """The figures of the table. Each row has its label, and a value for every run."""
     rows = [("Succeeded a second", [number(run.figures.throughput) for run in runs])]
     if any(run.figures.aborted for run in runs) or any(_obstacles(runs)):
-        rows.append(("Answered a second", [number(run.figures.achieved_rate) for run in runs]))
+        rows.append(("Answered a second", [number(run.answered_rate) for run in runs]))
         rows.append(("Transfers aborted", [percent(run.figures.abort_share) for run in runs]))
     for name, words in PERCENTILES:
         rows.append((words, [format_latency(run.figures.latency_ms.get(name)) for run in runs]))

@@ -52,9 +52,9 @@ MEASUREMENTS_LISTED_MAX: Final = 100
 DEFAULT_PRESET: Final = "default"
 FIRST_PAIR: Final = tuple({"duration": 5, "cross_shard": share, "bank": "private"} for share in (0, 100))
 """The runs that the empty list offers."""
-BEFORE_AND_AFTER: Final = {"preset": "communities", "bank": SHOWN, "amount": 1, "duration": 10, "warmup": 3}
-"""With amounts of 1 and new transfers each time, few abort even where accounts hold 10. In the warm-up,
-clients learn where accounts have moved."""
+BEFORE_AND_AFTER: Final = {"preset": "communities", "bank": SHOWN, "amount": 1, "transactions": 40_000}
+"""With amounts of 1 and new transfers each time, few abort even where accounts hold 10. The share grows with
+every transfer, so a run of a fixed time would abort too many on a fast machine."""
 MEASURED: Final = {"before": "communities, before Redistribute", "after": "communities, after Redistribute"}
 """The names of those runs."""
 PLOTLY_CSP: Final = {"style-src": "'self' 'unsafe-inline'", "img-src": "'self' data: blob:"}
@@ -248,19 +248,24 @@ async def _queue(request: HttpRequest, body: dict[str, Any]) -> Benchmark:
 
 
 async def _measure_around_redistribution(request: HttpRequest, when: str) -> HttpResponse:
-    before = _newest_before([asdict(api.summary(row)) for row in await records.newest(RUNS_LISTED_MAX)])
-    body = {**BEFORE_AND_AFTER, "name": MEASURED[when], "transfer_seed": 2 + secrets.randbelow(10**6)}
+    rows = [asdict(api.summary(row)) for row in await records.newest(RUNS_LISTED_MAX)]
+    before = _newest_before(rows) if when == "after" else None
+    new_seed = 2 + secrets.randbelow(10**6)
+    # The first run has new groups, since an earlier redistribution may have brought the usual ones together.
+    seeds = {"seed": new_seed}
+    if before:
+        seeds = {"seed": build_options(before["parameters"]).seed, "transfer_seed": new_seed}
+    body = {**BEFORE_AND_AFTER, "name": MEASURED[when], **seeds}
     try:
         row = await _queue(request, body)
     except Problem as problem:
         messages.error(request, problem.detail)
         return redirect("benchmarks")
-    return _show_compared([before, row.pk] if before and when == "after" else [row.pk])
+    return _show_compared([before["id"], row.pk] if before else [row.pk])
 
 
-def _newest_before(rows: Sequence[dict[str, Any]]) -> int | None:
-    measured = (row for row in rows if row["name"] == MEASURED["before"] and row["status"] == DONE)
-    return next((row["id"] for row in measured), None)
+def _newest_before(rows: Sequence[dict[str, Any]]) -> dict[str, Any] | None:
+    return next((row for row in rows if row["name"] == MEASURED["before"] and row["status"] == DONE), None)
 
 
 async def _start_pair(request: HttpRequest) -> HttpResponse:

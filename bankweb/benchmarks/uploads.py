@@ -129,6 +129,10 @@ class TransferFile:
         return _speed_for(self.trace.length_s, REPLAY_TARGET_S)
 
     @property
+    def amount_factor(self) -> float:
+        return float(10**self.trace.power)
+
+    @property
     def needs_preview(self) -> bool:
         """Whether the user must see the preview first, because the replay is sped up by default."""
         return self.is_new and self.speed != 1

@@ -42,10 +42,9 @@ class Forecast(NamedTuple):
         if self.unpaid < MANY_ABORTS_SHARE * max(1, self.transfers):
             return ""
         which = f"{'these' if self.is_whole else 'the first'} {self.transfers:,} transfers"
-        return (
-            f"About {self.unpaid:,} of {which} ({percent(self.unpaid / self.transfers)}) will abort, "
-            f"because their senders have too little money. {_remedies(load)}"
-        )
+        some = f"About {self.unpaid:,} of {which} ({percent(self.unpaid / self.transfers)})"
+        subject = f"All of {which}" if self.unpaid == self.transfers else some
+        return f"{subject} will abort, because their senders have too little money. {_remedies(load)}"
 
 
 def _remedies(load: BenchOptions) -> str:

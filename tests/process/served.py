@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
+from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 
 from websockets.asyncio.client import connect
 
@@ -37,6 +38,13 @@ class RunningBank:
         """Send a request to ``/api/<path>``. Returns the HTTP status and the decoded JSON body."""
         response = RestApi(self.base, self.token).send(method, path, body, headers, timeout_s=20)
         return response.status, json.loads(response.data or b"null")
+
+    def page(self, path: str) -> str:
+        """The text at ``path``, as a browser gets it after signing in."""
+        browser = build_opener(ProxyHandler({}), HTTPCookieProcessor())
+        browser.open(self.url, timeout=WAIT_S).close()
+        with browser.open(self.base + path, timeout=WAIT_S) as response:
+            return str(response.read().decode())
 
     def children(self) -> list[int]:
         """The pids of the workers (the node processes), their fork server and the site."""

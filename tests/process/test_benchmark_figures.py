@@ -10,7 +10,6 @@ import re
 import signal
 import subprocess
 import sys
-import urllib.request
 from contextlib import contextmanager
 
 import pytest
@@ -63,15 +62,6 @@ def run_of(bank, run_id):
     return bank.rest("GET", f"benchmarks/{run_id}/")[1]
 
 
-def fetch(bank, path):
-    browser = urllib.request.build_opener(
-        urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor()
-    )
-    browser.open(bank.url, timeout=WAIT_S).close()
-    with browser.open(bank.base + path, timeout=WAIT_S) as response:
-        return response.read().decode()
-
-
 def words(markup):
     """The texts of the elements, each between bars."""
     return re.sub(r"(\s*<[^>]*>\s*)+", "|", markup)
@@ -95,7 +85,7 @@ def check_surfaces(bank, run, printed):
     listed = next(row for row in bank.rest("GET", "benchmarks/")[1]["results"] if row["id"] == run["id"])
     assert (listed["throughput_tps"], listed["p99_ms"]) == (run["throughput_tps"], run["p99_ms"])
     assert (run["throughput_tps"], run["p99_ms"]) == (rate, latency["p99"])
-    assert json.loads(fetch(bank, f"/api{path}results.json")) == result
+    assert json.loads(bank.page(f"/api{path}results.json")) == result
     counts = [run["progress"][name] for name in ("succeeded", "aborted", "ended")]
     assert counts == [succeeded, aborted, result["transfers"] + result["reads"]]
 
@@ -103,13 +93,14 @@ def check_surfaces(bank, run, printed):
     assert succeeded == total_of(run, [point[1] for point in run["course"]])
     assert aborted == total_of(run, run["aborts"])
 
-    page = html.unescape(words(fetch(bank, path)))
+    page = html.unescape(words(bank.page(path)))
     headline = f"|operations a second|{number(rate)}|median wait, p50|{p50}|long wait, p99|{p99}|"
     assert headline + (f"of transfers aborted|{aborted_share}|" if aborted else "") in page
     assert f"|Committed|{result['committed']:,} transfers|Reads|{result['reads']:,} balances|" in page
-    assert f"|all|{number(rate)}|" in page and f"|Version|{result['about']['version']}" in page
+    latencies = "|".join(f"{latency[name]:,.2f}" for name in ("mean", "p50", "p95", "p99", "p999", "max"))
+    assert f"|all|{number(rate)}|{latencies}|" in page and f"|Version|{result['about']['version']}" in page
 
-    comparison = words(fetch(bank, f"/benchmarks/?run={run['id']}"))
+    comparison = words(bank.page(f"/benchmarks/?run={run['id']}"))
     in_list = f"{result['cross_shard_pct']:.0f} % of transfers cross" + f", {aborted_share} aborted" * bool(
         aborted
     )
@@ -117,10 +108,10 @@ def check_surfaces(bank, run, printed):
     assert f"|Succeeded a second|{number(rate)}|" in comparison
     assert f"|Median wait, p50|{p50}|Long wait, p99|{p99}|" in comparison
     if aborted:
-        answered = number((succeeded + aborted) / result["duration_s"])
+        answered = number(rate * (1 + aborted / succeeded) if succeeded else aborted / result["duration_s"])
         assert f"|Answered a second|{answered}|Transfers aborted|{aborted_share}|" in comparison
 
-    rows = list(csv.reader(io.StringIO(fetch(bank, f"/api{path}results.csv"))))
+    rows = list(csv.reader(io.StringIO(bank.page(f"/api{path}results.csv"))))
     cells = {(section, name): value for section, name, value in rows}
     assert (float(cells["result", "throughput_tps"]), float(cells["latency_ms", "p99"])) == (
         rate,
@@ -129,10 +120,11 @@ def check_surfaces(bank, run, printed):
     assert sum(int(value) for section, _, value in rows if section == "aborted") == aborted
     assert sum(int(value) for section, _, value in rows if section == "timeline") == succeeded
 
-    report = html.unescape(words(fetch(bank, f"/api{path}report.html").partition("<script")[0]))
+    report = html.unescape(words(bank.page(f"/api{path}report.html").partition("<script")[0]))
     assert f"|Per second|{rate:,.0f}|p50|{latency['p50']:,.2f} ms|p99|{latency['p99']:,.2f} ms|" in report
     assert f"|committed|{result['committed']:,}|read|{result['reads']:,}|" in report
-    assert f"|version|{result['about']['version']}|" in report
+    assert f"|all|{rate:,.0f}|{latencies}|" in report and f"|version|{result['about']['version']}|" in report
+    assert all(f"{mark['text']} at " in text for mark in run["marks"] for text in (page, report))
 
     assert re.search(
         rf"(?m)^ all +{rate:,.0f} +\S+ +{latency['p50']:.2f} +\S+ +{latency['p99']:.2f} ", printed

@@ -33,7 +33,7 @@ from tests.compatibility.record_bank import (
     send_bulk,
     transfer_many,
 )
-from tests.process.served import ROOT, runbank, until
+from tests.process.served import ROOT, RunningBank, runbank, until
 
 
 def find_losses(old: Any, new: Any, path: str = "") -> list[str]:
@@ -107,6 +107,14 @@ def signs_in(site: str, password: str) -> bool:
         return False
 
 
+def check_benchmark_pages(bank: RunningBank, runs: list[Any]) -> None:
+    """Up to release 0.8, the rates of a run's chart included its aborts."""
+    assert "Succeeded a second" in bank.page("/benchmarks/")
+    for run in runs:
+        counts_aborts = run["aborts"] is None and "epochs" not in run["parameters"]
+        assert ("aborts included" in bank.page(f"/benchmarks/{run['id']}/")) == counts_aborts
+
+
 @pytest.mark.timeout(240)
 @pytest.mark.parametrize("release", ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.8"])
 def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> None:
@@ -140,6 +148,7 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
         if "convoy" in before:
             repeated["convoy"] = fetch_convoy(bank, before["recording"], list(before["convoy"]))
         after = repeated | fetch_rest_answers(bank, list(before["transactions"]), before["recording"])
+        check_benchmark_pages(bank, after["benchmarks"])
         status, audit = bank.rest("GET", "audit/?totals=1")
         assert (status, audit["total"]) == (200, audit["expected"])
         if release != "0.1":

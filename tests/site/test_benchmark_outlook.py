@@ -6,9 +6,13 @@ import html
 import json
 import re
 import sys
+from itertools import chain
 
 import pytest
 
+from consensus.benchmark.forecast import drawn_operations, forecast
+from consensus.benchmark.options import build_options
+from consensus.protocol.topology_file import generate
 from tests.site.fakes import until
 from tests.site.test_benchmark_form import ParsedPage, encode_multipart, list_runs, post_form_with_file
 
@@ -68,11 +72,11 @@ async def test_aborts_are_foreseen_from_the_present_balances(site, workers):
     assert "warning" not in (await site.post("/api/benchmarks/", {"bank": "live", "transactions": 500})).json
     hold(workers, balance=0)
     page = await preview(site, **load)
-    assert "500 of these 500 transfers" in page and "“Greatest amount” at 1" in page
+    assert "All of these 500 transfers" in page and "“Greatest amount” at 1" in page
     assert offers(page) == [{"amount": "1", "transfer_seed": "2"}, {"bank": "private"}]
     assert "will abort" not in await preview(site, **load | {"bank": "private"})
     answer = (await site.post("/api/benchmarks/", {"bank": "live", "transactions": 500})).json
-    assert "500 of these 500" in answer["warning"] and answer["parameters"] == {"transactions": 500}
+    assert "All of these 500" in answer["warning"] and answer["parameters"] == {"transactions": 500}
     for path, fields in (("/benchmarks/", load), (f"/benchmarks/{answer['id']}/again/", {})):
         started = await site.form(path, **fields)
         assert started.status == 302, "no question is asked"
@@ -87,7 +91,8 @@ async def test_a_file_says_what_cannot_be_paid_and_how_long_it_takes(site, worke
     hold(workers)
     await site.sign_in()
     page = (await post_form_with_file(site, CENTS.encode(), "mine.csv", bank="shown", look="1")).text
-    assert "600 of these 600 transfers" in page and "the run takes 30 min" in page
+    assert "All of these 600 transfers" in page and "the run takes 30 min" in page
+    assert "pays 442 to" in page and "amounts are multiplied by 100," in page
     assert offers(page) == [{"bank": "private"}, {"speed": "100"}]
     assert not (settings.BANK_DATA / "names.json").exists()
     page = (await post_form_with_file(site, CENTS.encode(), "mine.csv", speed="100", look="1")).text
@@ -101,6 +106,7 @@ async def test_a_file_says_what_cannot_be_paid_and_how_long_it_takes(site, worke
 
 async def test_the_runs_around_a_redistribution_differ_only_in_their_transfers(site):
     from bankweb.benchmarks.service import benchmarks
+    from bankweb.redistribution.own_load import COMMUNITY_SEED
 
     await site.sign_in()
     await site.form("/benchmarks/", measure="before")
@@ -108,8 +114,29 @@ async def test_the_runs_around_a_redistribution_differ_only_in_their_transfers(s
     response = await site.form("/benchmarks/", measure="after")
     after, before = await list_runs(site)
     assert response.headers["location"] == f"/benchmarks/?run={before['id']}&run={after['id']}"
-    assert before["parameters"].pop("transfer_seed") != after["parameters"].pop("transfer_seed")
+    assert after["parameters"].pop("transfer_seed") not in (0, before["parameters"]["seed"])
+    assert before["parameters"]["seed"] != COMMUNITY_SEED, "Redistribute may have joined those groups already"
     assert before["parameters"] == after["parameters"] and before["bank"] == after["bank"] == "shown"
+
+
+@pytest.mark.long
+async def test_those_runs_abort_alike_on_the_default_bank_however_fast_the_machine():
+    from bankweb.benchmarks.comparison import POINTS_MAX
+    from bankweb.benchmarks.pages import BEFORE_AND_AFTER
+
+    async def no_answer(*_, **__):
+        return None
+
+    def load(transfer_seed):
+        return build_options(BEFORE_AND_AFTER | {"transfer_seed": transfer_seed})
+
+    bank, count = generate(), load(1).transactions
+    assert count, "in a fixed time, a faster machine sends more, and empties more accounts"
+    # Warm-ups and the trial transfers of Redistribute are paid in between, here as three more runs.
+    *earlier, after = (drawn_operations(bank, load(seed)) for seed in range(1, 6))
+    paid_earlier = list(chain(*earlier))
+    unpaid = [(await forecast(bank, no_answer, each)).unpaid for each in (paid_earlier, paid_earlier + after)]
+    assert 100 * (unpaid[1] - unpaid[0]) / count < POINTS_MAX
 
 
 async def test_my_graph_sends_a_file_of_payments_to_the_replay(site):

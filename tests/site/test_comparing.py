@@ -129,6 +129,17 @@ def test_differing_parameters_have_readable_labels_and_values() -> None:
     ]
 
 
+def test_a_setting_that_a_load_ignores_is_neither_shown_nor_given_as_a_cause() -> None:
+    from bankweb.benchmarks.comparison import setting_rows
+
+    replay = replay_of(1, 100, "a.csv")
+    replay["result"]["parameters"] |= {"duration_s": 5.0, "amount_max": 10}
+    rows = dict(setting_rows(compared(replay, make_run(2, 100, duration_s=9.0, amount_max=10))))
+    assert rows["Seconds"] == ["–", "9"] and "Greatest amount" not in rows
+    runs = (make_run(run, 100 * run, population="communities", cross_pct=10.0 * run) for run in (1, 2))
+    assert "had the same load" in said(*runs)
+
+
 FAULT = [SimpleNamespace(kind="fault")]
 
 
@@ -166,7 +177,8 @@ def test_a_ratio_names_what_sets_the_runs_apart(fast: Any, slow: Any, named: lis
         (make_run(1, 900, mix="smallbank"), make_run(2, 200), ["smallbank in run 1", "transfers in run 2"]),
         (make_run(1, 900, read_pct=100.0), make_run(2, 200), ["only reads in run 1"]),
         (make_run(1, 900, population="communities"), make_run(2, 200), ["communities in run 1"]),
-        (replay_of(1, 900, "a.csv"), replay_of(2, 200, "b.csv"), ["a.csv in run 1", "b.csv in run 2"]),
+        (replay_of(1, 900, "a.csv"), replay_of(2, 200, "b.csv"), ["different files"]),
+        (replay_of(1, 900, "a.csv"), make_run(2, 200), ["a file in run 1", "transfers in run 2"]),
         (replay_of(1, 900, "a.csv"), replay_of(2, 200, "a.csv", length_s=10), ["Run 2 kept to the times"]),
         (make_run(1, 900), changed(make_run(2, 0), aborted={"x": 9}), ["Nothing succeeded in run 2"]),
         (make_run(1, 900), changed(make_run(2, 200), conserved=False), ["Run 2 failed its final check"]),
@@ -179,6 +191,14 @@ def test_unlike_runs_get_no_ratio_but_both_rates(first: Any, second: Any, facts:
     assert "as fast" not in text and "All did about" not in text
     assert [fact for fact in facts if fact not in text.partition(" | ")[0]] == []
     assert {"Succeeded a second", "Answered a second"} <= dict(figure_rows(compared(first, second))).keys()
+
+
+def test_without_aborts_as_many_are_answered_as_succeed() -> None:
+    from bankweb.benchmarks.comparison import figure_rows
+
+    short = changed(make_run(1, 6_272), committed=600, duration_s=0.096)
+    rows = dict(figure_rows(compared(short, with_aborts(make_run(2, 500), 50))))
+    assert (rows["Succeeded a second"], rows["Answered a second"]) == (["6,272", "500"], ["6,272", "1,000"])
 
 
 def test_equal_runs_are_not_called_different() -> None:
