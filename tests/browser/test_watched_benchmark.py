@@ -1,10 +1,8 @@
-"""A benchmark from its form to its charts, on a phone screen in the dark theme.
-
-The test also checks that a selection in the list of runs survives while another benchmark is running.
-"""
+"""The page of a benchmark while it runs, and the way from its form to its charts."""
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -14,14 +12,47 @@ from playwright.sync_api import Page, expect
 
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
+from tests.browser.test_consensus import api_get, api_post, current_leader
 
 Visit = Callable[..., Visitor]
 RUN_TIMEOUT_MS = 60_000
+NOTE_DRAWN_TEXTS = """{
+  window.drawnTexts = new Set();
+  const { fillText } = CanvasRenderingContext2D.prototype;
+  CanvasRenderingContext2D.prototype.fillText = function (text, ...place) {
+    window.drawnTexts.add(text);
+    fillText.call(this, text, ...place);
+  };
+}"""
+
+
+def test_the_page_of_a_running_benchmark_follows_it_and_marks_a_killed_leader(visit: Visit) -> None:
+    visitor = visit()
+    page = visitor.page
+    page.add_init_script(NOTE_DRAWN_TEXTS)
+    run = api_post(visitor, "/api/benchmarks/", bank="live", duration=600, warmup=0, rate=40, read_only=100)
+    visitor.open_live_page(f"/benchmarks/{run['id']}/")
+    state, chart = page.locator("#bench-state"), page.locator("[data-course=rate]")
+    try:
+        expect(state).to_contain_text(re.compile(r"now [\d.]+ succeed a second"), timeout=RUN_TIMEOUT_MS)
+        expect(chart).to_have_attribute("aria-label", re.compile(r"succeeded [1-9]\d*, aborted 0\."))
+        leader = current_leader(visitor, 1)
+        api_post(visitor, f"/api/nodes/{leader}/kill/")
+        expect(chart).to_have_attribute("aria-label", re.compile(rf"node {leader} down\..* node \d elected"))
+        assert f"node {leader} down" in page.evaluate("[...drawnTexts]")
+    finally:
+        visitor.heal()
+        page.get_by_role("button", name="Cancel").click()
+    expect(state).to_contain_text("It was cancelled after", timeout=RUN_TIMEOUT_MS)
+    course = api_get(visitor, f"/api/benchmarks/{run['id']}/")["course"]
+    rates = page.locator("[data-course-rows] tr td:nth-of-type(1)")
+    expect(rates).to_have_text([f"{math.floor(rate + 0.5)}" for _, rate, _, _ in course])
 
 
 @pytest.mark.timeout(240)
 @pytest.mark.controls
 def test_benchmark_is_started_watched_downloaded_and_cancelled(visit: Visit, axe: str) -> None:
+    """On a phone, in the dark theme."""
     visitor = visit(width=390, theme="dark")
     page = visitor.page
     page.goto("/benchmarks/")
