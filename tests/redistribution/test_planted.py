@@ -145,3 +145,15 @@ def test_plans_come_to_rest_beside_two_populations_that_trade_in_turn(busy):
         moves.append(len(made["moves"]))
     assert sum(moves[4:]) == 0, moves
     assert all(population.later.cross_shard_pct(blocks) < 10 for population in populations)
+
+
+@each_planner
+def test_groups_stay_whole_if_refunds_double_the_noise_of_their_loads(planner):
+    rng = np.random.default_rng(0)
+    counts = (88, 91, 121)  # of 300 payments in groups that were drawn at random
+    payments = rng.permutation(
+        [rng.choice(10, 2, replace=False) + 10 * g for g in np.repeat(range(3), counts)]
+    )
+    sample, current = sample_of(9_000, np.c_[payments, payments[:, ::-1]]), Case(30).current
+    figures = sample.figures(after(current, plan(planner, sample, current)["moves"]), 3)
+    assert figures["cross_shard_pct"] == 0 and figures["load_imbalance_pct"] == pytest.approx(21)

@@ -10,7 +10,8 @@ import numpy as np
 from consensus.redistribution.partitioner.request import DefaultLimit
 from consensus.redistribution.partitioner.traffic import Sample
 
-STANDARD_ERRORS: Final = 3.0
+STANDARD_ERRORS: Final = 4.0
+"""More than the usual three, since transactions are not independent: a payment may bring its refund."""
 
 
 class LoadSlack(NamedTuple):
