@@ -81,7 +81,7 @@ function predictionLabel({ run, isOld }) {
   const { low_pct: low, high_pct: high } = run.predicted;
   const range = high - low > SURE_POINTS ? `: likely ${Math.round(low)} to ${percent(high)}` : "";
   return isOver(run)
-    ? `across clusters before, and as predicted${range}`
+    ? `of transfers across clusters, before and as predicted${range}`
     : `would cross clusters${range || ", says the plan"}`;
 }
 
