@@ -15,6 +15,7 @@ seeds = parser.add_mutually_exclusive_group(required=True)
 seeds.add_argument("--seed", type=int, nargs="+")
 seeds.add_argument("--random-seeds", type=int, metavar="COUNT")
 parser.add_argument("--actions", type=int, default=30)
+parser.add_argument("--steps", action="store_true", help="also print the steps of a walk that passes")
 arguments = parser.parse_args()
 
 walks = [
@@ -27,7 +28,7 @@ with chromium() as browser:
         if walk.findings:
             print(f"{walk}\npictures and logs: {folder}", flush=True)
         else:
-            print(f"seed {walk.seed} passed", flush=True)
+            print(walk if arguments.steps else f"seed {walk.seed} passed", flush=True)
             shutil.rmtree(folder)
 failed = sum(bool(walk.findings) for walk in walks)
 print(f"{len(walks) - failed} passed, {failed} failed")

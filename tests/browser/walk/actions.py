@@ -5,18 +5,22 @@ Each action returns what it did, in words, or None if it makes no sense now.
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from random import Random
 from urllib.parse import urlsplit
 
-from playwright.sync_api import Locator, Page
+from playwright.sync_api import Locator, Page, expect
 
 from tests.browser.stage import start_transfer
 from tests.browser.walk.bank import ACCOUNTS, BALANCE, Bank
 from tests.browser.walk.screen import Past, Screen
+from tests.process.served import until
 
 CLUSTERS_MAX = 4
 ANSWER_MS = 60_000
+LINGER_MS = 12_000
+"""Until a load that has ended has left the live figures."""
 
 
 @dataclass
@@ -34,6 +38,11 @@ class Walker:
         self.page.evaluate("document.activeElement.blur()")
         self.page.keyboard.press("l")
 
+    def wait_for_stage(self) -> None:
+        """While the stage waits for what an action has caused, its sentence ends with an ellipsis."""
+        sentence = self.page.locator("main:has(#stage .node) [data-caption]")
+        expect(sentence.filter(has_text=re.compile("…$"))).to_have_count(0, timeout=ANSWER_MS)
+
     def at_stage(self) -> None:
         if urlsplit(self.page.url).path != "/":
             self.open("/")
@@ -48,6 +57,7 @@ class Walker:
         with self.page.expect_response(lambda answer: answer.request.method == "POST", timeout=ANSWER_MS):
             control.click()
         self.page.wait_for_load_state()
+        self.wait_for_stage()
         return "on the page"
 
     def button(self, name: str) -> Locator:
@@ -61,6 +71,7 @@ def send(walker: Walker) -> str:
     walker.at_stage()
     with page.expect_response(lambda answer: answer.request.method == "POST", timeout=ANSWER_MS):
         start_transfer(page, str(sender), str(receiver), str(amount))
+    walker.wait_for_stage()
     rows = bank.get("transactions/")["results"]
     rows = [row for row in rows if (row["sender"], row["receiver"]) == (sender, receiver)]
     outcome = rows[0]["outcome"] if rows else "refused"
@@ -85,6 +96,19 @@ def _strike(walker: Walker, fault: str) -> str | None:
 
 def kill(walker: Walker) -> str | None:
     return _strike(walker, "kill")
+
+
+def starve(walker: Walker) -> str | None:
+    """Kill the majority of a cluster, between two transfers."""
+    cluster = walker.rng.choice(walker.bank.clusters())
+    if not walker.bank.is_healthy():
+        return None
+    before = send(walker)
+    victims = walker.rng.sample([node["id"] for node in cluster["nodes"]], 2)
+    for node in victims:
+        assert walker.bank.post(f"nodes/{node}/kill/") == "200"
+    until(walker.bank.is_at_rest, "the bank is at rest")
+    return f"{before}; kill {victims}; {send(walker)}"
 
 
 def pause(walker: Walker) -> str | None:
@@ -131,7 +155,10 @@ def move(walker: Walker) -> str:
 
 
 def add(walker: Walker) -> str | None:
-    return walker.bank.post("clusters/") if len(walker.bank.clusters()) < CLUSTERS_MAX else None
+    """A bank with a fault refuses, so that is seldom tried."""
+    is_worth_trying = walker.bank.is_healthy() or walker.rng.random() < 0.2
+    has_room = len(walker.bank.clusters()) < CLUSTERS_MAX
+    return walker.bank.post("clusters/") if is_worth_trying and has_room else None
 
 
 def drain(walker: Walker) -> str:
@@ -182,6 +209,12 @@ def go_back(walker: Walker) -> str:
     return f"to {urlsplit(walker.page.url).path}"
 
 
+def linger(walker: Walker) -> str:
+    walker.open("/shards/")
+    walker.page.wait_for_timeout(LINGER_MS)
+    return "at the map"
+
+
 def stop(walker: Walker) -> str:
     walker.page.locator("#live[data-live-ready]").wait_for()
     walker.bank.stop()
@@ -194,7 +227,7 @@ def start(walker: Walker) -> str:
 
 
 WEIGHTS = {
-    send: 6, kill: 5, pause: 2, cut: 2, heal: 8, redistribute: 3, move: 2, add: 1, drain: 1, undo: 2,
-    reset: 1, reload: 2, go_back: 2, stop: 1,
+    send: 4, kill: 4, starve: 3, pause: 2, cut: 2, heal: 10, redistribute: 3, move: 2, add: 2, drain: 1,
+    undo: 2, reset: 1, reload: 2, go_back: 2, linger: 2, stop: 1,
 }  # fmt: skip
 """While the bank runs. Otherwise, one can only start it."""
