@@ -16,6 +16,7 @@ from consensus.benchmark.engines.missing import missing_engines
 from consensus.benchmark.epochs.generated import generate
 from tests.browser.bank import running_bank
 from tests.browser.conftest import Visitor
+from tests.browser.map import expect_state
 from tests.browser.test_consensus import api_get
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, check_legend_toggles, read_clipboard
 
@@ -160,7 +161,7 @@ def test_ticked_runs_are_compared(visit: Visit, tmp_path: Path) -> None:
     rate = page.locator(".answer dd").first.inner_text()
     page.get_by_role("link", name="Compare").click()
     expect(page.locator("#ticks small").first).to_have_text(
-        re.compile(r"\d+ clients?, 0 % of transfers cross")
+        "on a private bank, 4 clients, 0 % of transfers cross"
     )
     page.get_by_role("link", name="New run").click()
     expect(page.get_by_role("button", name="Run", exact=True)).to_be_in_viewport()
@@ -256,6 +257,40 @@ def test_uploaded_file_is_previewed_and_replayed(visit: Visit) -> None:
     assert (run_parameters["columns"], run_parameters["speed"]) == ("from=a,to=b,amount=sum,time=when", 100.0)
 
 
+def test_the_offers_of_a_preview_fill_in_the_form(visit: Visit) -> None:
+    page = visit().open_live_page()
+    fill_benchmark_form(page, **{"Operations": 500, "Greatest amount": 900})
+    bank, warning = page.get_by_label("Bank", exact=True), page.locator("#plan-warning")
+    bank.select_option("shown")
+    expect(warning).to_contain_text("will abort")
+    page.get_by_role("button", name="Send new transfers of 1").click()
+    expect(warning).to_be_hidden()
+    expect(page.get_by_label("Greatest amount")).to_have_value("1")
+    expect(page.get_by_label("Seed of the transfers")).to_have_value("2")
+
+    fill_benchmark_form(page)
+    bank.select_option("shown")
+    choose_replay_file(page, "mine.csv", "time,payer,payee,amount\n0,a,b,44444.42\n1600,b,c,44444.42\n")
+    expect(warning).to_contain_text("All of these 2 transfers will abort")
+    page.get_by_role("button", name="Replay it in 16 s").click()
+    expect(page.locator("#plan")).to_contain_text("at speed 100 the run takes 16 s")
+    page.get_by_role("button", name="Use a private bank").click()
+    expect(warning).to_be_hidden()
+    expect(bank).to_have_value("private")
+
+
+def test_my_graph_leads_a_file_of_payments_to_the_replay(visit: Visit) -> None:
+    visitor = visit()
+    page = visitor.open_live_page("/partitions/")
+    file = {"name": "mine.csv", "mimeType": "text/csv", "buffer": b"payer,payee,amount\na,b,4.42\n"}
+    page.get_by_label("hMETIS file").set_input_files(file)  # type: ignore[arg-type]
+    page.get_by_role("button", name="Divide my graph").click()
+    page.get_by_role("link", name="the map", exact=True).click()
+    expect(page.get_by_text("Replay my file").first).to_be_visible()
+    # The browser itself logs the 422 response as an error.
+    visitor.page_problems[:] = [fault for fault in visitor.page_problems if "422" not in fault]
+
+
 def test_refused_file_is_read_once_its_zone_is_given(visit: Visit) -> None:
     page = visit().open_live_page()
     fill_benchmark_form(page, **SMALL_BANK_FIELDS)
@@ -297,12 +332,12 @@ def test_uploaded_file_is_replayed_in_epochs(visit: Visit) -> None:
     for button in page.locator("[data-png]").all():
         with page.expect_download():
             button.click()
-    for name, lines in (("across", 3), ("imbalance", 1)):
+    for name in ("across", "imbalance"):
         chart = page.locator(f"[data-course={name}]")
         label = str(chart.get_attribute("aria-label"))
         chart.press("Home")
         expect(chart).not_to_have_attribute("aria-label", label)
-        check_legend_toggles(chart, lines)
+        check_legend_toggles(chart, 3)
     page.get_by_role("link", name="On the map").click()
     expect(page).to_have_url(re.compile(r"/shards/epochs/\d+/"))
 
@@ -337,5 +372,30 @@ def test_one_click_on_the_empty_list_ends_in_a_comparison(browser, tmp_path) -> 
             timeout=RUN_TIMEOUT_MS
         )
         expect(comparison.locator("[data-plot=distribution] .scatterlayer .trace")).to_have_count(2)
+        visitor.close()
+        assert visitor.page_problems == []
+
+
+@pytest.mark.alone
+@pytest.mark.timeout(600)
+def test_three_steps_compare_the_live_bank_before_and_after_redistribute(browser, tmp_path) -> None:
+    sizes = "--clusters", "2", "--nodes", "1", "--accounts", "600", "--balance", "1000"
+    with running_bank(tmp_path / "bank", *sizes) as url:
+        visitor = Visitor(browser, url)
+        visitor.sign_in_without_page()
+        page = visitor.open_live_page("/benchmarks/")
+        expect(page.get_by_role("button", name="Measure after")).to_be_disabled()
+        page.get_by_role("button", name="Measure before").click()
+        expect(page.get_by_role("button", name="Measure after")).to_be_enabled(timeout=2 * RUN_TIMEOUT_MS)
+        page.get_by_role("link", name="Redistribute, on Shards").click()
+        page.get_by_role("button", name="Redistribute").click()
+        expect_state(page, "result")
+        page.get_by_role("link", name="Measure", exact=True).click()
+        page.get_by_role("button", name="Measure after").click()
+        expect(page.locator("#ticks :checked")).to_have_count(2, timeout=2 * RUN_TIMEOUT_MS)
+        after, before = re.findall(r"(\d+) % of transfers cross", page.locator("#ticks").inner_text())
+        assert int(before) > 40 and int(after) < 15
+        # Which run was faster depends on the machine.
+        expect(page.locator("#ticks .finding")).to_contain_text(re.compile("times as fast|All did about"))
         visitor.close()
         assert visitor.page_problems == []
