@@ -332,11 +332,15 @@ def _layout_without_header(comments: list[Row], body: list[Row]) -> _Layout:
 
 def names_another_order(line: str) -> bool:
     """Whether it is a header like ``(receiver, sender, amount)``, but not in the order of a plain list."""
-    titles = [title for title in map(str.strip, re.split(r"[,;:|#/()\[\]\t]", line.lower())) if title]
+    parts = re.split(r"[,;:|#/()\[\]\t]", re.sub("->|→", " ", line.lower()))
+    titles = [title for title in map(str.strip, parts) if title]
     if titles and len(titles[-1].split()) == len(_FIELDS) and len(titles) < len(_FIELDS):
         titles = titles[-1].split()
     titles = [_INITIALS.get(title, title) for title in titles]
-    places = [found[0] for field in _OWN_NAMES if (found := _columns_for(field, titles))]
+    senders, receivers, amounts = (_columns_for(field, titles) for field in _OWN_NAMES)
+    if len(titles) == len(_FIELDS) and amounts and (senders == [1] or receivers == [0]):
+        return True  # even if the other name is misspelt
+    places = [found[0] for found in (senders, receivers, amounts) if found]
     return places != sorted(places)
 
 

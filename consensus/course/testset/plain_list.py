@@ -39,6 +39,7 @@ _LIKE_A_COMMAND: Final = re.compile(
             r"^[\[{]?\s*+\(\s*+\d",  # (1 2
             rf"^{_VERB}\s*+[(\[]\s*+[a-z]?\d",  # balance(1
             rf"^\w*+\(\s*+{_ACCOUNT}[\s,;]++{_ACCOUNT}",  # (A, C)
+            r"^(?:(?:[a-z]?\d\w*+|[a-z])\s++){2,}\d++$",  # 1 2O 5
         )
     ),
     re.IGNORECASE,
@@ -48,13 +49,12 @@ _PART_OF_A_COMMAND: Final = re.compile(r"\w\s*[,;]\s*\w+\s*[,;]\s*-?\d|(?<![\w ]
 _LIVE_NODES: Final = re.compile(
     r"\b(?:a?live|active|running|up)[\s_]*+(?:nodes?|servers?|replicas?)?\s*+[:=,;\[{(][\W_]*+[ns]\d"
     r"|\b(?:a?live|active|running)[\s_]*+(?:nodes?|servers?|replicas?)[\W_]*+(?:[a-z]++\s?)?\d"
+    r"|^(?:a?live|nodes|servers|replicas)\s*+[:=][\W_]*+\d++[\s,;]++\d"
     r"|[\[{]\s*+(?:n\d|s\d++[\s,;]++s\d)|\bn\d++[\s,;-]++n\d",
     re.IGNORECASE,
 )
 _TAB_BETWEEN_NUMBERS: Final = re.compile(r"(?<=\d)\t(?= *\d)")
-_SPACED_TRANSFER: Final = re.compile(
-    rf"({_ACCOUNT})[^\S\n]+({_ACCOUNT})[^\S\n]+(\d+)(?=\s*+(?:#|//|$))", re.IGNORECASE
-)
+_SPACED_TRANSFER: Final = re.compile(rf"({_ACCOUNT})[^\S\n]+({_ACCOUNT})[^\S\n]+(\d+)", re.IGNORECASE)
 
 
 def table_of_transfers(data: bytes, rows_max: int) -> TransferTable:
@@ -149,6 +149,6 @@ def _as_one_cell(row: Row) -> Cell:
     filled = [cell for cell in row if cell.text.strip()] or row[:1]
     texts = (cell.text for cell in row[row.index(filled[0]) : row.index(filled[-1]) + 1])
     line = tidy(filled[0]._replace(text=_TAB_BETWEEN_NUMBERS.sub(",", ",".join(texts))))
-    if spaced := _SPACED_TRANSFER.match(line.text):
+    if spaced := _SPACED_TRANSFER.fullmatch(_without_comment(line)):
         return line._replace(text=",".join(spaced.groups()))
     return line
