@@ -73,6 +73,12 @@ async def test_idle_accounts_do_not_decide_the_method(monkeypatch: pytest.Monkey
     assert run.call_args.args[1].quick is False
 
 
+def test_the_default_limits_of_options_can_be_passed_on_in_a_request() -> None:
+    sample, current, options = Sample.of(4, [[1, 2]]), np.zeros(4, dtype=np.int32), Options(2)
+    request = request_of(sample, current, 2, epsilon=options.epsilon, load_epsilon=options.load_epsilon)
+    assert msgspec.msgpack.encode(request) == msgspec.msgpack.encode(request_of(sample, current, 2))
+
+
 def test_snapshot_is_limited_in_size_and_includes_moved_accounts(monkeypatch: Any) -> None:
     monkeypatch.setattr(planning, "VERTICES_SHOWN", 20)
     monkeypatch.setattr(planning, "NETS_SHOWN", 15)

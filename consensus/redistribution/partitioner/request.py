@@ -136,6 +136,7 @@ class Request(msgspec.Struct):
 
 def request_of(sample: Sample, current: Ids, k: int, **options: Any) -> Request:
     """Build the request for a plan. ``current`` holds the block of each vertex, from 0 to ``k`` - 1."""
+    options = {name: value for name, value in options.items() if not isinstance(value, DefaultLimit)}
     return Request(
         sample.vertices,
         sample.start.astype("<i8").tobytes(),
