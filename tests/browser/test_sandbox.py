@@ -65,6 +65,7 @@ def test_what_if_kills_the_coordinator_of_a_real_transfer_at_its_vote(visit: Vis
     page.get_by_role("button", name="What if?").click()
     expect(page.get_by_role("heading", level=1)).to_have_text("A re-enactment")
     expect(page.locator("[data-message='tx.vote']")).to_be_visible()
+    expect(page.locator("[data-cluster='3']")).to_have_attribute("data-hue", "3")  # the second one here
     assert page.locator("[data-account] .amount").all_text_contents()[-1] == balances[-1]
     expect(page.locator(f"[data-node='{participant}'][data-lead]")).to_be_visible()
     node(page, coordinator, "Kill")
