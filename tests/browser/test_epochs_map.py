@@ -116,7 +116,7 @@ def test_a_dropped_file_sorts_itself(visit: Callable[..., Visitor], axe: str, tm
         rows = [{row["sender"], row["receiver"]} for row in csv.DictReader(file)]
     partners = {other for row in rows if name in row for other in row - {name}}
     expect(page.locator(".map-card strong")).to_have_text(name)
-    expect(page.locator(".map-card")).to_contain_text(f"of {len(partners)} partners")
+    expect(page.locator(".map-card")).to_contain_text(f"of {len(partners):,} partners")
     page.get_by_role("button", name="Show all").click()
     for button in ("One beat back", "Play the beats", "Pause the beats"):
         page.get_by_role("button", name=button).click()
