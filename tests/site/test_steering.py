@@ -39,8 +39,9 @@ class Node(FakeWorker):
         count = len(self._own(bounds["from"], bounds["to"]))
         return {"count": count, "min": 10, "max": 10, "total": 10 * count}
 
-    def accounts(self, after, limit):
-        return {"accounts": [[account, 10, 0, 0] for account in self._own(after + 1, ACCOUNTS)[:limit]]}
+    def accounts(self, after=0, limit=None, ids=None):
+        own = [account for account in self._own(after + 1, ACCOUNTS) if ids is None or account in ids]
+        return {"accounts": [[account, 10, 0, 0] for account in own[:limit]]}
 
     def move(self, accounts, to, **_):
         if self.nodes.is_stuck:
