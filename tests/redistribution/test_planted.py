@@ -2,10 +2,12 @@
 
 from dataclasses import replace
 
+import msgspec
 import numpy as np
 import pytest
 
 from consensus.redistribution.partitioner.groups import find_groups, newer_groups
+from consensus.redistribution.partitioner.planner import Options
 from consensus.redistribution.partitioner.traffic import Sample
 from tests.redistribution.planted import PLANNERS, Case, after, plan, sample_of
 
@@ -157,3 +159,16 @@ def test_groups_stay_whole_if_refunds_double_the_noise_of_their_loads(planner):
     sample, current = sample_of(9_000, np.c_[payments, payments[:, ::-1]]), Case(30).current
     figures = sample.figures(after(current, plan(planner, sample, current)["moves"]), 3)
     assert figures["cross_shard_pct"] == 0 and figures["load_imbalance_pct"] == pytest.approx(21)
+
+
+@each_planner
+@pytest.mark.parametrize("seed", range(3))
+def test_three_groups_stay_whole_on_four_clusters(planner, seed):
+    case = Case(30, k=4, inside=1.0, seed=seed)
+    blocks = after(case.current, plan(planner, case.traffic(), case.current, 4)["moves"])
+    figures = case.later.figures(blocks, 4)
+    assert figures["cross_shard_pct"] == 0 and figures["load_imbalance_pct"] < 36
+
+
+def test_default_options_encode_as_numbers():
+    assert msgspec.json.decode(msgspec.json.encode(Options(3)))["load_epsilon"] == 0.03

@@ -22,7 +22,7 @@ from consensus.redistribution.partitioner.busy import Busy
 from consensus.redistribution.partitioner.groups import Ties
 from consensus.redistribution.partitioner.idle import Room
 from consensus.redistribution.partitioner.load_slack import LoadSlack
-from consensus.redistribution.partitioner.request import DefaultLimit
+from consensus.redistribution.partitioner.request import DEFAULT_LIMIT
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 EPOCHS_KEPT: Final = 10
@@ -216,7 +216,7 @@ def _problem(
 ) -> Problem:
     k = options.k
     pull = SCALE * options.price * (np.eye(k)[current] - (0 if tolls is None else tolls))
-    is_binding = room is not None and not isinstance(options.load_slack, DefaultLimit)
+    is_binding = room is not None and options.load_slack is not DEFAULT_LIMIT
     load = (BINDING_PRICE if is_binding else OVERLOAD_PRICE) * traffic.load
     weights, rooms = [load], [np.full(k, max((1 + slack) * load.sum() / k, load.max()))]
     if room is not None:

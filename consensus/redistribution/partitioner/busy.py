@@ -123,7 +123,7 @@ class Busy:
             return self._priced(Placed(search(), self.slack.aimed, is_grouped=False), refine)
         found = None if trusts_groups else search()
         placed = self._grouped(self.groups, refine)
-        if found is not None and self._is_better(found, placed.part, self.groups):
+        if found is not None and self._is_better(found, placed, self.groups):
             placed = Placed(found, self.slack.aimed, is_grouped=False)
         elif found is not None:
             shares = [self.window.cross_shard_pct(self.target(part)) for part in (placed.part, found)]
@@ -154,12 +154,19 @@ class Busy:
         part = np.where(self.is_fixed, self.homes, packing.solved()[groups])
         # One access more than the groups need, lest rounding tear one.
         needed = (np.bincount(part, self.load).max() + 1) * k / self.load.sum() - 1
-        slack = float(np.clip(needed, *self.slack))
+        slack = float(np.clip(needed, self.slack.aimed, self._tolerated(groups, needed)))
         return Placed(refine(part, slack, None), slack, is_grouped=True)
 
-    def _is_better(self, found: Ints, grouped: Ints, groups: Ints) -> bool:
-        if self._excess(found) != self._excess(grouped):
-            return self._excess(found) < self._excess(grouped)
+    def _tolerated(self, groups: Ints, needed: float) -> float:
+        """Fewer groups than blocks leave the load uneven. Tearing one must lower it beyond chance."""
+        aimed, tolerated = self.slack
+        are_few = np.count_nonzero(np.bincount(groups, self.load)) < self.room.k
+        return needed if are_few and 0 < needed - tolerated <= tolerated - aimed else tolerated
+
+    def _is_better(self, found: Ints, rival: Placed, groups: Ints) -> bool:
+        grouped, slack = rival.part, max(rival.slack, self.slack.tolerated)
+        if self._excess(found, slack) != self._excess(grouped, slack):
+            return self._excess(found, slack) < self._excess(grouped, slack)
         saved = self._transactions(self.ties.cut(grouped) - self.ties.cut(found))
         # To relieve a block, a search saves moves by taking the groups that were busiest by chance.
         load_error = min(np.sqrt((groups.max() + 1) / self.window.count), LOAD_ERROR_MAX)
@@ -185,8 +192,8 @@ class Busy:
         load_max = max((1 + slack) * self.load.sum() / self.room.k, self.load.max())
         return np.column_stack((self.room.at_most(self.accounts), np.full(self.room.k, load_max)))
 
-    def _excess(self, part: Ints) -> tuple[float, ...]:
-        """The accounts, and the load, beyond what is tolerated."""
+    def _excess(self, part: Ints, slack: float) -> tuple[float, ...]:
+        """The accounts, and the load, beyond the limits."""
         used = sums(part, np.column_stack((np.ones(len(part)), self.load)), self.room.k)
-        excess = np.maximum(used - np.ceil(self.limits(self.slack.tolerated)), 0)
+        excess = np.maximum(used - np.ceil(self.limits(slack)), 0)
         return tuple(excess.sum(axis=0).round().tolist())

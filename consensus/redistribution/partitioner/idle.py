@@ -9,7 +9,7 @@ from __future__ import annotations
 import numpy as np
 import numpy.typing as npt
 
-from consensus.redistribution.partitioner.request import DEFAULT_LIMIT, DefaultLimit, coverage
+from consensus.redistribution.partitioner.request import DEFAULT_LIMIT, coverage
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 Mask = npt.NDArray[np.bool_]
@@ -49,7 +49,7 @@ class Room:
         total = int(sizes.sum())
         self._limit = max(int((1 + epsilon) * total / k), -(-total // k))
         is_affordable = max_moves is None or np.maximum(sizes - self._limit, 0).sum() <= max_moves
-        must_shrink = not isinstance(epsilon, DefaultLimit) and can_tell and is_affordable
+        must_shrink = epsilon is not DEFAULT_LIMIT and can_tell and is_affordable
         self._size_max: Ints = np.full(k, self._limit) if must_shrink else np.maximum(sizes, self._limit)
 
     def _sizes(self, blocks: Ids | Ints) -> Ints:

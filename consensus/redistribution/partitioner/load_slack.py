@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 import numpy as np
 
-from consensus.redistribution.partitioner.request import DefaultLimit
+from consensus.redistribution.partitioner.request import DEFAULT_LIMIT
 from consensus.redistribution.partitioner.traffic import Sample
 
 STANDARD_ERRORS: Final = 4.0
@@ -25,7 +25,7 @@ class LoadSlack(NamedTuple):
         """A limit that is set binds. The default one also tolerates what may be chance in ``window``."""
         if load_epsilon is None:
             return cls(k, k)  # more than the whole load
-        if not isinstance(load_epsilon, DefaultLimit):
+        if load_epsilon is not DEFAULT_LIMIT:
             return cls(load_epsilon, load_epsilon)
         # Under an even load, a transaction falls on a given block with the probability 1 / k, and it brings
         # all its accesses.

@@ -25,13 +25,11 @@ NO_STRUCTURE: Final = "no structure"
 MORE_TRAFFIC: Final = "more traffic may show groups"
 TRANSFERS_PER_ACCOUNT_THIN: Final = 5.0
 """With fewer transactions for each account, a window can hide groups that trade much with outsiders."""
+DEFAULT_LIMIT: Final = float("0.03")
+"""The limit that nobody has asked for. It is more lenient: see :mod:`.idle` and :mod:`.load_slack`.
 
-
-class DefaultLimit(float):
-    """A limit that nobody has asked for. It is more lenient: see :mod:`.idle` and :mod:`.load_slack`."""
-
-
-DEFAULT_LIMIT: Final = DefaultLimit(0.03)
+Compare it with ``is``, since a 0.03 that was set binds. It is a plain float, so that options can be encoded.
+"""
 
 
 class Coverage(NamedTuple):
@@ -136,7 +134,7 @@ class Request(msgspec.Struct):
 
 def request_of(sample: Sample, current: Ids, k: int, **options: Any) -> Request:
     """Build the request for a plan. ``current`` holds the block of each vertex, from 0 to ``k`` - 1."""
-    options = {name: value for name, value in options.items() if not isinstance(value, DefaultLimit)}
+    options = {name: value for name, value in options.items() if value is not DEFAULT_LIMIT}
     return Request(
         sample.vertices,
         sample.start.astype("<i8").tobytes(),
