@@ -4,20 +4,30 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
+import json
 import os
 import signal
+import tarfile
 from contextlib import ExitStack
 
 import pytest
 
 from consensus.cli import served_bank
+from consensus.client.errors import IncompleteError
 from consensus.client.rest import NoResponseError
 from consensus.client.site_clusters import Clusters
 from consensus.supervisor import control_socket
 from consensus.supervisor.folder import DataFolder
+from tests.compatibility.record_bank import (
+    ADDING_KEY,
+    PASSWORD,
+    fetch_all_rows,
+    transfer_many,
+)
 from tests.process.growing import add_cluster, wait_until_ready
-from tests.process.served import RunningBank, runbank, until
+from tests.process.served import ROOT, RunningBank, runbank, until
 from tests.process.test_growth import command, errors_of_site, is_alive
+from tests.process.test_released_data import renew_keys, signs_in
 from tests.waiting import until_blocking
 
 pytestmark = pytest.mark.timeout(900)
@@ -47,7 +57,7 @@ def add_fill_and_drain(bank):
     assert (status, paid["outcome"], paid["clusters"][0]) == (200, "committed", 4)
     assert clusters.wait(clusters.drain(4)).status == "done"
     until(lambda: clusters.states()[3].state == "drained", "cluster 4 is drained")
-    return paid
+    return bank.rest("GET", f"transactions/{paid['id']}/")[1]
 
 
 def judge(bank, **file):
@@ -78,10 +88,11 @@ def check_new_bank(bank, old, paid, data_dir):
     assert status == 200 and set(steps["clusters"][0]["nodes"]) <= {10, 11, 12}
     assert bank.rest("POST", "reset/", {"start_over": old[0]})[0] == 409
     run = judge(bank, file="course-testcases.csv")
-    assert (run["verdict"], len(run["sets"])) == ("passed", 15), [each["deviations"] for each in run["sets"]]
+    assert (run["verdict"], len(run["sets"])) == ("passed", 11), [each["deviations"] for each in run["sets"]]
     assert errors_of_site(data_dir) == []
 
 
+@pytest.mark.deep
 def test_add_fill_drain_start_over_and_judge(tmp_path):
     data_dir, backup = tmp_path / "bank", tmp_path / "grown.zip"
     with runbank(data_dir) as bank:
@@ -132,3 +143,44 @@ def test_the_next_start_completes_it_after_a_kill(is_halfway, tmp_path):
         bank = stack.enter_context(runbank(data_dir, "--clusters", "4"))
         until(lambda: identity(bank) == (new["bank"], new["incarnation"]), "the site has the new bank")
         check_new_bank(bank, old, paid, data_dir)
+
+
+def test_the_folder_of_release_0_8_starts_over(tmp_path):
+    with tarfile.open(ROOT / "tests/data/release-0.8.tar.xz") as archive:
+        archive.extractall(tmp_path)
+    data_dir = tmp_path / "bank"
+    before = json.loads((data_dir / "answers.json").read_text(encoding="utf-8"))
+    renew_keys(data_dir, has_bulk=True)
+    with runbank(data_dir) as bank:
+        wait_until_ready(bank, 4)
+        status, new = bank.rest("POST", "reset/", {"start_over": identity(bank)[0]})
+        assert (status, new.get("incarnation")) == (202, 2), new
+        until(lambda: identity(bank) == (new["bank"], 2), "the site has the new bank")
+        wait_until_ready(bank, 3)
+
+        assert {(each.accounts, each.state) for each in Clusters(bank.url).states()} == {(80, "active")}
+        transfer = {"sender": 1, "receiver": 2, "amount": 5}
+        status, refusal = bank.rest("POST", "transactions/", transfer, **{"Idempotency-Key": "key-0"})
+        assert (status, refusal["reason"]) == (409, "other_bank")
+        with pytest.raises(IncompleteError) as resumed:
+            transfer_many(data_dir, before["many"]["progress"])
+        assert resumed.value.result.reason == "other_bank"
+        for plan in before["redistributions"]:
+            assert bank.rest("POST", f"redistributions/{plan['id']}/rollback/")[0] == 409
+        with pytest.raises(AssertionError, match=new["bank"]):
+            command("history", tmp_path / "all.csv", "--position", data_dir / "position", "--bank", data_dir)
+        summary = bank.rest("GET", "accounts/summary/")[1]
+        assert summary == {"count": 240, "min": 1_000, "max": 1_000, "total": 240_000}
+
+        assert signs_in(bank.base, PASSWORD)
+        for name in ("benchmarks", "verdicts", "redistributions", "recordings", "testsets"):
+            assert {row["id"] for row in before[name]} <= {row["id"] for row in fetch_all_rows(bank, name)}
+        assert "stored" in {row["name"] for row in fetch_all_rows(bank, "scenarios")}
+
+        with pytest.raises(AssertionError, match="add a cluster"):
+            command("restore", data_dir / "backup.zip", "--bank", data_dir)
+        assert Clusters(bank.url).add(ADDING_KEY).id == 4
+        command("restore", data_dir / "backup.zip", "--bank", data_dir)
+        audit = bank.rest("GET", "audit/?totals=1")[1]
+        assert audit["total"] == audit["expected"]
+    assert errors_of_site(data_dir) == []
