@@ -80,8 +80,7 @@ def test_uv_gives_the_versions_of_intel_macs_to_no_other_machine(package: str) -
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
     pins = (ROOT / "requirements.txt").read_text(encoding="utf-8")
     [for_intel_macs] = re.findall(rf"(?m)^{package}==(\S+) ; platform_machine == 'x86_64' and sys_pl", pins)
-    declared = project["project"]["dependencies"] + project["tool"]["uv"].get("constraint-dependencies", [])
-    ranges = [each for each in map(Requirement, declared) if each.name == package]
+    ranges = [each for each in map(Requirement, project["project"]["dependencies"]) if each.name == package]
     for system, machine in itertools.product(("linux", "darwin"), ("x86_64", "arm64")):
         environment = {"sys_platform": system, "platform_machine": machine}
         binding = [each for each in ranges if not each.marker or each.marker.evaluate(environment)]
