@@ -114,6 +114,7 @@ class Report:
         self.rows: list[Row] = []
         self.conserved: bool | None = True
         self.replicas_agree: bool | None = True
+        self._has_audit = False
 
     async def measure(self, group: Group, rounds: int) -> None:
         """Add the rows of ``group``.
@@ -148,6 +149,7 @@ class Report:
 
     def _record_audit(self, result: Any) -> None:
         if isinstance(result, Mapping):
+            self._has_audit |= "conserved" in result or "replicas_agree" in result
             self.conserved = all_hold(self.conserved, result.get("conserved", True))
             self.replicas_agree = all_hold(self.replicas_agree, result.get("replicas_agree", True))
 
@@ -193,10 +195,11 @@ class Report:
                 "close: the target is within twice the error (±), so another run may give another verdict"
             )
         console.print(f"targets missed: {self.missed}")
-        console.print(
-            f"conserved: {format_check_result(self.conserved)}, "
-            f"replicas agree: {format_check_result(self.replicas_agree)}"
-        )
+        if self._has_audit:
+            console.print(
+                f"conserved: {format_check_result(self.conserved)}, "
+                f"replicas agree: {format_check_result(self.replicas_agree)}"
+            )
 
     def deliver(self, as_json: bool, strict: bool = False) -> int:
         """Print the report. The exit status is 1 unless all audits passed and, with ``strict``, targets."""

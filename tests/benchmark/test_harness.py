@@ -256,3 +256,14 @@ async def test_audit_that_was_not_made_neither_passes_nor_is_called_wrong() -> N
     report = Report()
     await report.measure(Group("a load", {"load": measure}, lambda _: []), 2)
     assert (report.conserved, report.replicas_agree, report.deliver(as_json=True)) == (True, None, 1)
+
+
+@pytest.mark.parametrize(("result", "is_said"), [({"conserved": True}, True), ({"seconds": 2}, False)])
+async def test_money_is_called_conserved_only_after_an_audit(capsys, result, is_said) -> None:
+    async def measure(round_number):
+        return result
+
+    report = Report()
+    await report.measure(Group("group", {"run": measure}, lambda _: [Figure("figure", 1.0)]), 1)
+    report.show()
+    assert ("conserved: yes" in capsys.readouterr().out) is is_said
