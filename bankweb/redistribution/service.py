@@ -239,9 +239,11 @@ class Redistributions:
         back.status, back.started, back.undoes = RUNNING, records.now(), row.key
         back.total, back.plan, back.method = len(moves), records.packed(plan), "rollback"
         back.own_traffic, back.purpose, back.cluster = row.own_traffic, row.purpose, row.cluster
-        if len(moves) == row.moved:
-            back.before, back.predicted = row.observed, row.before
         earlier = None if row.picture is None else records.unpacked(row.picture)
+        if transfers:
+            back.before, back.predicted = _figures_of_few(transfers, moves)
+        elif len(moves) == row.moved and (earlier is None or _restores(earlier, moves)):
+            back.before, back.predicted = row.observed, row.before
         if earlier and len(earlier["clusters"]) == len(placement.clusters):  # it lacks an added cluster
             back.picture = records.packed(taken_back(earlier, placement.blocks, moves, back.before))
         logged = {"id": row.key, "moves": len(moves)} | ({} if rejoining is None else {"rejoins": rejoining})
@@ -406,6 +408,24 @@ def _needs_dropped_cluster(row: Redistribution) -> bool:
     """Then the bank has started over, which shows before any node has reported."""
     clusters = {cluster for move in records.unpacked(row.plan)["moves"] for cluster in move[1:3]}
     return not clusters <= topology().cluster_by_id.keys()
+
+
+def _figures_of_few(
+    transfers: list[list[int]], moves: list[list[int]]
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Those under the present owners, and those after ``moves``."""
+    from consensus.redistribution.partitioner.traffic import Sample  # it needs NumPy
+
+    placement = gatherer().serving()
+    sample = Sample.of(placement.accounts, transfers)
+    return gatherer().figures_of(sample), sample.figures(placement.after(moves), len(placement.clusters))
+
+
+def _restores(picture: dict[str, Any], moves: list[list[int]]) -> bool:
+    """Whether ``moves`` bring back the owners in a plan's ``picture``. Only then do its figures hold."""
+    placement = gatherer().placement
+    blocks = placement.after(moves)
+    return bool([placement.clusters[blocks[dot - 1]] for dot in picture["dots"]] == picture["owners"])
 
 
 def _would_slow(plan: dict[str, Any]) -> bool:

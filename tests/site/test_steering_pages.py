@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.site.test_steering import nodes, topology_path  # noqa: F401
+from tests.site.test_steering import nodes, record, topology_path  # noqa: F401
 
 
 @pytest.fixture
@@ -104,3 +104,25 @@ async def test_a_plan_of_an_earlier_bank_opens_although_its_cluster_is_gone(site
     assert (await site_of.get(f"/redistributions/{move['id']}/{path}")).status == 200
     batches = await site_of.get(f"/api/redistributions/{move['id']}/batches/")
     assert batches.json["redistribution"]["outlived"]
+
+
+async def test_an_undo_counts_a_few_transfers_under_the_present_owners(site_of, nodes):  # noqa: F811
+    record([[21, 180], [21, 22], [21, 70]])
+    plan = await nodes.run("redistributions", {"traffic": "few", "dry_run": False})
+    assert sorted(plan["moves"]) == [[70, 2, 1], [180, 3, 1]]
+    await nodes.run("redistributions/move", {"accounts": [21], "to": 2})
+    back = await nodes.run(f"redistributions/{plan['id']}/rollback")
+    shares = [round(back[name]["cross_shard_pct"]) for name in ("before", "predicted", "observed")]
+    assert shares == [100, 67, 67]
+    page = (await site_of.get(f"/redistributions/{back['id']}/")).text
+    assert "went from 100\xa0% to 67\xa0%" in page
+
+
+@pytest.mark.parametrize("has_another_moved", [False, True])
+async def test_an_undo_takes_the_figures_of_its_plan_only_while_they_hold(nodes, has_another_moved):  # noqa: F811
+    record([[1, 2], [2, 3]])
+    move = await nodes.run("redistributions/move", {"accounts": [1], "to": 2})
+    if has_another_moved:
+        await nodes.run("redistributions/move", {"accounts": [2], "to": 3})
+    back = await nodes.run(f"redistributions/{move['id']}/rollback")
+    assert back["predicted"] == (None if has_another_moved else move["before"])
