@@ -25,8 +25,7 @@ NO_TRAFFIC: Final = (
 def remarks(row: Redistribution, figures: StoredFigures) -> list[str]:
     before, predicted = figures.before, figures.predicted
     if row.undoes:
-        count = row.options.get("kept_out")
-        return [f"Accounts that stay, because their former cluster is closed: {count:,}."] if count else []
+        return _staying(row.options.get("not_undone", 0), row.options.get("kept_out", 0))
     if before is None or predicted is None:
         return []
     if row.purpose == MOVE:
@@ -42,6 +41,13 @@ def remarks(row: Redistribution, figures: StoredFigures) -> list[str]:
         _certainty(predicted),
         *_newcomers(predicted),
         SLOWER if is_slower else _payback(predicted, row.total),
+    ]
+
+
+def _staying(not_undone: int, kept_out: int) -> list[str]:
+    causes = {"their former cluster is closed": kept_out, "they have moved again": not_undone - kept_out}
+    return [
+        f"Accounts that stay, because {cause}: {count:,}." for cause, count in causes.items() if count > 0
     ]
 
 

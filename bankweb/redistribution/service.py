@@ -235,7 +235,8 @@ class Redistributions:
         }
         if transfers := records.unpacked(row.plan).get("transfers"):
             plan["transfers"] = transfers
-        back = new_row({"kept_out": staying_count} if staying_count else {}, actor, "rollback")
+        counts = {"kept_out": staying_count, "not_undone": row.moved - len(moves)}
+        back = new_row({name: count for name, count in counts.items() if count}, actor, "rollback")
         back.status, back.started, back.undoes = RUNNING, records.now(), row.key
         back.total, back.plan, back.method = len(moves), records.packed(plan), "rollback"
         back.own_traffic, back.purpose, back.cluster = row.own_traffic, row.purpose, row.cluster

@@ -126,3 +126,13 @@ async def test_an_undo_takes_the_figures_of_its_plan_only_while_they_hold(nodes,
         await nodes.run("redistributions/move", {"accounts": [2], "to": 3})
     back = await nodes.run(f"redistributions/{move['id']}/rollback")
     assert back["predicted"] == (None if has_another_moved else move["before"])
+
+
+async def test_a_partial_undo_accounts_for_all_that_stay(site_of, nodes):  # noqa: F811
+    move = await nodes.run("redistributions/move", {"accounts": [1, 2, 121, 122], "to": 2})
+    await nodes.run("redistributions/move", {"accounts": [122], "to": 3})
+    await nodes.run("clusters/1/drain")
+    back = await nodes.run(f"redistributions/{move['id']}/rollback")
+    assert back["options"] == {"kept_out": 2, "not_undone": 3}
+    assert [remark.split()[-2:] for remark in back["remarks"]] == [["closed:", "2."], ["again:", "1."]]
+    assert "1 of 1 accounts moved; 3 more stayed" in (await site_of.get("/shards/")).text

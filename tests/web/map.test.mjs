@@ -197,6 +197,18 @@ test("an old plan speaks in the past, and says if accounts have moved since", ()
   }
 });
 
+test("a result says beforehand that its undo sends trial transfers", () => {
+  const warns = (isOwn, isMovable) => /Undo moves sends/.test(factsOf({ ...TALE, run: { ...RUN, own_traffic: isOwn }, isMovable }, "result", 0));
+  assert.deepEqual([warns(true, true), warns(true, false), warns(false, true)], [true, false, false]);
+});
+
+test("a partial undo says how many of its plan's accounts stayed", () => {
+  const run = { ...RUN, origin: "rollback", progress: { moved: 1_745, total: 1_745 } };
+  const captionOf = (options) => beatsOf({ ...TALE, run: { ...run, options } }).at(-1).caption;
+  assert.match(captionOf({ not_undone: 3_493 }), /^1,745 accounts went back.* The other 3,493 of the plan's 5,238 stayed\.$/);
+  assert.doesNotMatch(captionOf({}), /stayed/);
+});
+
 test("a finished move shows its effect on the last traffic, and never says what would be", () => {
   const move = { ...RUN, purpose: "move", cluster: 2, observed: null };
   const effect = { origin: "user", before_pct: 8, after_pct: 25 };

@@ -11,6 +11,7 @@
  * @property {number[]} [drained] the clusters that are drained now; `down` are those without a majority
  * @property {boolean} [isOld] it is told in the past
  * @property {"" | "moved" | "reset"} [since] what has become of its accounts (since.js)
+ * @property {boolean} [isMovable] it can be applied, or undone
  * @property {string} [offlineCaption] what to say in place of anything about the present
  */
 
@@ -148,6 +149,11 @@ function refusalCaption({ cause, reason }) {
   return (REFUSALS[cause] ?? sentence(reason)) + (mayHideGroups ? " More traffic may show some." : "");
 }
 
+function stayingSentence({ options, progress }) {
+  const staying = options?.not_undone;
+  return staying ? ` The other ${count(staying)} of the plan's ${count(staying + progress.total)} stayed.` : "";
+}
+
 function resultCaption({ picture, run, batches, drained = [], since }, tense) {
   const { moved, total } = run.progress;
   if (run.status === "refused") return refusalCaption(run);
@@ -155,7 +161,7 @@ function resultCaption({ picture, run, batches, drained = [], since }, tense) {
   const isMeasured = run.before && !sawNothing(run) && run.observed && picture.verdict !== "few";
   const change = isMeasured ? `: ${unbroken(`${percent(run.before.cross_shard_pct)} → ${percent(run.observed.cross_shard_pct)}`)} across clusters.` : ".";
   if (moved < total) return `${run.status === "aborted" ? "Stopped after" : "The bank could move"} ${count(moved)} of ${accounts(total)}${change}`;
-  if (run.origin === "rollback") return `${accounts(moved)} went back${change}`;
+  if (run.origin === "rollback") return `${accounts(moved)} went back${change}${stayingSentence(run)}`;
   if (run.purpose === "drain") return `Cluster ${run.cluster} ${drained.includes(run.cluster) && !since ? "is drained" : `handed over ${accounts(moved)}`}${change}`;
   if (isSteered(run)) return `${accounts(moved)} moved to cluster ${run.cluster}${change}${run.purpose === "move" && !since ? ` Automatic mode may move ${moved === 1 ? "it" : "them"} again.` : ""}`;
   if (isForBalance(run)) return `${accounts(moved)} moved to even out the load${change}`;
@@ -224,7 +230,7 @@ export function factsOf(tale, state, moved) {
     plan: () => planFacts({ ...run, predicted: run.predicted ?? {} }),
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
     result: () => run.started
-      && `${count(run.progress.moved)} moved${run.own_traffic ? "; trial transfers changed balances" : ""}`,
+      && `${count(run.progress.moved)} moved${run.own_traffic ? `; trial transfers changed balances${tale.isMovable ? ", and Undo moves sends more" : ""}` : ""}`,
   };
   const isScaleSaid = state === "traffic" && !lastTrafficOf(tale) && !(run?.own_traffic && run.step === "observing");
   return [facts[state](), picture.dots.length < picture.accounts && !isScaleSaid && scaleOf(picture)].filter(Boolean).join(" · ");

@@ -429,7 +429,7 @@ export class LiveMap extends EventTarget {
 
   async #save() {
     const { save } = await import("bank/stage/save.js");
-    const tale = { ...this.tale, now: null, down: [], since: "", isOld: false };
+    const tale = { ...this.tale, now: null, down: [], since: "", isOld: false, isMovable: false };
     await save(this.root, [{ caption: "Redistribution", tale }], "../map/savedmap.js", ["map"]);
   }
 }
