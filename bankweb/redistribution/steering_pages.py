@@ -109,7 +109,8 @@ class Effect(NamedTuple):
 async def move_effect(request: HttpRequest) -> HttpResponse:
     """Where the accounts of the form can go, and what that does to the share across. It changes nothing.
 
-    It is a POST because the accounts of a large group do not fit into a URL.
+    It is a POST because the accounts of a large group do not fit into a URL. The answer polls, and gets 204
+    while ``seen`` still names the owners and the transfers that it was counted on.
     """
     form = MoveForm(request.POST)
     if not form.is_valid():
@@ -118,8 +119,12 @@ async def move_effect(request: HttpRequest) -> HttpResponse:
     if str(wanted) == request.POST.get("proposed"):  # the last answer chose it, not the user
         wanted = None
     subject = await map_now.subject()
+    whose, last_ms = _whose(subject), subject.last.ended_ms if subject.last else 0
+    seen = f"{gatherer().incarnation} {gatherer().move_count} {last_ms} {whose}"
+    if request.POST.get("seen") == seen:
+        return HttpResponse(status=204)
     before_pct, effects = await _effects(subject.sample, ranges)
-    context: dict[str, Any] = {"whose": _whose(subject), "before_pct": before_pct, "effects": effects}
+    context: dict[str, Any] = {"whose": whose, "before_pct": before_pct, "effects": effects, "seen": seen}
     if effects:
         # A cluster that the user has not chosen is the one that leaves the fewest transfers across.
         chosen = min(effects, key=lambda effect: (effect.cluster != wanted, effect.cross_shard_pct))

@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 import pytest
 
+from tests.site.test_last_traffic import record as record_ago
 from tests.site.test_steering import nodes, record, topology_path  # noqa: F401
 
 
@@ -136,3 +137,18 @@ async def test_a_partial_undo_accounts_for_all_that_stay(site_of, nodes):  # noq
     assert back["options"] == {"kept_out": 2, "not_undone": 3}
     assert [remark.split()[-2:] for remark in back["remarks"]] == [["closed:", "2."], ["again:", "1."]]
     assert "1 of 1 accounts moved; 3 more stayed" in (await site_of.get("/shards/")).text
+
+
+async def test_the_preview_is_renewed_when_a_partner_moves_or_a_transfer_comes(site_of, nodes):  # noqa: F811
+    async def poll(shown):
+        seen = re.search(r'"seen": "([^"]*)"', shown.text)[1]
+        return await site_of.form("/shards/move/effect/", accounts="21", to=2, seen=quote(seen))
+
+    record([[21, 70]])
+    first = await site_of.form("/shards/move/effect/", accounts="21", to=2)
+    assert "100.0 % → 0.0 %" in first.text and (await poll(first)).status == 204
+    await nodes.run("redistributions/move", {"accounts": [70], "to": 1})
+    second = await poll(first)
+    assert "0.0 % → 100.0 %" in second.text
+    record_ago([[1, 2]], ago_s=0)
+    assert "0.0 % → 50.0 %" in (await poll(second)).text
