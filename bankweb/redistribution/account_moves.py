@@ -67,8 +67,8 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
 
 
 async def recently_moved_accounts(limit: int = 5) -> list[tuple[AccountId, str]]:
-    """A few accounts moved by the newest plan since the last reset, each with the URL of its explanation."""
-    queryset = _started_since_reset().filter(moved__gt=0, undoes="")
+    """A few accounts of the newest moves since the last reset, each with the URL of its explanation."""
+    queryset = _started_since_reset().filter(moved__gt=0)
     redistribution = await store.read(lambda: queryset.defer(*records.LARGE_FIELDS).first())
     if redistribution is None:
         return []

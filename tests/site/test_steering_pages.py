@@ -152,3 +152,12 @@ async def test_the_preview_is_renewed_when_a_partner_moves_or_a_transfer_comes(s
     assert "0.0 % → 100.0 %" in second.text
     record_ago([[1, 2]], ago_s=0)
     assert "0.0 % → 50.0 %" in (await poll(second)).text
+
+
+async def test_the_accounts_that_moved_last_are_those_of_an_undo_too(site_of, nodes):  # noqa: F811
+    first = await nodes.run("redistributions/move", {"accounts": [1], "to": 2})
+    await nodes.run("redistributions/move", {"accounts": [21], "to": 2})
+    back = await nodes.run(f"redistributions/{first['id']}/rollback")
+    links = re.findall(r'href="([^"]*\?account=\d+)#why"', (await site_of.get("/shards/")).text)
+    assert links == [f"/redistributions/{back['id']}/?account=1"]
+    assert (await site_of.get(links[0])).status == 200
