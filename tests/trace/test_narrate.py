@@ -161,6 +161,11 @@ def test_election_is_narrated_with_its_cause_quorum_and_reproposed_slots() -> No
     assert narrate({**send_event, "s": 41, "b": [2, 2]}) == "n1 sent Accept of slot 41, ballot (2,2), to n2"
 
 
+def test_an_experiment_does_not_claim_that_the_bank_stops_serving() -> None:
+    event = {**minimal_event("experiment"), "phase": "begin", "title": "Draining cluster 3"}
+    assert narrate(event) == "Draining cluster 3 begins"
+
+
 def test_browser_has_the_same_sentence_file() -> None:
     browser_sentences = json.loads((ROOT / "static/js/base/sentences.json").read_text(encoding="utf-8"))
     assert browser_sentences == WRITTEN, "run scripts/declared.py"
