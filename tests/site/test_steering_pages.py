@@ -70,7 +70,7 @@ async def test_a_drained_cluster_is_offered_no_account_until_it_rejoins(site_of,
 
 async def test_a_bank_that_the_site_cannot_grow_gets_the_commands_instead_of_a_button(site_of):
     page = (await site_of.get("/shards/clusters/")).text
-    assert "<code>paxos-bank" in page and "Add it" not in page
+    assert "<span>paxos-bank</span> <span>" in page and "Add it" not in page
 
 
 async def test_refreshing_the_parts_of_a_page_leaves_its_messages(site_of):
