@@ -27,7 +27,7 @@ from bankweb.redistribution.reasons import explain_move, explain_staying
 from bankweb.redistribution.records import PAUSED, PLANNED, PLANNING, RUNNING
 from bankweb.redistribution.service import is_outlived
 from bankweb.redistribution.service import redistributions as service
-from bankweb.redistribution.traffic import gatherer
+from bankweb.redistribution.traffic import are_ambient, gatherer
 from bankweb.redistribution.trigger import trigger
 from bankweb.rest.bodies import members
 from bankweb.rest.problems import Problem
@@ -110,8 +110,10 @@ async def _tables() -> dict[str, Any]:
     traffic = gatherer()
     gather_task = start(traffic.gather())
     await asyncio.wait((gather_task,), timeout=TRAFFIC_TIMEOUT_S)
+    window = await traffic.window(with_ambient=True)
     return {
-        "stats": await traffic.stats(),
+        "stats": await traffic.stats(window),
+        "ambient_count": int(are_ambient(window).sum()),
         "moved": len(traffic.placement.epochs),
     }
 

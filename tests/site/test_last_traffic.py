@@ -81,6 +81,14 @@ async def test_ambient_transfers_make_the_headline_only_without_real_ones(site, 
     assert answer["last_traffic"]["age_s"] >= 40
 
 
+async def test_the_share_of_the_work_says_how_much_of_it_is_ambient(site, ambient_pair):
+    await site.sign_in()
+    record([[1, 2], [1, 61]], ago_s=0)
+    assert "in the last 2 transactions ·" in (await site.get("/shards/")).text
+    record([ambient_pair] * 150, ago_s=0)
+    assert "in the last 152 transactions, 150 of them ambient" in (await site.get("/shards/")).text
+
+
 async def test_a_move_and_its_undo_change_the_share_also_after_a_restart(site, bank_nodes):
     record(TOGETHER, ago_s=30)
     before = (await now(site))["last_traffic"]
