@@ -12,7 +12,7 @@ import { Sightings } from "../../static/js/map/sightings.js";
 import { beatsOf, factsOf, originalOf } from "../../static/js/map/story.js";
 import { wayOf } from "../../static/js/map/annotations.js";
 import { figuresOf } from "../../static/js/map/figures.js";
-import { hasNothingToGain } from "../../static/js/map/present.js";
+import { hasNothingToGain } from "../../static/js/map/atrest.js";
 import { whatBecameOf } from "../../static/js/map/since.js";
 
 const BOXES = [{ width: 1240, height: 510, unit: 15 }, { width: 374, height: 540, unit: 12 }];

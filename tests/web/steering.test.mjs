@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { dotsIn, groupLabel, groupOf, rangesOf, textOf } from "../../static/js/map/pick.js";
 import { figuresOf } from "../../static/js/map/figures.js";
-import { clustersToFill } from "../../static/js/map/present.js";
+import { clustersToFill } from "../../static/js/map/atrest.js";
 import { drainedIn } from "../../static/js/map/story.js";
 
 test("a group is written as ranges, and read back as its dots", () => {

@@ -1,7 +1,7 @@
 /** The share across clusters, epoch by epoch: the bank, its rival and, dashed, other placements. */
 
 import { attribute, svg } from "../base/dom.js";
-import { percent } from "./words.js";
+import { percent } from "./idioms.js";
 
 /** The height of a line of text, in em. */
 const LINE = 1.15;

@@ -6,7 +6,7 @@
 import { count } from "../base/format.js";
 import { FLOWS_MAX, flowsBetween } from "./dots.js";
 import { FLIGHT_MS } from "./flowers.js";
-import { percent } from "./words.js";
+import { percent } from "./idioms.js";
 
 export const RUN_MS = 2_300;
 export const DEPARTURES_MS = 900;

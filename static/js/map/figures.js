@@ -13,7 +13,7 @@
 import { count } from "../base/format.js";
 import { crossing } from "./dots.js";
 import { isForBalance, isOver, sawNothing } from "./story.js";
-import { accounts, LAST_TRANSFERS, percent, unbroken, when } from "./words.js";
+import { accounts, LAST_TRANSFERS, percent, unbroken, when } from "./idioms.js";
 
 /** A narrower range of a prediction is not worth telling. */
 const SURE_POINTS = 8;

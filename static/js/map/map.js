@@ -11,7 +11,7 @@ import { crossing, flippedAt, flippedBy, FLOWS_MAX, flowsBetween, ownersAfter, s
 import { figuresOf } from "./figures.js";
 import { hueOf } from "./paint.js";
 import { MapPicture } from "./motion.js";
-import { lastTrafficOf } from "./present.js";
+import { lastTrafficOf } from "./atrest.js";
 import { beatsOf, drainedIn, factsOf, isOver, originalOf, PHASES, replayOf } from "./story.js";
 
 const REPLAY_TICK_MS = 50;

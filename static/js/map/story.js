@@ -17,8 +17,8 @@
 
 import { count } from "../base/format.js";
 import { crossing, flippedAt, flippedBy, ownersAfter, shareAtHome } from "./dots.js";
-import { fewCaption, isGrouped, lastTrafficOf, oneClusterCaption, presentCaption, presentFacts, RARE_PCT } from "./present.js";
-import { aboutDots, accounts, percent, scaleOf, unbroken } from "./words.js";
+import { fewCaption, isGrouped, lastTrafficOf, oneClusterCaption, presentCaption, presentFacts, RARE_PCT } from "./atrest.js";
+import { aboutDots, accounts, percent, scaleOf, unbroken } from "./idioms.js";
 
 export const PHASES = { traffic: "Traffic", groups: "Groups", plan: "Plan", move: "Move", result: "Result" };
 const STATES = Object.keys(PHASES);

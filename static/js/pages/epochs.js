@@ -9,7 +9,7 @@ import { startDrop } from "../map/drop.js";
 import { beatsOf, DEPARTURES_MS, factsOf, flowsOf, isOver, linesOf, rivalsOf, RUN_MS, waitingCaption, workOf } from "../map/epochstory.js";
 import { FLIGHT_MS, Seating } from "../map/flowers.js";
 import { MapView } from "../map/map.js";
-import { percent } from "../map/words.js";
+import { percent } from "../map/idioms.js";
 import { markSlowMotion } from "../shell/frame.js";
 import { read, repeat } from "../base/rest.js";
 import { BeatPlayer } from "../stage/player.js";

@@ -12,7 +12,7 @@ import { BankMap } from "../map/map.js";
 import { Sightings } from "../map/sightings.js";
 import { whatBecameOf } from "../map/since.js";
 import { isOver, situationOf } from "../map/story.js";
-import { when } from "../map/words.js";
+import { when } from "../map/idioms.js";
 import { fetchJson, post, read, repeat } from "../base/rest.js";
 import { hasMajority } from "../feed/select.js";
 import { followWordOfMove, isTracedMove } from "../stage/address.js";

@@ -2,7 +2,7 @@
 
 import { attribute, find, findAll, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
-import { hasNothingToGain } from "../map/present.js";
+import { hasNothingToGain } from "../map/atrest.js";
 import { situationOf } from "../map/story.js";
 import { placeAt } from "./steering.js";
 

@@ -7,7 +7,7 @@ import { attribute, find, findAll, make, show, text } from "../base/dom.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { dotNear } from "../map/dots.js";
 import { dotsIn, groupLabel, groupOf, rangesOf, textOf } from "../map/pick.js";
-import { clustersToFill } from "../map/present.js";
+import { clustersToFill } from "../map/atrest.js";
 
 const GAP_PX = 8;
 

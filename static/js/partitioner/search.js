@@ -5,7 +5,7 @@
 
 import { svg } from "../base/dom.js";
 import { count } from "../base/format.js";
-import { percent } from "../map/words.js";
+import { percent } from "../map/idioms.js";
 
 /**
  * The search with the lowest cut among those that coarsened from scratch, or else among all. The compiled planner does

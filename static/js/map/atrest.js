@@ -2,7 +2,7 @@
 
 import { count } from "../base/format.js";
 import { shareAtHome } from "./dots.js";
-import { aboutDots, accounts } from "./words.js";
+import { aboutDots, accounts } from "./idioms.js";
 
 /** Below this share, transfers across clusters are called few. */
 export const RARE_PCT = 15;
