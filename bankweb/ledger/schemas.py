@@ -9,6 +9,7 @@ from msgspec import UNSET, Meta, UnsetType
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import (
     ACCOUNT,
+    OPTIONAL_BODY,
     Ballot,
     Body,
     Document,
@@ -19,7 +20,6 @@ from bankweb.rest.bodies import (
     about,
     example,
 )
-from bankweb.rest.schema import OPTIONAL_BODY
 from consensus.client.arguments import INT_MAX
 from consensus.protocol.faults import STATES
 from consensus.protocol.types import AMOUNT_MAX, LEGS_MAX, LEGS_MIN

@@ -27,6 +27,8 @@ IsoTime = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
 Ballot = Annotated[list[int], Meta(min_length=2, max_length=2, extra_json_schema={"example": [1, 1]})]
 """A Paxos ballot: ``[round, node]``."""
 
+OPTIONAL_BODY: Final = "x-optional-body"
+"""Marks an operation whose body may be left out, until ``ledger.schemas.finish`` has said so."""
 ACCOUNT: Final = "x-account"
 """A schema key that marks an integer as an account number. ``ledger.schemas.finish`` adds the upper bound."""
 BY_NAME: Final[dict[str, type[Body]]] = {}

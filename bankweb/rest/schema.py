@@ -11,7 +11,7 @@ from drf_spectacular.extensions import OpenApiSerializerExtension
 from drf_spectacular.openapi import AutoSchema
 from drf_spectacular.utils import OpenApiParameter, OpenApiResponse, extend_schema
 
-from bankweb.rest.bodies import BY_NAME, Answer, Body, OneOf
+from bankweb.rest.bodies import BY_NAME, OPTIONAL_BODY, Answer, Body, OneOf
 from bankweb.rest.fields import Param
 from bankweb.rest.problems import CONTENT_TYPE, KINDS, ProblemDocument
 
@@ -21,8 +21,6 @@ View = TypeVar("View", bound=Callable[..., Any])
 
 # Statuses that every endpoint can return: a malformed query or header, no token, no permission.
 _COMMON_ERRORS: Final = (400, 401, 403)
-OPTIONAL_BODY: Final = "x-optional-body"
-"""Marks an operation whose body may be left out, until ``ledger.schemas.finish`` has said so."""
 
 
 class BankSchema(AutoSchema):

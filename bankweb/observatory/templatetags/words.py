@@ -42,9 +42,9 @@ def rate(per_second: object) -> str:
 
 
 @register.filter
-def milliseconds(latency: float) -> str:
+def milliseconds(latency: object) -> str:
     """Rounded as by the command and in reports. ``floatformat`` rounds 27.185 the other way."""
-    return f"{latency:,.2f}"
+    return f"{latency:,.2f}" if isinstance(latency, int | float) else "\N{EN DASH}"
 
 
 @register.filter
