@@ -27,6 +27,9 @@ class Connection:
         self.stop = lambda _: asyncio.sleep(0)
         bank.connections[self.node.id] = self
 
+    def begin_incarnation(self, incarnation):
+        self.incarnation = incarnation
+
     def send(self, encoded):
         (message,) = codec.decode_frame(codec.frame(0, [encoded], 1))[1]
         self.node.heard.append((self.bank.loop.now, message))

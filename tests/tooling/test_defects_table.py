@@ -51,9 +51,10 @@ def function_docstrings(path: str) -> dict[str, str]:
 
 @cache
 def names_used_by_tests() -> set[str]:
-    """All names that the simulation and mutation tests refer to. Defining a function does not count."""
+    """All names that the tests with mutations refer to. Defining a function does not count."""
     used_names: set[str] = set()
-    for path in (*TESTS_DIR.glob("simulation/*.py"), *TESTS_DIR.glob("mutations/*.py")):
+    folders = ("simulation", "mutations", "core/twophase")
+    for path in (path for folder in folders for path in TESTS_DIR.glob(f"{folder}/*.py")):
         tree = ast.parse(path.read_text(encoding="utf-8"))
         for node in ast.walk(tree):
             if isinstance(node, ast.Attribute):
