@@ -14,7 +14,7 @@ from django.views.decorators.http import require_safe
 from bankweb.ledger import history as stored_transactions
 from bankweb.ledger.account_history import chart_of, rows_of
 from bankweb.ledger.forms import DatesForm
-from bankweb.ledger.gateway import gateway
+from bankweb.ledger.gateway import gateway, incarnation
 from bankweb.ledger.replicas import replicas_of
 from bankweb.ledger.schemas import AccountReplicas, KeptTransaction
 from bankweb.orchestration.bank import topology
@@ -49,7 +49,7 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
       ``partials/account_now.html`` with the header ``HX-Trigger: account-changed``.
     * ``?part=history`` returns ``partials/account_history.html``. The page loads it after that trigger.
     * ``?part=owners`` returns ``partials/account_homes.html``. The page loads it after the trigger
-      ``account-moved``, which a poll also gets if its ``?epoch=`` is no longer the account's.
+      ``account-moved``, which a poll also gets if its ``?placed=`` is outdated by a move or a reset.
     * ``?part=home`` returns a sentence about the account's cluster. It is loaded separately because it
       needs traffic counts from all nodes.
     """
@@ -69,13 +69,16 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
         context = await _statement_context(current_state, dates, request.GET.get("cursor"))
         return render(request, "partials/account_history.html", context)
     digest = _digest(current_state)
-    if is_htmx and request.GET.get("seen") == digest:
+    # A reset begins the count of moves anew, so the epoch alone can come back with other moves.
+    placed = f"{incarnation()}.{current_state.epoch}.{current_state.cluster}"
+    has_moved = request.GET.get("placed", placed) != placed
+    if is_htmx and request.GET.get("seen") == digest and not has_moved:
         return HttpResponse(status=204)
     missed = [(each, await _missed_changes(current_state, each.version)) for each in current_state.replicas]
     context = {"account": account, "now": current_state, "missed_by_replica": missed, "seen": digest}
+    context["placed"] = placed
     if is_htmx:
         response = render(request, "partials/account_now.html", context)
-        has_moved = request.GET.get("epoch", str(current_state.epoch)) != str(current_state.epoch)
         response["HX-Trigger"] = "account-changed, account-moved" if has_moved else "account-changed"
         return response
     context |= await _statement_context(current_state, dates, request.GET.get("cursor"))
@@ -89,7 +92,7 @@ async def _owners_context(now: AccountReplicas) -> dict[str, Any]:
 
 async def _statement_context(now: AccountReplicas, dates: DatesForm, cursor: str | None) -> dict[str, Any]:
     """With ``may_improve``, the page asks again after a while."""
-    context = {"account": now.account, "dates": dates, "lines_shown": BULK_LINES_SHOWN}
+    context = {"account": now.account, "now": now, "dates": dates, "lines_shown": BULK_LINES_SHOWN}
     if not dates.is_valid():
         return context | {"trouble": "A date must be like 2027-01-31."}
     if now.trouble:  # asking would delay the page until the client's deadline

@@ -98,6 +98,18 @@ async def test_page_explains_why_a_node_differs_and_what_it_missed(site: Site, n
     assert "missed one change" in api_body["replicas"][1]["why"] and "no majority" in api_body["trouble"]
 
 
+async def test_a_poll_tells_of_a_reset_that_leaves_the_count_of_moves_as_it_was(
+    site: Site, nodes: Workers, bank: FakeBank
+) -> None:
+    bank.incarnation = 1
+    await send_transfer(site, 3, 2, 1)
+    [poll] = re.findall(r'hx-get="([^"]*seen=[^"]*)"', (await site.get("/accounts/1/")).text)
+    poll = poll.replace("&amp;", "&")
+    assert (await site.get(poll, headers=HTMX_HEADERS)).status == 204
+    restore_to(bank, nodes)
+    assert "account-moved" in (await site.get(poll, headers=HTMX_HEADERS)).headers.get("hx-trigger", "")
+
+
 async def test_gaps_and_bulks_are_rows_that_add_up(site: Site, nodes: Workers, bank: FakeBank) -> None:
     now = datetime.now(UTC)
     lines = [Line("b-1", now, -2, partner, 9, 40) for partner in range(2, 32)] + [
