@@ -82,7 +82,8 @@ class FilterForm(forms.Form):
     outcome = forms.ChoiceField(
         choices=[
             ("", "any outcome"),
-            *((outcome, outcome) for outcome in ("committed", "aborted", "unknown", "refused")),
+            ("committed", "committed or undone"),  # as in REST, it filters by the outcome that was answered
+            *((outcome, outcome) for outcome in ("aborted", "unknown", "refused")),
         ],
         required=False,
     )

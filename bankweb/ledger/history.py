@@ -63,6 +63,11 @@ async def find(tx: str) -> KeptTransaction | None:
     return None if found is None else describe(*found)
 
 
+async def find_as_of_now(txs: Sequence[str]) -> list[KeptTransaction]:
+    """Those of ``txs`` that are stored. Unlike :func:`find`, it tells whether a reset has undone them."""
+    return await _describe_as_of_now([found for tx in txs if (found := await _find(tx)) is not None])
+
+
 async def find_record(tx: str) -> Record | None:
     found = await _find(tx)
     return None if found is None else found[0]
@@ -207,7 +212,7 @@ async def _gone(entries: list[Entry]) -> set[str]:
     }
     # The bank can tell of the few that it has decided anew.
     open_ids = [entry.tx for entry in past if entry.is_change and holds[entry.tx] is None][:PAGE_SIZE]
-    asked = await _describe_as_of_now([found for tx in open_ids if (found := await _find(tx)) is not None])
+    asked = await find_as_of_now(open_ids)
     holds |= {transaction.id: transaction.undone is False for transaction in asked}
     return {tx for tx, is_held in holds.items() if not is_held}
 

@@ -53,7 +53,7 @@ async def cluster(request: HttpRequest) -> HttpResponse:
     context = {
         "clusters": cluster_rows(),
         "form": form_with_values(request.GET),
-        "outcome": await history.find(request.GET.get("tx", "")),
+        "outcome": next(iter(await history.find_as_of_now([request.GET.get("tx", "")])), None),
         "link_faults": LINK_ARGUMENTS,
         "hosts": hosts.host_rows(),
         "exposed": hosts.exposed_nodes(),
@@ -192,8 +192,8 @@ async def _outcome(request: HttpRequest, tx_id: str) -> HttpResponse:
 async def shelf(request: HttpRequest) -> HttpResponse:
     """``/recordings/``: the page of recordings, with the newest transfers that have a clip."""
     ids = [] if request.headers.get("HX-Request") else await asyncio.to_thread(clips.newest)
-    found = [await history.find(tx) for tx in ids[:CLIPS_LISTED]]
-    return await recording_pages.recording_list(request, {"transactions": list(filter(None, found))})
+    found = await history.find_as_of_now(ids[:CLIPS_LISTED])
+    return await recording_pages.recording_list(request, {"transactions": found})
 
 
 def snippets(request: HttpRequest, about: KeptTransaction) -> dict[str, str] | None:

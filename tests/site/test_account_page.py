@@ -110,6 +110,19 @@ async def test_a_poll_tells_of_a_reset_that_leaves_the_count_of_moves_as_it_was(
     assert "account-moved" in (await site.get(poll, headers=HTMX_HEADERS)).headers.get("hx-trigger", "")
 
 
+async def test_every_page_says_that_a_reset_has_undone_a_transfer(
+    site: Site, nodes: Workers, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bank.incarnation = 1
+    tx = await send_transfer(site, 1, 2, 3)
+    monkeypatch.setattr("bankweb.ledger.clips.newest", lambda: [tx])
+    restore_to(bank, nodes, (1, 0, 0))
+    for path in (f"/?tx={tx}", "/recordings/", "/transactions/?outcome=committed"):
+        page = (await site.get(path)).text
+        assert "undone</span>" in page and "committed</span>" not in page, path
+    assert "selected>committed or undone<" in page and "undone by a reset or a restore" in page
+
+
 async def test_gaps_and_bulks_are_rows_that_add_up(site: Site, nodes: Workers, bank: FakeBank) -> None:
     now = datetime.now(UTC)
     lines = [Line("b-1", now, -2, partner, 9, 40) for partner in range(2, 32)] + [
