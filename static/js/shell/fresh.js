@@ -1,8 +1,8 @@
 /**
  * Keeps the server-rendered parts of a live page up to date. A part has an id and the attribute `data-fresh`. The page is
  * fetched again while a part is in sight, and when a node comes or goes; the parts that differ get their new content.
- * A part with `data-fresh="nodes"` changes only with the nodes' states and leaders, and one with `data-fresh="topology"`
- * only when the bank has gained a cluster.
+ * A part with `data-fresh="nodes"` changes only with the nodes' states and leaders, one with `data-fresh="topology"`
+ * only when the bank has gained a cluster, and one with `data-fresh="reset"` only with a reset or a restore.
  */
 
 import { find, findAll } from "../base/dom.js";
@@ -45,8 +45,8 @@ export class FreshParts {
   constructor() {
     this.contents = new Map(findAll("[data-fresh]").map((part) => [part.id, contentOf(part)]));
     this.tookMs = 0;
-    /** What the parts show: the number of clusters, and the states of the nodes. */
-    this.shown = { clusters: Number(document.body.dataset.clusters), nodes: "" };
+    /** What the parts show: the number of clusters, the states of the nodes, and the incarnation once it is known. */
+    this.shown = { clusters: Number(document.body.dataset.clusters), nodes: "", inc: 0 };
   }
 
   /** @param {() => boolean} isConnected the header says when the site cannot be reached, so nothing is asked then */
@@ -65,10 +65,10 @@ export class FreshParts {
 
   async #refresh(head) {
     const nodes = statesOf(head);
-    const bank = { clusters: Object.keys(head.clusters).length, nodes };
+    const bank = { clusters: Object.keys(head.clusters).length, nodes, inc: head.inc };
     const hasGrown = bank.clusters > this.shown.clusters;
     const hasChanged = hasGrown || nodes !== this.shown.nodes;
-    const isDue = { "": true, nodes: hasChanged, topology: hasGrown };
+    const isDue = { "": true, nodes: hasChanged, topology: hasGrown, reset: bank.inc !== this.shown.inc };
     const parts = () => findAll("[data-fresh]").filter(({ dataset }) => isDue[dataset.fresh]);
     if (!parts().some((part) => hasChanged || isInSight(part))) return;
     const [address, began] = [addressNow(), performance.now()];
