@@ -156,8 +156,11 @@ def _explain_unavailability(cluster: Cluster) -> str:
         shortage = f"{up_count} of its {len(cluster.members)} nodes {verb} up, {needed_count} are needed"
         return (
             f"Cluster {cluster.id} has no majority: {shortage}. "
-            "Transfers of this account wait for another node."
+            "New transfers of this account are refused until a majority is back."
         )
     if not cluster_status.leader:
-        return f"Cluster {cluster.id} is choosing a leader; transfers wait for it."
+        return (
+            f"Cluster {cluster.id} is choosing a leader. "
+            "Transfers wait for it, or are refused if no majority is connected."
+        )
     return ""

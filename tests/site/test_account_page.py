@@ -93,6 +93,7 @@ async def test_page_explains_why_a_node_differs_and_what_it_missed(site: Site, n
     assert f'href="/transactions/{missed_tx}/"' in page.split('data-why-of="2"')[1].split("</p>")[0]
     assert "n3: It is down: " in text_by_node[3]
     assert "Cluster 1 has no majority: 1 of its 3 nodes is up, 2 are needed" in page
+    assert "New transfers of this account are refused" in page
     api_body = (await site.get("/api/accounts/1/replicas/")).json
     assert [row["balance"] for row in api_body["replicas"]] == [5, 7, None]
     assert "missed one change" in api_body["replicas"][1]["why"] and "no majority" in api_body["trouble"]
