@@ -41,3 +41,10 @@ def test_the_open_page_of_a_paid_file_follows_a_reset(visitor: Visitor) -> None:
     api_post(visitor, "/api/reset/")
     expect(page.locator("#bulk .answer")).to_contain_text(re.compile(r"undone\s+2"))
     assert visitor.page_problems == []
+
+
+def test_the_menu_counts_an_added_cluster(visitor: Visitor) -> None:
+    page = visitor.open_live_page("/help/")
+    expect(page.locator("#menu")).to_contain_text("2 nodes in 2 clusters")
+    assert visitor.context.request.post("/api/clusters/", headers=auth_headers(visitor), timeout=90_000).ok
+    expect(page.locator("#menu")).to_contain_text("3 nodes in 3 clusters")
