@@ -30,6 +30,17 @@ def visitor(browser: Browser, small_site: str) -> Iterator[Visitor]:
     visitor.close()
 
 
+def test_the_form_leaves_room_for_the_name_of_the_traffic_between_clusters(visitor: Visitor) -> None:
+    page = visitor.open_live_page("/")
+    name = page.locator(".arc-name")
+    for _ in range(100):  # the name is drawn only while transfers cross
+        api_post(visitor, "/api/transactions/", sender=1, receiver=120, amount=1)
+        if tops := name.evaluate_all("all => all.map((each) => each.getBoundingClientRect().top)"):
+            break
+        page.wait_for_timeout(200)
+    assert page.locator("#transfer").evaluate("form => form.getBoundingClientRect().bottom") <= tops[0]
+
+
 def test_the_open_page_of_a_paid_file_follows_a_reset(visitor: Visitor) -> None:
     paid = visitor.context.request.post(
         "/api/transactions/bulk/",
