@@ -229,7 +229,8 @@ async def test_link_heal_and_reset_forms_send_their_commands(browser: Site, work
     await browser.form("/heal/")
     assert workers[1].received("heal")
     assert "link 1 → 2 cut" not in (await _get_page(browser, "/help/"))
-    assert "cannot be undone" in await _get_page(browser, "/reset/")
+    reset_page = await _get_page(browser, "/reset/")
+    assert "cannot be undone" in reset_page and "Killed nodes and cut links stay" in reset_page
     assert not workers[1].received("reset")
     await browser.form("/reset/")
     assert workers[1].received("reset")
