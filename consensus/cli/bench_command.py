@@ -363,11 +363,14 @@ async def _measure_via_site(options: dict[str, Any]) -> int:
             raise UsageError(f"{BY_NAME[name].flag}: cannot be combined with --site; leave out one of them")
     if str(request.get("placement")).startswith(USERS):
         raise UsageError("--placement: a site does not run your program; use --bank in place of --site")
-    request |= bench_replay.request_fields(options)
     if options["sweep"]:
         request["sweep"] = True
     try:
         site = site_backend(options)
+        if options["replay"]:  # the size of the bank decides whether the file's accounts keep their numbers
+            clusters = (await site.get_json("clusters/"))["results"]
+            accounts = max(cluster["last_account"] for cluster in clusters)
+            request |= bench_replay.request_fields(options | {"accounts": accounts})
         to_stderr(HISTORY_DISPLACED)
         response = await _run_at_site(site, request)
     except BackendError as error:

@@ -55,7 +55,7 @@ def check(options: dict[str, Any]) -> None:
 
 @contextmanager
 def prepare_trace(
-    options: dict[str, Any], accounts: int, book: NameBook | None = None
+    options: dict[str, Any], accounts: int, book: NameBook | None = None, *, is_for_site: bool = False
 ) -> Iterator[Trace | None]:
     """``book`` has the names of a running bank with so many ``accounts``, and gets the new ones."""
     if not options["replay"]:
@@ -84,7 +84,8 @@ def prepare_trace(
         if options.get("names"):
             table = [{"name": name, "account": account} for name, account in named.items()]
             Path(options["names"]).write_text(table_text(table, ("name", "account")), encoding="utf-8")
-        for line in describe_trace(trace, options["speed"] or BY_NAME["speed"].default, book is not None):
+        speed = options["speed"] or BY_NAME["speed"].default
+        for line in describe_trace(trace, speed, has_book=book is not None or is_for_site):
             to_stderr(line)
         yield trace
 
@@ -110,7 +111,7 @@ def request_fields(options: dict[str, Any]) -> dict[str, Any]:
             "all of it with --bank FOLDER in place of --site, on the machine of the site"
         )
     # Parse the file here too, so that the user sees its description or its errors before it is sent.
-    with prepare_trace(options, accounts_of(options)):
+    with prepare_trace(options, accounts_of(options), is_for_site=True):
         return {"replay": text}
 
 
@@ -166,8 +167,9 @@ def with_trace(bench: BenchOptions, trace: Trace | None) -> BenchOptions:
 
 
 def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any]:
+    left_out = ("path", "first_named")
     return {
-        **{name: value for name, value in msgspec.to_builtins(trace).items() if name != "path"},
+        **{name: value for name, value in msgspec.to_builtins(trace).items() if name not in left_out},
         "committed": result["committed"],
         "speed": speed,
     }
@@ -186,10 +188,11 @@ def remarks(trace: Trace, result: dict[str, Any], topology: Topology) -> list[st
 
 
 def describe_trace(trace: Trace, speed: float, has_book: bool = False) -> list[str]:
-    lines = [
-        *describe_reading(trace),
-        "  first: " + ", ".join(f"{payer} to {payee}: {amount}" for payer, payee, amount in trace.first),
-    ]
+    first = (
+        f"{printable(str(payer)):.20} to {printable(str(payee)):.20}: {amount}"
+        for payer, payee, amount in (trace.first_named if has_book else trace.first)
+    )
+    lines = [*describe_reading(trace), f"  first: {', '.join(first)}"]
     if trace.may_be_dates:
         lines.append("  if these times are a spreadsheet's dates and not seconds, add --time-format days")
     if trace.numbered and not has_book:

@@ -10,8 +10,10 @@ from consensus.benchmark.explain import describe_load
 from consensus.benchmark.forecast import OPERATIONS_MAX, drawn_operations, forecast
 from consensus.benchmark.operations import Operation
 from consensus.benchmark.options import PRESETS, build_options
-from consensus.cli.bench_command import bench_options
+from consensus.cli.bench_command import bench_options, main
 from consensus.cli.bench_unused import unused_options
+from consensus.cli.shell.backend import BackendError
+from consensus.cli.shell.rest import SiteBackend
 from consensus.protocol.topology_file import generate
 from tests.benchmark.test_command import parse_bench_arguments
 
@@ -83,3 +85,29 @@ def test_options_without_effect_are_named(arguments, unused):
     options = parse_bench_arguments(*arguments.split())
     facts = [line.partition(" no effect")[0] for line in unused_options(options, bench_options(options))]
     assert [word.rstrip(",") for word in " ".join(facts).split() if word.startswith("--")] == unused
+
+
+@pytest.fixture
+def said_before_sending(tmp_path, monkeypatch, capsys):
+    """What ``bench --site`` prints about a file, if the site's bank has 20,000 accounts."""
+
+    async def request(self, method, path, *_):
+        if path != "clusters/":
+            raise BackendError("the test ends here")
+        return {"results": [{"last_account": 10_000}, {"last_account": 20_000}]}
+
+    def said(rows):
+        file = tmp_path / "a.csv"
+        file.write_text(f"timestamp,sender,receiver,amount\n{rows}")
+        main(parse_bench_arguments("--site", "http://127.0.0.1", "--token", "x", "--replay", str(file)))
+        return capsys.readouterr().err
+
+    monkeypatch.setattr(SiteBackend, "_request", request)
+    return said
+
+
+def test_no_numbers_are_announced_that_the_site_has_yet_to_give(said_before_sending):
+    said = said_before_sending("1,dora,emil,2\n")
+    assert "first: dora to emil: 2" in said and "numbered 1 to" not in said
+    said = said_before_sending("1,15000,7,2\n")
+    assert "first: 15000 to 7: 2" in said and "accounts:" not in said

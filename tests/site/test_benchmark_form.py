@@ -315,7 +315,7 @@ async def test_csv_trace_shows_its_columns_and_duration_before_it_runs(site: Sit
     )
     for name, column in (("from", "nameOrig"), ("to", "nameDest"), ("amount", "amount"), ("time", "step")):
         assert page.fields[f"column_{name}"]["first_option"] == f"{column} (recognised)"
-    assert "account 1 pays 1,250 to account 2" in " ".join(preview.text.split())
+    assert "C1 pays 1,250 to C2" in " ".join(preview.text.split())
     assert (page.fields["speed"]["placeholder"], page.fields["transactions"]["placeholder"]) == (
         "10000",
         "all of the file",

@@ -146,3 +146,11 @@ async def test_my_graph_sends_a_file_of_payments_to_the_replay(site):
     body = body.replace(b'name="replay"', b'name="file"')
     refusal = await site.request("POST", "/partitions/", body, headers, token=None)
     assert refusal.status == 422 and "Replay my file" in refusal.text and "Replay my file" not in page
+
+
+async def test_a_preview_has_the_names_of_the_file_since_the_live_bank_numbers_them(site, workers):
+    hold(workers)
+    await site.sign_in()
+    file = b"timestamp,sender,receiver,amount\n2,emil,fred,1\n1,dora,emil,2\n"
+    page = (await post_form_with_file(site, file, "mine.csv", bank="shown", look="1")).text
+    assert "dora pays 2 to emil, emil pays 1 to fred." in " ".join(page.split())

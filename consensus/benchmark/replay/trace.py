@@ -109,6 +109,7 @@ class Trace(msgspec.Struct, frozen=True):
         may_be_dates: the seconds of a file in the project's own format may be a spreadsheet's dates.
         may_be_amounts: a column without a name was read as times only because its values rise.
         ignored_zone: the zone of all times, if they were read as written, without its changes of the clocks.
+        first_named: ``first`` as the file names the accounts, which holds whatever numbers a bank gives them.
     """
 
     path: str
@@ -136,6 +137,7 @@ class Trace(msgspec.Struct, frozen=True):
     may_be_dates: bool = False
     ignored_zone: str = ""
     may_be_amounts: bool = False
+    first_named: list[tuple[str, str, int]] = []
 
 
 def prepare(
@@ -394,6 +396,12 @@ def _finish_trace(
     preview = itertools.islice(Transfers(str(sorted_path)).dues(), PREVIEW_TRANSFERS)
     # The legs of a transfer are (payer, -amount, payee, amount).
     preview_legs = [transfer.legs for transfer in preview if transfer.legs]
+
+    def name_of(account: int) -> str:
+        if account_numbers is None:
+            return str(account)
+        return next(itertools.islice(plan.names, int((account_numbers == account).argmax()), None))
+
     return Trace(
         path=str(sorted_path),
         source=path,
@@ -411,6 +419,7 @@ def _finish_trace(
         balance=min(summary.balance, BALANCE_MAX // accounts_max),
         length_s=summary.length_s,
         first=[(payer, payee, amount) for payer, _, payee, amount in preview_legs],
+        first_named=[(name_of(payer), name_of(payee), amount) for payer, _, payee, amount in preview_legs],
         left_out_for=left_out.by_reason,
         clock="" if table.clock is None else repair_legacy_encoding(table.names[table.clock]),
         reversed=plan.parser.reversed if isinstance(plan.parser, ForeignFormatParser) else 0,
