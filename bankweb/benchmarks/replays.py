@@ -21,6 +21,7 @@ from django.conf import settings
 from bankweb.benchmarks.models import Benchmark
 from bankweb.rest.problems import Problem, invalid
 from consensus.benchmark.generator import LoadError
+from consensus.benchmark.options import DEFAULT_BANK_SIZES
 from consensus.benchmark.replay.length import format_duration, speed_suggestion
 from consensus.spreadsheets import START_BYTES, is_archive
 
@@ -115,7 +116,8 @@ def _parse_trace(file: Path, name: str, parameters: dict[str, Any]) -> Trace:
 
     try:
         with tempfile.TemporaryDirectory(prefix="paxos-bank-replay-") as folder:
-            return prepare(str(file), folder, ParseOptions.of(parameters))
+            accounts = parameters.get("accounts") or DEFAULT_BANK_SIZES["accounts"]
+            return prepare(str(file), folder, ParseOptions.of(parameters), accounts)
     except LoadError as error:
         # The message is written for the command line, so remove the file's path and the dashes of options.
         reason = str(error).removeprefix("replay: ").replace(str(file), "the file").replace("--", "")

@@ -15,6 +15,8 @@ from typing import Any, ClassVar, Final
 from bankweb.benchmarks import replays
 from bankweb.benchmarks.api import merge_parameters
 from bankweb.benchmarks.plan import Offer, Plan, preview_run
+from bankweb.benchmarks.service import SHOWN
+from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from consensus.benchmark.explain import number
 from consensus.benchmark.generator import LoadError
@@ -231,6 +233,7 @@ def file_of_form(
     parse_options = {
         option: given[option] for option in (*_REPLAY_PARAMETERS, "transactions") if given.get(option)
     } | columns_parameter(column_by_field)
+    parse_options["accounts"] = topology().accounts if given.get("bank") == SHOWN else given.get("accounts")
     # Store and parse a new table. If ``text`` is a stored name, parse that stored file instead.
     stored_name, trace = replays.store_and_parse(text, parse_options)
     return TransferFile(

@@ -283,7 +283,10 @@ async def _measure_locally(
     }
     if trace is not None:
         result["replay"] = bench_replay.outcome(trace, result, bench.speed)
-        if remarks := bench_replay.remarks(trace, result, topology):
+        remarks = bench_replay.remarks(trace, result, topology)
+        if existing_bank and trace.renumbering:
+            remarks.append(trace.renumbering)
+        if remarks:
             result["notes"] = [*result.get("notes", ()), *remarks]
     return result
 

@@ -167,7 +167,7 @@ def with_trace(bench: BenchOptions, trace: Trace | None) -> BenchOptions:
 
 
 def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any]:
-    left_out = ("path", "first_named")
+    left_out = ("path", "first_named", "renumbering")
     return {
         **{name: value for name, value in msgspec.to_builtins(trace).items() if name not in left_out},
         "committed": result["committed"],
@@ -193,6 +193,8 @@ def describe_trace(trace: Trace, speed: float, has_book: bool = False) -> list[s
         for payer, payee, amount in (trace.first_named if has_book else trace.first)
     )
     lines = [*describe_reading(trace), f"  first: {', '.join(first)}"]
+    if trace.renumbering:
+        lines.append(f"  warning: {trace.renumbering}")
     if trace.may_be_dates:
         lines.append("  if these times are a spreadsheet's dates and not seconds, add --time-format days")
     if trace.numbered and not has_book:

@@ -111,3 +111,11 @@ def test_no_numbers_are_announced_that_the_site_has_yet_to_give(said_before_send
     assert "first: dora to emil: 2" in said and "numbered 1 to" not in said
     said = said_before_sending("1,15000,7,2\n")
     assert "first: 15000 to 7: 2" in said and "accounts:" not in said
+
+
+@pytest.mark.parametrize("cell", ["7O8", "70800", "0708", "0"])
+def test_the_cell_that_turns_account_numbers_into_names_is_quoted(said_before_sending, cell):
+    rows = "".join(f"{row},{row},{row + 1},3\n" for row in range(1, 200))
+    said = said_before_sending(f"{rows}200,707,{cell},3\n")
+    assert f"warning: The cell '{cell}' is no account from 1 to 20,000" in said
+    assert "warning" not in said_before_sending(rows) + said_before_sending(f"1,ann,bob,1\n2,7,{cell},1\n")

@@ -154,3 +154,12 @@ async def test_a_preview_has_the_names_of_the_file_since_the_live_bank_numbers_t
     file = b"timestamp,sender,receiver,amount\n2,emil,fred,1\n1,dora,emil,2\n"
     page = (await post_form_with_file(site, file, "mine.csv", bank="shown", look="1")).text
     assert "dora pays 2 to emil, emil pays 1 to fred." in " ".join(page.split())
+
+
+async def test_a_preview_quotes_the_cell_that_is_no_account_of_the_chosen_bank(site, workers):
+    hold(workers)
+    await site.sign_in()
+    file = b"timestamp,sender,receiver,amount\n1,11,12,1\n2,13,61,1\n"
+    for bank, is_renumbered in (("shown", True), ("private", False)):
+        page = html.unescape((await post_form_with_file(site, file, "mine.csv", bank=bank, look="1")).text)
+        assert ("The cell '61' is no account from 1 to" in page) == is_renumbered

@@ -22,7 +22,7 @@ import numpy as np
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import serial_dates, spaced, times
-from consensus.benchmark.replay.cells import Block
+from consensus.benchmark.replay.cells import DIGITS_MAX, Block
 from consensus.benchmark.replay.forms import (
     REASONS,
     ZERO,
@@ -62,6 +62,7 @@ from consensus.text_files.typed_lists import IN_BRACKETS, first_in_brackets
 
 PROGRESS_S: Final = 1.0
 PREVIEW_TRANSFERS: Final = 3
+SAMPLED_NAMES: Final = 100
 BLOCK_CHARS: Final = 1 << 20
 QUOTED_LINES_MAX: Final = 1_000
 """Maximum number of extra lines read to complete a quoted cell at the end of a block."""
@@ -110,6 +111,7 @@ class Trace(msgspec.Struct, frozen=True):
         may_be_amounts: a column without a name was read as times only because its values rise.
         ignored_zone: the zone of all times, if they were read as written, without its changes of the clocks.
         first_named: ``first`` as the file names the accounts, which holds whatever numbers a bank gives them.
+        renumbering: a warning, if a file of mostly valid account numbers was renumbered.
     """
 
     path: str
@@ -138,6 +140,7 @@ class Trace(msgspec.Struct, frozen=True):
     ignored_zone: str = ""
     may_be_amounts: bool = False
     first_named: list[tuple[str, str, int]] = []
+    renumbering: str = ""
 
 
 def prepare(
@@ -420,6 +423,7 @@ def _finish_trace(
         length_s=summary.length_s,
         first=[(payer, payee, amount) for payer, _, payee, amount in preview_legs],
         first_named=[(name_of(payer), name_of(payee), amount) for payer, _, payee, amount in preview_legs],
+        renumbering=_renumbering(plan.names, bank_account_count) if is_renumbered else "",
         left_out_for=left_out.by_reason,
         clock="" if table.clock is None else repair_legacy_encoding(table.names[table.clock]),
         reversed=plan.parser.reversed if isinstance(plan.parser, ForeignFormatParser) else 0,
@@ -429,6 +433,23 @@ def _finish_trace(
         may_be_dates=plan.may_be_dates,
         may_be_amounts=plan.may_be_amounts,
         ignored_zone=plan.parser.times.ignored_zone if isinstance(plan.parser, ForeignFormatParser) else "",
+    )
+
+
+def _renumbering(names: Iterable[str], bank_account_count: int) -> str:
+    """Quote the first name that is no account number, if at least half of the first names are."""
+
+    def is_account(name: str) -> bool:
+        is_number = name.isascii() and name.isdecimal() and name[0] != "0" and len(name) < DIGITS_MAX
+        return is_number and int(name) <= bank_account_count
+
+    sample = list(itertools.islice(names, SAMPLED_NAMES))
+    if 2 * sum(map(is_account, sample)) < len(sample):
+        return ""
+    odd_name = next(itertools.filterfalse(is_account, names), "")
+    return (
+        f"The cell {quote_cell(odd_name)} is no account from 1 to {bank_account_count:,}, so all accounts of "
+        "the file are taken for names, and get other numbers."
     )
 
 
