@@ -449,4 +449,6 @@ def _load_of(run: comparison.Run) -> str:
         parts.append(f"{run.across_pct:.0f} % of transfers cross")
     if figures.aborted:
         parts.append(f"{percent(figures.abort_share)} aborted")
+    if "epochs" in result:  # the run's page leaves out the first epoch, which no plan has prepared
+        parts.append("counted from epoch 1 and without the time of moves")
     return ", ".join(parts)

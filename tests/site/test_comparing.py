@@ -265,3 +265,12 @@ async def test_the_compared_runs_set_the_scale_of_the_bars(site: Site) -> None:
     for query in ("", f"?run={slowest - 1}"):
         page = (await site.get(f"/benchmarks/{query}", token=None)).text
         assert re.search(rf'<li data-tint="2">\s*<input type="checkbox"\s*id="choose-{slowest - 1}"', page)
+
+
+def test_the_list_says_what_its_figures_of_a_run_in_epochs_cover() -> None:
+    from bankweb.benchmarks.pages import _load_of
+
+    run = changed(make_run(1, 1.0, placement="ours", newcomers="beside"), cross_shard_pct=3.0)
+    plain, in_epochs = map(_load_of, compared(run, changed(run, epochs=[])))
+    assert plain == "3 % of transfers cross"
+    assert in_epochs.endswith(f"{plain}, counted from epoch 1 and without the time of moves")
