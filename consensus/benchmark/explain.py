@@ -26,6 +26,9 @@ SATURATED_SHARE: Final = 0.9
 PAUSE_S: Final = 0.5
 PAUSE_OPERATIONS: Final = 10
 """A pause is reported only if the run normally answers at least this many operations in that time."""
+LAST_ANSWER_S: Final = 0.2
+"""A replay that keeps up ends this soon after its last transfer is due, if no link is delayed."""
+DELAYS_PER_TRANSFER: Final = 10
 DURATION_MIN_S: Final = 1.0
 OPERATIONS_MIN: Final = 100
 
@@ -99,7 +102,9 @@ class Figures:
 
     @property
     def replay_was_late(self) -> bool:
-        return "length_s" in self.replay and self.duration_s > 1.1 * self.planned_s + 1
+        delay_ms = sum(self.parameters.get(name) or 0 for name in ("node_delay_ms", "cluster_delay_ms"))
+        last_answer_s = min(1.0, LAST_ANSWER_S + DELAYS_PER_TRANSFER * delay_ms / 1e3)
+        return "length_s" in self.replay and self.duration_s > 1.1 * self.planned_s + last_answer_s
 
     @property
     def has_hub(self) -> bool:

@@ -118,6 +118,16 @@ OPENING_CASES = [
         {**REPLAY_OVERRIDES, "replay": {"length_s": 60, "speed": 20.0, "transfers": 2_000}},
         f"The 2,000 transfers of the file were scheduled over 3 s, but took 10 s: {QUEUE_GREW_TEXT}",
     ),
+    (
+        {**REPLAY_OVERRIDES, "replay": {"length_s": 3}, "duration_s": 4.1},
+        f"The 2,000 transfers of the file were scheduled over 3 s, but took 4.1 s: {QUEUE_GREW_TEXT}",
+    ),
+    # Over slow links, the last answer takes long even without a queue.
+    (
+        {**REPLAY_OVERRIDES, "replay": {"length_s": 3}, "duration_s": 4.1,
+         "parameters": {"replay": "x.paxos", "cluster_delay_ms": 200.0}},
+        f"The 2,000 transfers of the file began on schedule: {LATENCY_TEXT}",
+    ),
     # A result from an earlier release, which did not record the duration of the replayed file.
     (REPLAY_OVERRIDES, f"The 2,000 transfers of the file began on schedule: {LATENCY_TEXT}"),
     ({"committed": 0, "reads": 0, "refused": {"not_leader": 9}}, "No operation completed in 10 s."),
