@@ -274,6 +274,7 @@ async def _measure_locally(
             **{name: options[name] for name in DEFAULT_BANK_SIZES},
             **bench_replay.sizes(options, trace),
         }
+        bench_replay.warn_of_raised_balance(options, requested_sizes["balance"])
         topology = topology_of(**bench_engines.adjust_sizes(options["engine"], requested_sizes))
         result = await _start_and_measure(options, topology, bench_with_trace, on_progress)
     result["parameters"] = {

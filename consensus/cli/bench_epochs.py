@@ -64,6 +64,7 @@ async def measure(
             with_baselines=with_baselines,
         )
     else:
+        bench_replay.warn_of_raised_balance(options, sizes["balance"])
         topology = topology_of(**sizes)
         async with private_bank(topology) as bank:
             result = await run.run_on_bank(

@@ -132,6 +132,14 @@ def sizes(options: dict[str, Any], trace: Trace | None) -> dict[str, int]:
     return {"accounts": max(accounts, trace.highest), "balance": max(balance, trace.balance)}
 
 
+def warn_of_raised_balance(options: dict[str, Any], balance: int) -> None:
+    if "balance" in options.get("given", ()) and balance > options["balance"]:
+        to_stderr(
+            f"bench: --balance has no effect: a private bank begins with {balance:,} in each account, "
+            "so that the whole file can be paid"
+        )
+
+
 def sizes_of(topology: Topology) -> dict[str, int]:
     return {
         "clusters": len(topology.clusters),

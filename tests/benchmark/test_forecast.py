@@ -12,6 +12,7 @@ from consensus.benchmark.operations import Operation
 from consensus.benchmark.options import PRESETS, build_options
 from consensus.cli.bench_command import bench_options, main
 from consensus.cli.bench_unused import unused_options
+from consensus.cli.command import UsageError
 from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.rest import SiteBackend
 from consensus.protocol.topology_file import generate
@@ -119,3 +120,21 @@ def test_the_cell_that_turns_account_numbers_into_names_is_quoted(said_before_se
     said = said_before_sending(f"{rows}200,707,{cell},3\n")
     assert f"warning: The cell '{cell}' is no account from 1 to 20,000" in said
     assert "warning" not in said_before_sending(rows) + said_before_sending(f"1,ann,bob,1\n2,7,{cell},1\n")
+
+
+@pytest.mark.parametrize("epochs", [(), ("--epochs", "1")])
+@pytest.mark.parametrize(
+    ("balance", "is_raised"), [((), False), (("--balance", "10"), True), (("--balance", "200000"), False)]
+)
+def test_a_balance_that_a_replay_raises_is_named(tmp_path, monkeypatch, capsys, epochs, balance, is_raised):
+    def no_bank(_topology):
+        raise UsageError("the test ends here")
+
+    for module in ("bench_command", "bench_epochs"):
+        monkeypatch.setattr(f"consensus.cli.{module}.private_bank", no_bank)
+    file = tmp_path / "a.csv"
+    file.write_text("time,from,to,amount\n0,1,2,200000\n")
+    main(parse_bench_arguments("--replay", str(file), *epochs, *balance))
+    said = capsys.readouterr().err
+    assert "the test ends here" in said
+    assert ("--balance has no effect: a private bank begins with 200,000" in said) == is_raised
