@@ -448,7 +448,7 @@ PARAMETERS: Final = (
         int,
         0,
         "Most moves",
-        "the most moves between two epochs",
+        "the most moves between two epochs; 0 means no limit",
         most=10**9,
         zero_means="no limit",
         group=EPOCHS,
@@ -505,6 +505,8 @@ def format_value(name: str, value: Any) -> str:
         return TITLES.get(value, str(value))
     if value in (None, "", 0) and name in ZERO_MEANINGS:
         return ZERO_MEANINGS[name]
+    if name == "max_moves" and value == 0:  # a run without epochs has no value
+        return BY_NAME[name].zero_means
     if value in (None, ""):
         return "–"
     if isinstance(value, float):

@@ -274,3 +274,10 @@ def test_the_list_says_what_its_figures_of_a_run_in_epochs_cover() -> None:
     plain, in_epochs = map(_load_of, compared(run, changed(run, epochs=[])))
     assert plain == "3 % of transfers cross"
     assert in_epochs.endswith(f"{plain}, counted from epoch 1 and without the time of moves")
+
+
+def test_zero_most_moves_are_shown_as_no_limit() -> None:
+    from bankweb.benchmarks.comparison import setting_rows
+
+    runs = compared(make_run(1, 1.0, max_moves=0), make_run(2, 1.0, max_moves=5), make_run(3, 1.0))
+    assert ("Most moves", ["no limit", "5", "–"]) in setting_rows(runs)
