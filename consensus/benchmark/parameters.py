@@ -400,7 +400,8 @@ PARAMETERS: Final = (
         str,
         "",
         "Its rows of value 0",
-        "whether rows of value 0, such as calls of contracts, are skipped or count as transfers of 1",
+        "whether rows of value 0, such as calls of contracts, are skipped or count as transfers of 1; "
+        "under the header time,from,to,amount, with seconds and account numbers, skip refuses them",
         choices=("skip", "count"),
         zero_means="skip",
         group=FILE,

@@ -263,3 +263,10 @@ def test_the_advice_for_three_bare_columns_reads_them(replay, lines):
 
 def test_a_comment_that_names_columns_gives_way_to_the_header_below(replay):
     assert replay("# amount, from, to", "from,to,amount", "1,2,5").first == [(1, 2, 5)]
+
+
+def test_a_zero_in_the_own_format_is_refused_with_its_remedy(replay):
+    lines = "time,from,to,amount", "0,1,2,3", "1,1,2,0"
+    with pytest.raises(LoadError, match="skips no row, but --zero-values count"):
+        replay(*lines)
+    assert replay(*lines, zero_values="count").first == [(1, 2, 3), (1, 2, 1)]

@@ -147,7 +147,8 @@ class OwnFormatParser:
         try:
             transfer_legs(*accounts, amount_to_check, ACCOUNTS_MAX)
         except TransferError as error:
-            raise RowError(f"needs a transfer: {error}") from error
+            remedy = "" if digits else "; this format skips no row, but --zero-values count lets it move 1"
+            raise RowError(f"needs a transfer: {error}{remedy}") from error
         return at_s, *accounts, digits, power
 
     def _parse_account(self, cell: str) -> int:
