@@ -88,7 +88,7 @@ def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe:
     expect(page.locator(".bulk-payers > [data-kind=bad]")).to_have_text(
         re.compile("852.*has only", re.DOTALL)
     )
-    page.get_by_role("button", name="Pay what is covered").click()
+    page.get_by_role("button", name="Try every row").click()
     expect(page.locator("[data-state=complete] .answer dd")).to_have_text(["1", "1"])
     assert not any(problems_by_layout(page, axe).values())
     with page.expect_download() as download:
