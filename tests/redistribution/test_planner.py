@@ -204,3 +204,9 @@ def test_inconsistent_window_is_refused() -> None:
         window(3, np.array([0, 2]), np.array([0], dtype=np.int32))
     with pytest.raises(ValueError, match="from 0 to 2"):
         window(3, np.array([0, 2]), np.array([0, 3], dtype=np.int32))
+
+
+def test_a_refusal_names_the_unseen_accounts_that_it_counts() -> None:
+    uses = np.zeros(ACCOUNTS, dtype=np.int64)
+    uses[:8] = 1
+    assert "about 72 in all, with an estimated 28 accounts not seen yet;" in coverage(4, uses).refusal

@@ -60,10 +60,11 @@ class Coverage(NamedTuple):
         """The reason for refusing a plan: the fixed prefix :data:`TOO_THIN`, then an explanation."""
         if not self.active:
             return f"{TOO_THIN}: no transactions show which accounts trade with each other"
+        unseen = f", with an estimated {round(self.unseen)} accounts not seen yet"
         return (
             f"{TOO_THIN}: {self.transactions} transactions over {self.active} accounts do not show who trades"
             f" with whom; it takes {TRANSFERS_PER_ACCOUNT_MIN:g} for each account, about {self.needed} in all"
-            f"; {MORE_TRAFFIC}"
+            f"{unseen if round(self.unseen) else ''}; {MORE_TRAFFIC}"
         )
 
 
