@@ -192,7 +192,6 @@ def _moved(walker: Walker, words: str) -> str:
 def reset(walker: Walker) -> str:
     status = walker.bank.post("reset/", {})
     if status == "200":
-        walker.bank.cuts.clear()
         walker.past = walker.past._replace(outcome="", plans=frozenset())
     return status
 
