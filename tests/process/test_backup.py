@@ -96,7 +96,7 @@ async def test_restore_refuses_a_bank_of_another_size_and_a_truncated_file(tmp_p
     async with private_bank(smaller) as bank, AdminClient(smaller, bank.secret) as admin:
         await backup.save(admin, backup_path, lambda text: None)
     async with private_bank(larger) as bank, AdminClient(larger, bank.secret) as admin:
-        with pytest.raises(backup.BackupError, match="10 accounts in 1 clusters, 100 initially on each"):
+        with pytest.raises(backup.BackupError, match="--clusters 1 --accounts 10 --balance 100,"):
             await backup.restore(admin, backup_path, lambda text: None)
         backup_path.write_bytes(backup_path.read_bytes()[:200])
         with pytest.raises(backup.BackupError, match="not a backup"):

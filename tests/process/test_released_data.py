@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import operator
 import os
 import re
 import sqlite3
@@ -10,6 +11,7 @@ import subprocess
 import sys
 import tarfile
 from contextlib import closing
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
@@ -176,5 +178,9 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
     for plan in before["redistributions"]:
         if "remarks" in plan:
             plan["remarks"] = [each.replace("have paid after", "pay off after") for each in plan["remarks"]]
+    for account, statement in before.get("statements", {}).items():
+        if began := statement.pop("history_begins", None):  # each node has noted its own start
+            times = map(datetime.fromisoformat, (began, after["statements"][account]["history_begins"]))
+            assert abs(operator.sub(*times)) < timedelta(seconds=2)
     before["shard-map"].pop("heat", None)  # recent traffic, which nodes keep in memory only
     assert find_losses(before, after) == []

@@ -231,7 +231,7 @@ BAD_REQUESTS = (
     (b"[1]\n", "a request is a JSON object"),
     (
         b'{"op": "explode", "node": 1}\n',
-        "op: must be one of kill, restart, pause, resume, grow or status, not 'explode'",
+        "op: must be one of kill, restart, pause, resume, grow, start-over or status, not 'explode'",
     ),
     (b'{"op": ["kill"], "node": 1}\n', "op: must be one of"),
     (b'{"op": "kill", "node": 7}\n', "node: must be one of [1, 2, 3], not 7"),
