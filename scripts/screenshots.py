@@ -59,7 +59,7 @@ KILL_IN_MID_ROUND_JS = """async ([leader, followers, headers]) => {
     body: JSON.stringify({ from, to: leader, cut: true }),
   })));
   document.querySelector("[data-transfer]").requestSubmit();
-  setTimeout(() => document.querySelector("[data-do=kill]").click(), 200);
+  setTimeout(() => document.querySelector(`#node-${leader} [data-act=kill]`).requestSubmit(), 200);
 }"""
 """The leader hears no Accepted, and is killed before it notices. One script is quick enough for that."""
 
