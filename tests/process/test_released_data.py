@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import operator
 import os
 import re
 import sqlite3
@@ -11,17 +10,21 @@ import subprocess
 import sys
 import tarfile
 from contextlib import closing
-from datetime import datetime, timedelta
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
 from urllib.parse import urlencode
 from urllib.request import HTTPCookieProcessor, build_opener
 
+import msgspec
 import pytest
 
 from consensus.client import connect
 from consensus.client.site_clusters import Clusters
+from consensus.client.statement import time_of
+from consensus.history.blocks import checked
+from consensus.storage.history import Marks
 from tests.compatibility.record_bank import (
     ADDING_KEY,
     PASSWORD,
@@ -65,6 +68,13 @@ def renew_keys(data_dir: Path, has_bulk: bool) -> None:
         database.execute("UPDATE ledger_claim SET created = datetime('now')")
         if has_bulk:
             database.execute("UPDATE ledger_bulk SET updated = datetime('now')")
+
+
+def read_beginnings(data_dir: Path) -> set[datetime]:
+    """When the history began for each replica. A first leader notes its start, the rest the first commit."""
+    files = data_dir.glob("node-*/incarnation-1/history.marks")
+    marks = (msgspec.msgpack.decode(checked(file.read_bytes()), type=Marks) for file in files)
+    return {time_of(time_ms) for each in marks for slot, time_ms in each.times.stamps if slot == 0}
 
 
 def await_commit(data_dir: Path, convoy: dict[str, Any]) -> None:
@@ -126,6 +136,7 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
     # The REST responses that the release gave for this data.
     before = json.loads((data_dir / "answers.json").read_text(encoding="utf-8"))
     renew_keys(data_dir, has_bulk="bulk" in before)
+    beginnings = read_beginnings(data_dir)
     with runbank(data_dir) as bank:
         until(lambda: bank.rest("GET", "health/ready/")[0] == 200, "each cluster has a leader")
         if prepared := before.pop("prepared", None):
@@ -179,8 +190,7 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
         if "remarks" in plan:
             plan["remarks"] = [each.replace("have paid after", "pay off after") for each in plan["remarks"]]
     for account, statement in before.get("statements", {}).items():
-        if began := statement.pop("history_begins", None):  # each node has noted its own start
-            times = map(datetime.fromisoformat, (began, after["statements"][account]["history_begins"]))
-            assert abs(operator.sub(*times)) < timedelta(seconds=2)
+        if statement.pop("history_begins", None):  # any replica may answer
+            assert datetime.fromisoformat(after["statements"][account]["history_begins"]) in beginnings
     before["shard-map"].pop("heat", None)  # recent traffic, which nodes keep in memory only
     assert find_losses(before, after) == []
