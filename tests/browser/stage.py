@@ -45,6 +45,15 @@ def moment_url(page: Page) -> str:
     return str(page.locator("[data-time=link]").get_attribute("href"))
 
 
+def read_position(page: Page, other_than: str = "") -> str:
+    """The event at which a held view stands. The page may have to fetch it first."""
+    script = """(other) => {
+        const text = document.querySelector("[data-live=where]").innerText;
+        return text.startsWith("at event") && text !== other && text;
+    }"""
+    return str(page.wait_for_function(script, arg=other_than).json_value())
+
+
 def beats(page: Page) -> Iterator[str]:
     """Step from the first beat to the last, once all are there, and yield the kind of each."""
     stage = page.locator("#stage[data-following]:not([data-growing])")

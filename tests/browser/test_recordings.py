@@ -14,7 +14,7 @@ from playwright.sync_api import Page, expect
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose, choose_level
-from tests.browser.stage import moment_url, open_about, open_view, send_transfer
+from tests.browser.stage import moment_url, open_about, open_view, read_position, send_transfer
 from tests.browser.test_consensus import api_post, force_election
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 
@@ -36,10 +36,9 @@ def test_live_transfer_appears_in_the_recording_and_can_be_replayed(visit: Visit
     expect(event_list).to_contain_text("712")
     expect(page.locator("[data-node-row]")).to_have_count(9)
     current_event = page.locator("[data-live=where]")
-    last_event_text = current_event.inner_text()
+    last_event_text = read_position(page)
     page.get_by_role("button", name="One event back").click()
-    expect(current_event).not_to_have_text(last_event_text)
-    previous_event_text = current_event.inner_text()
+    previous_event_text = read_position(page, other_than=last_event_text)
     # The URL is updated shortly afterwards. Its parameter q is the event's number.
     event_number = re.sub(r"\D", "", previous_event_text.partition(":")[0])
     expect(page).to_have_url(re.compile(rf"[?&]t=\d+&q={event_number}\b"))
@@ -48,10 +47,9 @@ def test_live_transfer_appears_in_the_recording_and_can_be_replayed(visit: Visit
     expect(current_event).to_have_text(previous_event_text)
     slider.focus()
     page.keyboard.press("Home")
-    expect(current_event).not_to_have_text(previous_event_text)
-    first_event_text = current_event.inner_text()
+    first_event_text = read_position(page, other_than=previous_event_text)
     page.locator("#timebar").get_by_role("button", name="Play").click()
-    expect(current_event).not_to_have_text(first_event_text)
+    read_position(page, other_than=first_event_text)
     page.get_by_role("button", name="Pause", exact=True).click()
     assert serious_violations(page, axe) == []
     page.emulate_media(color_scheme="dark")

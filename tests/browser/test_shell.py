@@ -9,7 +9,7 @@ from playwright.sync_api import Page, WebSocketRoute, expect
 
 from tests.browser.conftest import Visitor
 from tests.browser.menu import choose
-from tests.browser.stage import back_to_live, send_transfer
+from tests.browser.stage import back_to_live, read_position, send_transfer
 from tests.browser.test_consensus import api_post
 
 Visit = Callable[..., Visitor]
@@ -29,9 +29,9 @@ def test_view_is_paused_stepped_and_resumed_by_buttons_and_keys(visit: Visit) ->
     expect(page.locator("[data-live=new]")).not_to_have_text("+0 new")
     assert watermark.inner_text() == paused_watermark
     position = page.locator("[data-live=where]")
-    paused_position = position.inner_text()
+    paused_position = read_position(page)
     page.get_by_role("button", name="One event forward").click()
-    expect(position).not_to_have_text(paused_position)
+    read_position(page, other_than=paused_position)
     page.get_by_role("button", name="One event back").click()
     expect(position).to_have_text(paused_position)
     back_to_live(page)

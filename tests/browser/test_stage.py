@@ -18,6 +18,7 @@ from tests.browser.stage import (
     moment_url,
     open_view,
     pills,
+    read_position,
     save,
     send_transfer,
     start_transfer,
@@ -257,10 +258,10 @@ def test_slots_events_and_paused_moments_open_on_the_stage(visit: Visit, place: 
     open_view(page, "Nodes")
     # Paused on the sending of an Accept, the message is drawn and its slot is not yet chosen.
     page.locator("#main").focus()
-    where = page.locator("[data-live=where]")
-    while not re.search(r"n[1-3] sent Accept\b", position := where.inner_text()):
+    position = read_position(page)
+    while not re.search(r"n[1-3] sent Accept\b", position):
         page.keyboard.press(",")
-        expect(where).not_to_have_text(position)
+        position = read_position(page, other_than=position)
     expect(page.locator(".pill[data-hue='1'][data-message=accept]").last).to_be_visible()
     number = re.findall(r"slot (\d+)", position)[0]
     column = page.locator(f"[data-hue='1'] [data-slot='{number}']")

@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.stage import back_to_live, moment_url
+from tests.browser.stage import back_to_live, moment_url, read_position
 from tests.browser.test_consensus import force_election
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 from tests.browser.test_recordings import wait_for_replay
@@ -33,23 +33,18 @@ def check_time_bar_controls(page: Page) -> None:
     position_label = page.locator("[data-live=where]")
 
     def click_and_read_position(button: str) -> str:
-        previous_position = position_label.inner_text()
+        previous_position = read_position(page)
         bar.get_by_role("button", name=button).click()
-        expect(position_label).not_to_have_text(previous_position)
-        # The page may have to fetch the event before it can show the new position.
-        expect(position_label).to_have_text(re.compile("^at event"))
-        return position_label.inner_text()
+        return read_position(page, other_than=previous_position)
 
-    expect(position_label).to_have_text(re.compile("^at event"))
-    start_position = position_label.inner_text()
+    start_position = read_position(page)
     click_and_read_position("One event back")
     assert click_and_read_position("One event forward") == start_position
     latest_election = click_and_read_position("Previous election")
     click_and_read_position("Previous election")
     assert click_and_read_position("Next election") == latest_election
     page.keyboard.press("[")
-    expect(position_label).not_to_have_text(latest_election)
-    expect(position_label).to_have_text(re.compile("^at event"))
+    read_position(page, other_than=latest_election)
     page.keyboard.press("]")
     expect(position_label).to_have_text(latest_election)
 
