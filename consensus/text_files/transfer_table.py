@@ -334,8 +334,9 @@ def names_another_order(line: str) -> bool:
     """Whether it is a header like ``(receiver, sender, amount)``, but not in the order of a plain list."""
     parts = re.split(r"[,;:|#/()\[\]\t]", re.sub("->|→", " ", line.lower()))
     titles = [title for title in map(str.strip, parts) if title]
-    if titles and len(titles[-1].split()) == len(_FIELDS) and len(titles) < len(_FIELDS):
-        titles = titles[-1].split()
+    words = titles[-1].split() if 0 < len(titles) < len(_FIELDS) else []
+    if len(words) == len(_FIELDS) or is_header(words[-len(_FIELDS) :]):
+        titles = words[-len(_FIELDS) :]
     titles = [_INITIALS.get(title, title) for title in titles]
     senders, receivers, amounts = (_columns_for(field, titles) for field in _OWN_NAMES)
     if len(titles) == len(_FIELDS) and amounts and (senders == [1] or receivers == [0]):

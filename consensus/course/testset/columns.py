@@ -89,7 +89,11 @@ def find_columns(table: list[Row]) -> Columns:
             return Columns(indexes, max(indexes) + 1, row_index)
         if first_title_row is None and any(texts):
             first_title_row = row
-    raise _missing_column_error(SET_NUMBER_COLUMN, first_title_row or table[0])
+    cause = (
+        "the file begins with neither transfers nor test sets; write a transfer as (1, 2, 5); "
+        f"for sets, the columns are {STANDARD_HEADER}"
+    )
+    raise FaultError((first_title_row or table[0])[0].line, 1, cause)
 
 
 def is_header(row: Row) -> bool:
