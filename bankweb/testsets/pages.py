@@ -221,9 +221,7 @@ async def _context(run: Run) -> dict[str, Any]:
     if uncached_indexes := [index for index in visible_indexes if index not in run.html_by_index]:
         # The result of a finished set does not change, so it is rendered once, in a thread.
         html_of_sets = await asyncio.to_thread(
-            lambda: [
-                _render_set(run.finished_sets[index], run.on_show, is_course) for index in uncached_indexes
-            ]
+            lambda: [_render_set(run.finished_sets[index], run, is_course) for index in uncached_indexes]
         )
         run.html_by_index |= zip(uncached_indexes, html_of_sets, strict=True)
     is_unstarted = not run.busy and not any(finished.report for finished in run.finished_sets)
@@ -231,7 +229,7 @@ async def _context(run: Run) -> dict[str, Any]:
     return {
         "run": run,
         "is_course": is_course,
-        "subject": stills.SUBJECTS[upcoming_set.number] if is_course and upcoming_set else None,
+        "subject": _subject(upcoming_set, run) if is_course and upcoming_set else None,
         "topology": plain_topology(run.topology.clusters),
         "upcoming": upcoming_set,
         "live_nodes": live_at_start(upcoming_set, run.topology) if previewed and upcoming_set else (),
@@ -246,6 +244,12 @@ async def _context(run: Run) -> dict[str, Any]:
     }
 
 
+def _subject(course_set: TestSet, run: Run) -> str:
+    """The live bank keeps its size, so there a set that needs a larger one tests something else."""
+    is_as_written = not run.on_show or stills.is_written_for(course_set, files.Sizes.at_first(run.topology))
+    return stills.SUBJECTS[course_set.number] if is_as_written else ""
+
+
 def _outlines(run: Run, is_course: bool) -> list[tuple[FinishedSet, str, Outline, str, stills.Still | None]]:
     """A still is drawn from the file, so only a set that went as planned gets one."""
     return [
@@ -253,8 +257,8 @@ def _outlines(run: Run, is_course: bool) -> list[tuple[FinishedSet, str, Outline
             finished,
             state,
             outline(finished.report, finished.topology),
-            stills.SUBJECTS[finished.test_set.number] if is_course else "",
-            stills.still_of(finished.test_set) if is_course and state == "right" else None,
+            subject := _subject(finished.test_set, run) if is_course else "",
+            stills.still_of(finished.test_set) if subject and state == "right" else None,
         )
         for finished, (_, state) in zip(run.finished_sets, run.marks, strict=False)
         if finished.report
@@ -277,13 +281,13 @@ def _prediction_form(run: Run, upcoming_set: TestSet) -> dict[str, Any] | None:
         return None
 
 
-def _render_set(finished_set: FinishedSet, on_live_bank: bool, is_course: bool) -> SafeString:
+def _render_set(finished_set: FinishedSet, run: Run, is_course: bool) -> SafeString:
     report, topology = finished_set.report, finished_set.topology
     context: dict[str, Any] = {
         "number": finished_set.test_set.number,
-        "subject": stills.SUBJECTS[finished_set.test_set.number] if is_course else "",
+        "subject": _subject(finished_set.test_set, run) if is_course else "",
         "report": report,
-        "on_show": on_live_bank,
+        "on_show": run.on_show,
         "deviations": finished_set.deviations,
         "is_right": finished_set.deviations is not None and not finished_set.deviations,
     }

@@ -67,8 +67,12 @@ def is_course(sets: Sequence[TestSet], sizes: Sizes) -> bool:
 
 def title_of(test_set: TestSet, sizes: Sizes) -> str:
     """A set's number, and its subject if it is one of the course's, on the bank that it was written for."""
-    is_known = test_set in _course_sets() and sizes == Sizes.of(Sizes().topology_for(test_set)[0])
+    is_known = test_set in _course_sets() and is_written_for(test_set, sizes)
     return f"Test set {test_set.number}" + (f": {SUBJECTS[test_set.number].lower()}" if is_known else "")
+
+
+def is_written_for(course_set: TestSet, sizes: Sizes) -> bool:
+    return sizes == Sizes.of(Sizes().topology_for(course_set)[0])
 
 
 @cache

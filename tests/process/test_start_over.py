@@ -89,6 +89,8 @@ def check_new_bank(bank, old, paid, data_dir):
     assert bank.rest("POST", "reset/", {"start_over": old[0]})[0] == 409
     run = judge(bank, file="course-testcases.csv")
     assert (run["verdict"], len(run["sets"])) == ("passed", 11), [each["deviations"] for each in run["sets"]]
+    verdict_page = bank.page(f"/testsets/{run['id']}/")
+    assert "Leaders fail in turn" in verdict_page and "Five clusters of five" not in verdict_page
     assert errors_of_site(data_dir) == []
 
 
