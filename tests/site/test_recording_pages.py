@@ -13,7 +13,7 @@ from consensus.course.judge.program import now_us
 from consensus.course.judge.protocol import Reply, ResetAnswer, TransferAnswer
 from consensus.course.judge.recording import SetRecording
 from consensus.protocol.topology_file import generate
-from consensus.trace.contents import Contents
+from consensus.trace.contents import FAULT_KINDS, Contents
 from tests.site.fakes import Site
 
 TRACE = (Path(__file__).parent.parent / "data" / "traces" / "failover.ndjson").read_bytes()
@@ -43,6 +43,18 @@ async def test_uploaded_recording_is_listed_and_replayed(site: Site, tmp_path: P
     assert f'href="/api/recordings/{recording_info["id"]}/download/"' in noscript_html
     assert (await site.get("/recordings/nothing/")).status == 404
     assert (await site.get(f"/recordings/{recording_info['id']}/?t=x")).status == 200
+
+
+async def test_a_planned_restart_is_drawn_as_no_fault(site, tmp_path, settings):
+    settings.BANK_DATA = tmp_path / "data"
+    events = [json.loads(line) for line in TRACE.splitlines()]
+    planned = {"k": "node.down", "why": "it restarts while a cluster is added", "planned": True}
+    body = "".join(
+        json.dumps(each | planned if each.get("k") in FAULT_KINDS else each) + "\n" for each in events
+    )
+    await site.post("/api/recordings/", body.encode(), headers={"content-type": "application/x-ndjson"})
+    page = (await site.get("/recordings/")).text
+    assert ">1 election</a>" in page and "<title>a fault</title>" not in page
 
 
 async def test_cluster_page_shows_the_nodes_of_the_recording_not_the_live_ones(
