@@ -65,6 +65,9 @@ async def _end(experiment: Experiment, actor: str) -> None:
         await lab().cancel(await lab_records.find(key), actor)
     elif experiment.what == REDISTRIBUTION:
         await redistributions().run_command(await redistribution_records.find(key), "abort", actor)
+        execution = redistributions().execution
+        if execution is not None and execution.obstacle:
+            raise Problem("conflict", f"{experiment.title} cannot end yet: {execution.obstacle}")
     else:
         assert experiment.what == TESTSET, experiment.what
         run = runs().get(key)

@@ -77,13 +77,13 @@ class Experiments:
         if blocker is not None:
             path_note = f" ({blocker.path})" if blocker.path else ""
             detail = f"{blocker.title} uses the live bank{path_note}; one experiment at a time"
-            raise Problem("conflict", f"{detail}: wait until it is over, or cancel it")
+            raise Problem("conflict", f"{detail}: wait until it is over, or end it")
 
     def require_reset_allowed(self) -> None:
         """Check that no experiment prevents a reset. A scenario may reset the bank before its first step."""
         for holder in self.holders:
             if holder.what != SCENARIO or holder in self._started_scenarios:
-                advice = f"cancel it ({holder.path}) or wait until it is over, then reset"
+                advice = f"end it ({holder.path}) or wait until it is over, then reset"
                 raise Problem("conflict", f"{holder.title} uses the live bank; {advice}")
 
     def mark_started(self, experiment: Experiment) -> None:

@@ -145,7 +145,7 @@ def _require_no_replay() -> None:
     benchmark = benchmarks().running
     if benchmark is not None and places_accounts(benchmark):
         detail = f"benchmark {benchmark.pk} moves accounts among all clusters"
-        raise Problem("conflict", f"{detail}; wait until it is over, or cancel it")
+        raise Problem("conflict", f"{detail}; wait until it is over, or end it")
 
 
 @receiver(placing_accounts)

@@ -214,7 +214,7 @@ class Growth:
         about = {"what": what, "title": title, "path": ""}
         lock = experiment_lock.claim(self._bank.folder.path, about)
         if not isinstance(lock, experiment_lock.ExperimentLock):
-            raise GrowthError(f"{lock['title']} uses the bank; wait until it is over, or cancel it")
+            raise GrowthError(f"{lock['title']} uses the bank; wait until it is over, or end it")
         try:
             yield
         finally:

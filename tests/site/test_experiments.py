@@ -125,7 +125,7 @@ async def test_reset_is_refused_during_an_experiment_except_before_a_scenario_st
     scheduler.reserve_or_refuse(A_SCENARIO)
     scheduler.require_reset_allowed()  # a scenario may reset the bank before its first step
     scheduler.mark_started(A_SCENARIO)
-    with pytest.raises(Problem, match=r"Kill the leader uses the live bank; cancel it \(/lab/7/\)"):
+    with pytest.raises(Problem, match=r"Kill the leader uses the live bank; end it \(/lab/7/\)"):
         scheduler.require_reset_allowed()
     scheduler.release_bank(A_SCENARIO)
     scheduler.reserve_or_refuse(A_TEST_SET)

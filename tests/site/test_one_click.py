@@ -263,6 +263,17 @@ async def test_moves_say_which_cluster_they_wait_for_and_spend_nothing_meanwhile
     assert (done["status"], done["reason"]) == ("done", None)
 
 
+async def test_the_notice_names_the_cluster_that_keeps_the_moves_from_ending(site, nodes, workers):
+    nodes.flips = False
+    await site.post(URL, CLICK)
+    await until(lambda: nodes.requests)
+    await lose_cluster_2(workers)
+    (holder,) = experiments().holders
+    await site.sign_in()
+    answer = await site.form("/experiments/end/", {"HX-Request": "true"}, page=holder.path)
+    assert "cannot end yet: cluster 2 is down" in answer.text
+
+
 async def test_abort_stops_the_own_load_although_a_batch_is_not_over(site: Site, nodes: Nodes) -> None:
     nodes.flips = False
     key = (await site.post(URL, CLICK)).json["id"]
