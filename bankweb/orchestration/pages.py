@@ -74,7 +74,11 @@ async def start_over(request: HttpRequest) -> HttpResponse:
         await starting_over.start_over(actor_of(request), request.POST.get("start_over", ""))
     except (Problem, StoreError) as error:
         messages.error(request, str(error))
-        return HttpResponse(headers={"HX-Refresh": "true"}) if is_from_htmx else redirect("reset")
+        if not is_from_htmx:
+            return redirect("reset")
+        refusal = render(request, "partials/toasts.html")  # the box stays ticked
+        refusal["HX-Retarget"], refusal["HX-Reswap"] = "#toasts", "beforeend"
+        return refusal
     if is_from_htmx:
         response = render(request, "partials/starting_over.html")
         response["HX-Replace-Url"] = reverse("cluster")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from playwright.sync_api import expect
 
+from consensus.supervisor.experiment_lock import claim
 from tests.browser.accessibility import serious_violations
 from tests.browser.bank import running_bank
 from tests.browser.conftest import Visitor
@@ -18,6 +19,7 @@ def test_the_added_cluster_is_dropped_and_open_pages_come_back(browser, tmp_path
     with running_bank(tmp_path / "bank", "--clusters", "2", "--nodes", "1", "--accounts", "20") as url:
         visitor = Visitor(browser, url)
         visitor.sign_in_without_page()
+        page = visitor.open_live_page("/reset/")
         added = visitor.context.request.post("/api/clusters/", headers=auth_headers(visitor), timeout=WAIT_MS)
         assert added.status == 201
         map_page = visitor.context.new_page()
@@ -25,13 +27,17 @@ def test_the_added_cluster_is_dropped_and_open_pages_come_back(browser, tmp_path
         third = map_page.get_by_role("button", name="Cluster 3", exact=True)
         expect(third).to_be_visible()
 
-        page = visitor.open_live_page("/reset/")
+        expect(page.locator("#bank-now")).to_have_attribute("viewBox", "0 0 360 112")
         start_over = page.get_by_role("button", name="Start over")
         expect(start_over).to_be_hidden()
         page.get_by_role("checkbox", name="cluster 3").check()
         expect(page.get_by_role("button", name="Reset everything")).to_be_hidden()
         expect(page.locator("#dropping")).to_contain_text("positions of exports end")
         assert serious_violations(page, axe) == []
+        experiment = claim(tmp_path / "bank", {"what": "benchmark", "title": "Run 7", "path": ""})
+        start_over.click()
+        expect(page.locator("#toasts")).to_contain_text("Run 7 uses the bank")
+        experiment.release()
         start_over.click()
         expect(page.get_by_role("progressbar", name="Starting over")).to_be_visible()
 

@@ -32,6 +32,7 @@ function isInSight(part) {
 function fill(part, fresh) {
   const focused = part.contains(document.activeElement) && wordsOf(document.activeElement);
   part.replaceChildren(...fresh.cloneNode(true).childNodes);
+  if (fresh.hasAttribute("viewBox")) part.setAttribute("viewBox", fresh.getAttribute("viewBox"));
   globalThis.htmx?.process(part);
   if (focused)
     findAll(CONTROLS, part)
