@@ -27,6 +27,7 @@ def state_of(world, witness):
             node: (entry := member.log.get(1)) and (entry.ballot, entry.value.decode())
             for node, member in acceptors
         },
+        accepted={(vote, node) for vote, voters in witness.acceptances.items() for node in voters},
         knows={node: member.knows for node, member in members},
         ballot={node: member.waits_in for node, member in members},
         down=set(world.down),
@@ -72,7 +73,8 @@ def is_true(fact, node, old, new, world, witness):
         "lowest": lambda: proposes() and (min(reports)[0], fact.value) in reports,
         "deaf": lambda: proposes() and reports and wish() == fact.value,
         "refuses": lambda: (old.promised[node], old.vote[node]) == (fact.ballot, new.vote[node]),
-        "accepts": lambda: new.vote[node] == vote and node in voters,
+        # With a reused ballot, a node may accept a second value in the same beat.
+        "accepts": lambda: node in voters and (new.vote[node] == vote or (vote, node) not in old.accepted),
         "breaks": lambda: old.promised[node] == fact.ballot > new.vote[node][0],
         "stays low": lambda: old.promised[node] == new.promised[node] < new.vote[node][0],
         "decides": lambda: not old.vote[node] and witness.first_accepted[node] == fact.value,
@@ -129,6 +131,8 @@ def assert_nothing_is_left_out(facts, old, new, witness):
             assert told == {(n, vote) for n, its in witness.promises[fact.ballot].items() for vote in its}
     assert new.chosen - old.chosen == {f.value for f in facts if f.kind in ("chosen", "chosen too")}
     assert sum(fact.kind == "chosen" for fact in facts) <= 1
+    if any(fact.kind == "short" for fact in facts):  # its sentence calls the value "it"
+        assert len({fact.value for fact in facts if fact.kind in ("short", "accepts")}) == 1
     for node in new.vote:
         if new.vote[node] != old.vote[node] or new.promised[node] != old.promised[node]:
             assert any(who == node for _, who in said)
@@ -154,6 +158,14 @@ def run(seed, off, witness, opening=(), proposers=0):
             assert_nothing_is_left_out(facts, old, new, witness)
             kinds |= {fact.kind for fact in facts}
     return kinds, world.chosen
+
+
+def test_a_node_accepts_two_values_of_one_ballot_in_one_beat(monkeypatch):
+    opening = (
+        "prepare 4 X 1.2,accept 4 1 late,restart 4,prepare 4 Y 2.3,prepare 4 Z 4,prepare 4 X 3.1 lost,"
+        "deliver 1-4 Accepted 1,deliver 4-1 Accept 1 lost,1"
+    )
+    assert "X" in run(0, frozenset(["fresh-ballot"]), Witness(monkeypatch), opening.split(","), 1)[1]
 
 
 @pytest.mark.parametrize("runs", [60, pytest.param(2_000, marks=pytest.mark.deep)])

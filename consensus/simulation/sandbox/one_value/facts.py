@@ -247,7 +247,7 @@ class _Beat:
         )
         if holders >= world.quorum and not world.chosen:
             yield Fact("spread", value=event.value, number=holders)
-        elif count < world.quorum:
+        elif count < world.quorum and all(each.value == event.value for each in self.all("accept")):
             yield Fact("short", (), event.ballot, event.value, number=count)
         if not world.chosen:
             yield Fact("open")
