@@ -8,6 +8,7 @@ import shlex
 import time
 from itertools import permutations
 from pathlib import Path
+from typing import Any
 
 import yaml
 
@@ -115,18 +116,20 @@ def grow(bank: Bank) -> None:
     assert "init" not in bank.run("kubectl get jobs")
     refusal = bank.run("! helm upgrade bank config/kubernetes/chart --set clusters=3 2>&1")
     assert "would be lost" in refusal, refusal
-    redistribute(bank)
+    # Without ``quick``, the method would depend on whether the site has compiled its partitioner yet.
+    options = {"wait_s": 60, "dry_run": False, "quick": False}
+    assert accounts_of_the_fourth_after(bank, "redistributions/", options) > 0  # most are idle, and stay
+    assert accounts_of_the_fourth_after(bank, "clusters/4/fill/", {}) > 1_500
 
 
-def redistribute(bank: Bank) -> None:
-    """Without ``quick``, the method would depend on whether the site has compiled its partitioner yet."""
-    plan = bank.rest("redistributions/", {"wait_s": 60, "dry_run": False, "quick": False})
+def accounts_of_the_fourth_after(bank: Bank, path: str, body: dict[str, Any]) -> int:
+    plan = bank.rest(path, body)
     assert plan.get("status") in ("planning", "running", "done"), plan
     route = f"redistributions/{plan['id']}/"
     until(lambda: bank.rest(route)["status"] not in ("planning", "running"), "the accounts have moved")
     plan = bank.rest(route)
     assert plan["status"] == "done", plan
-    assert sum(account["cluster"] == 4 for account in bank.balances()) > 1_500, plan["method"]
+    return sum(account["cluster"] == 4 for account in bank.balances())
 
 
 def backup(bank: Bank) -> None:

@@ -156,12 +156,18 @@ class Operator:
         self.follow(OPERATIONS_GUIDE, "Add a cluster")
         self.wait_for_voters(12)
         self.begin_step("a redistribution")
-        plan = self.rest("redistributions/", {"wait_s": 60, "dry_run": False})
+        # It evens out the load, which takes few accounts, since nine in ten are idle.
+        assert self.accounts_of_the_fourth_after("redistributions/", {"wait_s": 60, "dry_run": False}) > 0
+        self.begin_step("a fill")
+        assert self.accounts_of_the_fourth_after("clusters/4/fill/", {}) > 1_500
+
+    def accounts_of_the_fourth_after(self, path: str, body: dict[str, Any]) -> int:
+        plan = self.rest(path, body)
         assert plan["status"] == "running", plan
         until_blocking(
             lambda: self.rest(f"redistributions/{plan['id']}/")["status"] == "done", "the moves", 300
         )
-        assert self.rest("clusters/")["results"][3]["accounts"] > 1_500
+        return int(self.rest("clusters/")["results"][3]["accounts"])
 
     def free_a_host(self) -> None:
         """Cluster 4 is drained, its node on the added host moves away, and that host is unplugged."""
