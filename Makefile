@@ -83,7 +83,7 @@ controls: $(DEV) $(NODE) ## Use every control of every page in a real browser
 	@scripts/setup.sh chromium
 	@scripts/test.sh controls
 
-deep: $(DEV) ## Slow tests: every crash point, rare mutations, banks in Java and Go, several hosts, nginx and PostgreSQL
+deep: $(DEV) $(NODE) ## Slow tests: every crash point, rare mutations, banks in Java and Go, several hosts, nginx, PostgreSQL and etcd
 	@scripts/setup.sh jdk
 	@scripts/setup.sh go
 	@scripts/setup.sh servers

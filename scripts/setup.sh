@@ -133,6 +133,7 @@ case "${1:-}" in
   servers)
     install_program nginx nginx-light
     install_program pg_ctlcluster postgresql
+    command -v etcd >/dev/null 2>&1 || apt_install etcd-server || say "etcd is missing, so its test will be skipped"
     install_program ip iproute2
     # Up to Debian 12, promtool is part of the package prometheus.
     command -v promtool >/dev/null 2>&1 || apt_install promtool || install_program promtool prometheus
