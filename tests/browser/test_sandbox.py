@@ -263,6 +263,33 @@ def test_learn_draws_its_cards_asks_questions_and_remembers_what_was_seen(visit:
 
 
 @pytest.mark.controls
+@pytest.mark.parametrize("chapter", ["one-value", "clusters", "moving"])
+def test_a_chapters_card_opens_its_story(visit, chapter):
+    page = visit().open_live_page("/lab/")
+    card = page.locator(f"[aria-labelledby=chapter-{chapter}] [data-story]").first
+    titles = {story.name: story.title for story in (*one_value_stories(), *stories())}
+    title = titles[card.get_attribute("data-story")]
+    card.click()
+    expect(page.get_by_role("heading", level=1)).to_contain_text(title)
+
+
+@pytest.mark.controls
+def test_a_node_is_asked_for_its_own_copy(visit):
+    page = opened(visit, "#rule=read-confirmed")
+    page.locator("[data-node='2']").first.click()
+    page.get_by_role("menuitem", name="More").click()
+    page.get_by_role("menuitem", name="Ask it for its own copy").click()
+    expect(page.locator("[data-caption]")).to_contain_text("asks n2 for its own copy")
+
+
+@pytest.mark.controls
+def test_an_arrow_of_the_diagram_says_what_it_is(visit):
+    page = opened(visit, "?view=messages#bank=4x1&moves=pay+1+1-6.11.16+2&at=3")
+    page.locator("[data-pick=arrow]").first.press("Enter")
+    expect(page.locator(".stage-tip")).to_contain_text(" to ")
+
+
+@pytest.mark.controls
 def test_learn_has_five_chapters_and_leads_on_to_the_map_and_to_real_processes(visit: Visit) -> None:
     page = visit().page
     for name, path in (
@@ -342,7 +369,10 @@ def test_chosen_beats_become_a_vector_pdf_pictures_and_a_page_for_any_frame(
 
 @pytest.mark.parametrize(
     "rule_names",
-    [("promise", "decision-on-disk"), pytest.param(tuple(RULES), marks=pytest.mark.controls)],
+    [
+        ("promise", "decision-on-disk"),
+        pytest.param(tuple(RULES), marks=[pytest.mark.controls, pytest.mark.timeout(400)]),
+    ],
     ids=["two", "all"],
 )
 def test_puzzles_are_solved_by_clicks_and_stopped_by_their_rule(

@@ -19,7 +19,10 @@ def test_the_added_cluster_is_dropped_and_open_pages_come_back(browser, tmp_path
     with running_bank(tmp_path / "bank", "--clusters", "2", "--nodes", "1", "--accounts", "20") as url:
         visitor = Visitor(browser, url)
         visitor.sign_in_without_page()
-        page = visitor.open_live_page("/reset/")
+        page = visitor.open_live_page("/shards/")
+        page.get_by_role("link", name="Add a cluster").click()
+        page.get_by_role("link", name="starting over").click()
+        page.locator("body:has(#reset) #live[data-link=live]").wait_for()
         added = visitor.context.request.post("/api/clusters/", headers=auth_headers(visitor), timeout=WAIT_MS)
         assert added.status == 201
         map_page = visitor.context.new_page()
