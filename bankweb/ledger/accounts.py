@@ -108,7 +108,7 @@ async def _from_owners(
     """Each cluster's part of the accounts ``first`` to ``last``, read until the parts make up the whole.
 
     They may not: an account that is moving has no owner for a moment, and the site hears of a move late.
-    After a move, a cluster without a leader may own none of them, so it is asked only if some are missing.
+    A cluster without a leader may own none of them, so it is asked only if the others lack some.
 
     Raises:
         Problem: a cluster cannot be reached, or a move does not end (503).
@@ -123,9 +123,9 @@ async def _from_owners(
     for attempt in range(WHOLE_ATTEMPTS):
         may_have_moved = attempt > 0 or has_any_account_moved()
         owners = _possible_owners(first, last, may_have_moved=may_have_moved)
-        spared = [owner for owner in owners if may_have_moved and not cluster_row(owner[0]).leader]
+        spared = [owner for owner in owners if not cluster_row(owner[0]).leader]
         parts = await read_all([owner for owner in owners if owner not in spared])
-        if not is_whole(parts):
+        if may_have_moved and not is_whole(parts):
             parts += await read_all(spared)
         if is_whole(parts):
             return parts

@@ -170,16 +170,18 @@ async def test_summary_combines_all_clusters(site: Site, nodes: Workers) -> None
 
 
 @pytest.mark.parametrize("path", ["/api/accounts/", "/api/accounts/summary/"])
-async def test_no_node_is_called_if_a_cluster_is_unreachable(site: Site, nodes: Workers, path: str) -> None:
+async def test_an_unreachable_owner_is_named(site: Site, nodes: Workers, path: str) -> None:
     from bankweb.orchestration.node_connections import connections
 
     for node in (4, 5, 6):
         await nodes.pop(node).close()
     await until(lambda: connections().connected() == [1, 2, 3])
+    nodes[1].answers |= make_handlers(list(range(1, 31)))
     response = await site.get(path)
     assert response.status == 503
     assert response.json["detail"] == "no node of cluster 2 is connected to the site"
-    assert nodes[1].received("accounts") == nodes[1].received("summary") == []
+    # The other cluster is asked for its own accounts, and then whether it has gained the missing ones.
+    assert len(nodes[1].received("accounts") + nodes[1].received("summary")) == 2
     gc.collect()  # a call that was created but never awaited now raises a warning, which fails the test
 
 

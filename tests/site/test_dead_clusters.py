@@ -71,6 +71,12 @@ async def test_accounts_are_listed_without_a_cluster_that_owns_none_of_them(node
         assert (await nodes.site.get(path)).status == 503
 
 
+async def test_accounts_are_listed_before_any_node_has_reported_their_move(nodes):
+    nodes.moved |= dict.fromkeys(range(121, ACCOUNTS + 1), (1, 1))
+    await nodes.kill(3)
+    assert (await nodes.site.get("/api/accounts/summary/")).json.get("count") == ACCOUNTS
+
+
 async def knowledge(nodes):
     """Whether REST, the shell, the metrics and a cluster's menu give figures."""
     rows = (await nodes.site.get("/api/clusters/")).json["results"]
