@@ -80,8 +80,9 @@ class Cluster:
 def environment_of(cache: Path) -> dict[str, str]:
     debian = cache / "debian"
     return {
-        "PATH": f"{cache}/run/bin:{debian}/usr/bin:{debian}/usr/sbin:{debian}/bin:{debian}/sbin"
-        f":/usr/sbin:/usr/bin:/sbin:/bin:{cache}/conda/bin",
+        # The machine may have its own etcd and Prometheus, as after make deep, with other defaults.
+        "PATH": f"{cache}/run/bin:{cache}/conda/bin:{debian}/usr/bin:{debian}/usr/sbin:{debian}/bin"
+        f":{debian}/sbin:/usr/sbin:/usr/bin:/sbin:/bin",
         "LD_LIBRARY_PATH": ":".join(str(path) for path in debian.glob("**/lib/*-linux-gnu")),
         "HOME": str(cache / "run"),
         "KUBECONFIG": str(cache / "run" / "kubeconfig"),
