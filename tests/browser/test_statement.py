@@ -53,4 +53,10 @@ def test_a_statement_is_paged_narrowed_and_downloaded(browser, tmp_path):
         page.get_by_role("link", name="Transfers sent singly").click()
         expect(page).to_have_url(re.compile(r"/transactions/\?account=1$"))
         assert visitor.page_problems == []
+
+        for node in (1, 2, 3):
+            api_post(visitor, f"/api/nodes/{node}/kill/")
+        page.goto("/accounts/1/")
+        page.get_by_role("link", name="See the nodes").click()
+        expect(page.locator("body")).to_have_attribute("data-page", "cluster")
         visitor.close()
