@@ -165,7 +165,9 @@ class Bank:
 
     def query(self, expression: str) -> list[dict[str, str]]:
         """The labels of the series that Prometheus finds."""
-        curl = "curl -sS --retry 20 --retry-delay 3 --retry-all-errors --fail http://127.0.0.1:9090/api/v1/query"
+        curl = (
+            "curl -sS --retry 20 --retry-delay 3 --retry-all-errors --fail http://127.0.0.1:9090/api/v1/query"
+        )
         answer = json.loads(self.run(f"{curl} --data-urlencode {shlex.quote(f'query={expression}')}"))
         return [series["metric"] for series in answer["data"]["result"]]
 
