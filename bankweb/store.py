@@ -20,6 +20,7 @@ from typing import Any, Final, TypeVar
 from django.db import Error, InterfaceError, OperationalError, connection, transaction
 from django.db.models import QuerySet
 
+from bankweb import wal
 from bankweb.database_errors import describe_database_error
 
 _log = logging.getLogger(__name__)
@@ -108,14 +109,16 @@ class Writer:
         self._thread.join(timeout=10)
 
     def _run(self) -> None:
+        checkpoints = wal.Checkpoints()
         while True:
             with self._queue_changed:
-                while not self._waiting and not self._closed:
-                    self._queue_changed.wait()
+                self._queue_changed.wait_for(lambda: self._waiting or self._closed, wal.PAUSE_MAX_S)
                 group, self._waiting = self._waiting[:GROUP_MAX], self._waiting[GROUP_MAX:]
-            if not group:
-                break
-            self._commit(group)
+                if self._closed and not group:
+                    break
+            if group:
+                self._commit(group)
+            _checkpoint(checkpoints)
         connection.close()
 
     def _commit(self, group: list[_Write]) -> None:
@@ -141,6 +144,15 @@ class Writer:
         for loop, write_results in results_by_loop.items():
             if not loop.is_closed():
                 loop.call_soon_threadsafe(_resolve_futures, write_results)
+
+
+def _checkpoint(checkpoints: wal.Checkpoints) -> None:
+    database: Any = connection
+    if database.vendor == "sqlite" and database.connection is not None and not database.is_in_memory_db():
+        try:
+            checkpoints.make_if_due(database.connection, database.settings_dict["NAME"])
+        except sqlite3.Error as error:  # the data stay in the WAL
+            _log.warning("the site's database was not checkpointed: %s", error)
 
 
 def reconnect_if_stale() -> None:

@@ -21,9 +21,9 @@ DATABASES = {
             "transaction_mode": "IMMEDIATE",
             # synchronous=FULL, because a request's Idempotency-Key must be on disk before the site
             # submits the request's transactions to the bank.
-            # Checkpoint every 150 pages: at the default of 1,000, a checkpoint delayed a request by 200 ms.
+            # Automatic checkpoints can damage the file; bankweb.wal makes safe ones.
             "init_command": "PRAGMA journal_mode=WAL; PRAGMA synchronous=FULL; PRAGMA fullfsync=ON; "
-            "PRAGMA cache_size=-4000; PRAGMA wal_autocheckpoint=150",
+            "PRAGMA cache_size=-4000; PRAGMA wal_autocheckpoint=0",
         },
         "TEST": {"NAME": BANK_DATA / "test.sqlite3"},
     }

@@ -1,0 +1,49 @@
+"""Checkpoints the write-ahead log (WAL) of the site's SQLite file, in a way that is safe on every SQLite.
+
+Before 3.51.3, a checkpoint that begins just as another connection's commit resets the WAL takes new pages
+for copied ones, and the database loses them (sqlite.org/wal.html#walresetbug). SQLite's automatic checkpoints
+run after the write lock is released, so the settings turn them off. This one holds the write lock, which
+keeps out the commits of every thread and process.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import time
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+ROWS_MAX: Final = 100
+"""A few hundred pages. SQLite's default of 1,000 pages has delayed a request by 200 ms."""
+PAUSE_MAX_S: Final = 10.0
+"""For large rows, and for what other connections write."""
+
+
+class Checkpoints:
+    """For the connection that writes most. Asking the file for its size would slow each commit."""
+
+    def __init__(self) -> None:
+        self._rows_then = 0
+        self._then_s = time.monotonic()
+
+    def make_if_due(self, database: sqlite3.Connection, path: Path | str) -> None:
+        """``database`` is a connection to ``path``, outside a transaction."""
+        rows = abs(database.total_changes - self._rows_then)  # a new connection counts from 0
+        if rows >= ROWS_MAX or time.monotonic() - self._then_s >= PAUSE_MAX_S:
+            self._rows_then, self._then_s = database.total_changes, time.monotonic()
+            checkpoint(database, Path(path))
+
+
+def checkpoint(database: sqlite3.Connection, path: Path) -> None:
+    """Does nothing while another connection writes."""
+    # A connection cannot checkpoint inside its own transaction. The mode FULL would take the lock by itself,
+    # but goes on without it if it is busy.
+    with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=rw", timeout=0, uri=True)) as lock:
+        try:
+            lock.execute("BEGIN IMMEDIATE")
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorname.startswith("SQLITE_BUSY"):
+                return
+            raise
+        database.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
