@@ -73,6 +73,7 @@ class Command(LightCommand):
         if settings.CHECK_DEPLOYMENT:
             _check_deployment()
         try:
+            _check_encoding()
             if not is_migrated():
                 call_command("migrate", interactive=False, verbosity=0)
         except DatabaseError as error:
@@ -122,6 +123,20 @@ def _check_deployment() -> None:
         call_command("check", deploy=True, fail_level="WARNING", stdout=StringIO())
     except SystemCheckError as error:
         raise ImproperlyConfigured(str(error)) from error
+
+
+def _check_encoding() -> None:
+    """In another encoding, PostgreSQL refuses some references and names, or counts their length in bytes."""
+    if connection.vendor != "postgresql":
+        return
+    with connection.cursor() as cursor:
+        cursor.execute("SHOW server_encoding")
+        [encoding] = cursor.fetchone()
+    if encoding != "UTF8":
+        raise ImproperlyConfigured(
+            f"PAXOS_BANK_DATABASE: the database has the encoding {encoding}, and the site needs UTF8; make "
+            "one with `createdb --encoding=UTF8 --template=template0`, and copy any data into it with pg_dump"
+        )
 
 
 def _tls_endpoint(tls_folder: Path, host: str, port: int) -> str:
