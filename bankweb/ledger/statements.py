@@ -40,6 +40,7 @@ SINCE: Final = Param(
 )
 UNTIL: Final = Param("until", "str", "The last day, which is included, or a time, which is not.")
 CURSOR: Final = Param("cursor", "str", "Start of the page, taken from `next` of the previous page.")
+BOM: Final = Param("bom", "bool", "Begin with a byte order mark, which Excel needs.", default=False)
 LINES: Final = LIMIT._replace(most=STATEMENT_LINES_MAX)
 CSV_COLUMNS: Final = (
     "kind", "time", "id", "amount", "partner", "version", "balance", "cause", "detail", "reference",
@@ -77,7 +78,7 @@ class AccountStatementCsv(BankView):
     @documented(
         "An account's whole statement as CSV",
         {(200, "text/csv"): OpenApiTypes.STR},
-        params=(SINCE, UNTIL),
+        params=(SINCE, UNTIL, BOM),
         errors=(404, 503),
     )
     async def get(self, request: HttpRequest, account: int) -> StreamingHttpResponse:
@@ -88,15 +89,15 @@ class AccountStatementCsv(BankView):
         If the site's database does not answer, the last row's `detail` says that references are missing. So
         does the header `References-Missing: true`, unless it fails only after the first 10,000 lines.
         """
-        dates = _range_of(read_query(request, SINCE, UNTIL))
+        query = read_query(request, SINCE, UNTIL, BOM)
+        dates = _range_of(query)
         # A failure of the first page can still be answered with a status.
         first_page = await _page_to_download(account, dates, cursor=None)
         headers = {"Content-Disposition": f'attachment; filename="statement-{account}.csv"'}
         if first_page.references_missing:
             headers["References-Missing"] = "true"
-        return StreamingHttpResponse(
-            _csv_pieces(first_page, dates), "text/csv; charset=utf-8", headers=headers
-        )
+        pieces = _csv_pieces(first_page, dates, "\ufeff" if query["bom"] else "")
+        return StreamingHttpResponse(pieces, "text/csv; charset=utf-8", headers=headers)
 
 
 def _range_of(query: dict[str, Any]) -> Period:
@@ -152,9 +153,9 @@ async def _page_to_download(account: int, dates: Period, cursor: str | None) -> 
     return await with_references(page)
 
 
-async def _csv_pieces(first_page: Statement, dates: Period) -> AsyncIterator[str]:
+async def _csv_pieces(first_page: Statement, dates: Period, mark: str) -> AsyncIterator[str]:
     page, are_missing = first_page, first_page.references_missing
-    yield csv_text([CSV_COLUMNS]) + await asyncio.to_thread(_csv_of, page)
+    yield mark + csv_text([CSV_COLUMNS]) + await asyncio.to_thread(_csv_of, page)
     while page.next is not None:
         try:
             page = await _page_to_download(page.account, dates, page.next)

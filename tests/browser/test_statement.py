@@ -38,6 +38,7 @@ def test_a_statement_is_paged_narrowed_and_downloaded(browser, tmp_path):
 
         with page.expect_download() as download:
             page.get_by_role("link", name="Download as CSV").click()
+        assert download.value.path().read_bytes().startswith(b"\xef\xbb\xbfkind,")
         with download.value.path().open(encoding="utf-8-sig") as file:
             assert sum(int(row["amount"] or 0) for row in csv.DictReader(file)) == -SINGLES - 5
         page.get_by_role("link", name="Older").click()

@@ -164,7 +164,7 @@ async def test_dates_are_kept_by_older_pages_and_the_download(site: Site, nodes:
     assert "account-changed" not in (await site.get(f"/accounts/1/?cursor={cursor}")).text
     first, second = bank.statement_requests
     assert (time_of(first.since_ms), str(second.cursor)) == (datetime(2027, 1, 2, tzinfo=UTC), cursor)
-    assert 'href="/api/accounts/1/statement.csv?since=2027-01-02"' in page
+    assert 'href="/api/accounts/1/statement.csv?bom=true&amp;since=2027-01-02"' in page
 
 
 async def test_page_says_why_it_has_no_statement(site: Site, nodes: Workers, bank: FakeBank) -> None:

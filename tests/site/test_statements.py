@@ -58,6 +58,12 @@ async def test_a_failure_has_its_status_and_reason(site: Site, bank: FakeBank) -
         assert (await site.get(url.replace("/1/", "/61/"))).json["field"] == "account"
 
 
+async def test_only_a_download_for_spreadsheets_has_a_byte_order_mark(site: Site, bank: FakeBank) -> None:
+    bank.statements = [NEWER, OLDER] * 2
+    plain, marked = [(await site.get(CSV + query)).text for query in ("", "?bom=true")]
+    assert plain.startswith("kind,") and marked == f"\ufeff{plain}"
+
+
 async def test_the_download_has_all_pages_with_their_gaps(site: Site, bank: FakeBank) -> None:
     bank.statements = [NEWER, OLDER]
     assert (await site.get(CSV)).text.splitlines() == [
