@@ -16,6 +16,7 @@ from openpyxl.styles.numbers import NumberFormat
 
 from consensus.text_files import workbooks
 from consensus.text_files.headers import COMMON_NAMES, GUESSED_NAMES
+from consensus.text_files.payable import Choice, decide
 from consensus.text_files.transfer_table import TableError, read
 from tests.sweeps import sweep
 from tests.test_workbooks import edited, workbook
@@ -123,9 +124,8 @@ def test_table_keeps_the_lines_and_cells_of_its_file():
     assert (table.lines, table.places, table.separator) == ([4, 7], (2, 1, 3), ";")
     assert table.header == ["Note", "To", "From", "Amount", "Status"]
     assert table.rows[0] == ["a\nb", "2", "1", "3,00", "committed"]
-    assert (table.column("status"), table.column("date")) == (["committed", ""], None)
     assert [(remark.kind, remark.lines) for remark in table.remarks] == [("title", [1])]
-    table.refuse_hidden_rows()
+    decide(table, Choice())
 
 
 def test_hidden_rows_are_kept_and_named():
@@ -134,7 +134,7 @@ def test_hidden_rows_are_kept_and_named():
     assert (table.lines, table.amounts, table.rows[2]) == ([2, 3, 4], [3, 1400, 9], ["5", "4100", "9", ""])
     assert [(remark.kind, remark.lines) for remark in table.remarks] == [("hidden", [3])]
     with pytest.raises(TableError, match="row 3"):
-        table.refuse_hidden_rows()
+        decide(table, Choice())
 
 
 def test_sheets_that_are_not_read_are_named():
@@ -228,7 +228,7 @@ def test_what_cannot_be_seen_is_named(make, fact):
     table = read(make(), 2)
     assert (table.amounts, [fact in remark.text for remark in table.remarks]) == ([1400, 9], [True])
     with pytest.raises(TableError, match=fact):
-        table.refuse_hidden_rows()
+        decide(table, Choice())
 
 
 def test_styles_that_hide_nothing_paid_need_no_remark():
@@ -440,26 +440,3 @@ def test_header_decides_the_separator_and_the_columns(text):
 def test_no_guess_and_no_part_of_a_heading_is_paid(heading):
     with pytest.raises(TableError, match="needs one column 'receiver'"):
         transfers(f"originator,{heading},amount\n1,2,5\n")
-
-
-@pytest.mark.parametrize(
-    ("title", "cells", "fact"),
-    [
-        ("Status", "paid|cancelled|paid|", "2 'paid', 1 'cancelled', 1 empty"),
-        ("Payment status", "B|B", "2 'B'"),
-        ("Zustand", "failed|offen", "1 'failed', 1 'offen'"),
-        ("memo", "a|b|c|d|e|f|g|h|i|cancelled", "says: 1 'cancelled'."),
-        ("Ccy", "EUR|BRL|EUR", "2 'EUR', 1 'BRL'"),
-        ("unit", "€|$", "several currencies"),
-        ("Reference", "R1|R2|R1|||R1", "Lines 4, 7 are exact copies"),
-        ("Status", "|", None),
-        ("State", "NY|CA", None),
-        ("Currency", "EUR|eur|", None),
-        ("memo", "rent|rent", None),
-    ],
-)
-def test_further_columns_are_named_but_change_nothing(title, cells, fact):
-    rows = [f"1,2,5,{cell}\n" for cell in cells.split("|")]
-    table = read(f"from,to,amount,{title}\n{''.join(rows)}".encode(), 100)
-    assert len(table.amounts) == len(rows)
-    assert [fact in remark for remark in table.remarks_on_further_columns()] == [True] * bool(fact)

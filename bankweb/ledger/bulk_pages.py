@@ -17,7 +17,6 @@ from django.views.decorators.http import require_http_methods, require_POST
 from bankweb import store
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import bulk_files, bulk_previews, bulks, keys
-from bankweb.ledger.bulk_files import MAY_BE_PAID, Sheet
 from bankweb.ledger.bulk_statuses import NOT_RUN, RUNNING, is_outlived
 from bankweb.ledger.forms import BulkForm
 from bankweb.ledger.gateway import incarnation
@@ -28,6 +27,9 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.rest.views import attachment
 from consensus.client.results import COMMITTED, UNKNOWN
+from consensus.text_files.marks import MAY_BE_PAID
+from consensus.text_files.paid_sheet import Sheet, as_csv
+from consensus.text_files.payable import Choice
 
 FORM_WAIT_S: Final = 0.5
 ROWS_SHOWN: Final = 20
@@ -50,11 +52,8 @@ async def upload(request: HttpRequest) -> HttpResponse:
     if form.is_valid():
         file = form.cleaned_data["file"]
         data, name = file.read(), file.name[:100]
-        # After Back, the form has its old key. Another file is then a new request, and the same file is not.
-        key = f"{form.cleaned_data['key']}-{hashlib.sha256(data).hexdigest()[:32]}"
         try:
-            transfers, sheet = await asyncio.to_thread(bulk_files.read, data, has_preview=True)
-            row = await bulks.draft(actor_of(request), keys.owner_of(request), key, transfers, name, sheet)
+            row = await _draft(request, form.cleaned_data["key"], name, data, Choice())
         except Problem as problem:
             form.add_error("file", f"{name}: {problem.detail.removeprefix('file: ')}")
         except store.StoreError as error:
@@ -64,12 +63,19 @@ async def upload(request: HttpRequest) -> HttpResponse:
     return await render_transactions(request, {"bulk_form": form}, status=422)
 
 
+async def _draft(request: HttpRequest, key: str, name: str, data: bytes, choice: Choice) -> Bulk:
+    """After Back, a form has its old key. Another file or choice is then a new request, but not the same."""
+    transfers, sheet = await asyncio.to_thread(bulk_files.read, data, choice, has_preview=True)
+    key = f"{key}-{hashlib.sha256(data + repr(choice).encode()).hexdigest()[:32]}"
+    return await bulks.draft(actor_of(request), keys.owner_of(request), key, transfers, name, sheet)
+
+
 @require_http_methods(["GET", "HEAD", "POST"])
 async def bulk(request: HttpRequest, bulk_id: str) -> HttpResponse:
     """``/transactions/bulk/<id>/``: the preview, and once that is confirmed, progress and result.
 
     ``?format=csv`` is the file with every status, and with ``&rows=unpaid`` only what did not run. A POST
-    sends what has not run, or with ``do=drop`` gives that up.
+    sends what has not run, or with ``do=drop`` gives that up. ``offer`` answers a preview's question.
     """
     try:
         row = await bulks.find(bulk_id)
@@ -77,7 +83,7 @@ async def bulk(request: HttpRequest, bulk_id: str) -> HttpResponse:
         raise Http404(problem.detail) from problem
     if request.method == "POST":
         try:
-            await _act(request, row)
+            row = await _act(request, row)
         except Problem as problem:
             messages.error(request, problem.detail)
         return redirect("bulk", row.id)
@@ -90,16 +96,27 @@ async def bulk(request: HttpRequest, bulk_id: str) -> HttpResponse:
     return render(request, template, await _result(row, result))
 
 
-async def _act(request: HttpRequest, row: Bulk) -> None:
+async def _act(request: HttpRequest, row: Bulk) -> Bulk:
+    """Returns the request to show next."""
     if request.POST.get("do") == "drop":
         await bulks.drop_rest(row, actor_of(request))
     elif row.is_draft:
+        sheet = await _sheet_of(row, await bulks.transfers_of(row))
+        if sheet.question:
+            offers = {str(number): offer for number, offer in enumerate(sheet.question.offers)}
+            if (offer := offers.get(request.POST.get("offer", ""))) is None:
+                raise Problem("conflict", "Nothing was paid: choose the rows first.")
+            try:
+                return await _draft(request, row.id, row.name, sheet.source, offer.choice)
+            except store.StoreError as error:
+                raise Problem("unavailable", str(error)) from error
         shown_in = incarnation()
         if request.POST.get("shown_in") != str(shown_in):
             raise Problem("conflict", OUTDATED)
         await _confirm(row, actor_of(request), set(request.POST.getlist("seen")), shown_in)
     elif bulks.is_unfinished(row):  # any other may expire now, and its key would then pay all of it again
         await bulks.send_rest(row, actor_of(request), FORM_WAIT_S)
+    return row
 
 
 async def _confirm(row: Bulk, actor: str, seen: set[str], shown_in: int) -> None:
@@ -124,9 +141,11 @@ async def _sheet_of(row: Bulk, transfers: bulks.Transfers) -> Sheet:
 async def _preview(row: Bulk) -> dict[str, Any]:
     shown_in = incarnation()  # first, so that a restore during the rest makes the page outdated
     transfers = await bulks.transfers_of(row)
-    sheet, totals = await _sheet_of(row, transfers), await asyncio.to_thread(bulk_previews.totals, transfers)
+    sheet, totals = await _sheet_of(row, transfers), await bulk_previews.totals(transfers)
     repeats = await bulk_previews.repeats(row, transfers)
-    wanted = {*range(min(row.size, PREVIEW_ROWS - 1)), *totals["strays"][:1], row.size - 1}
+    failing = [(why, indexes[0], len(indexes) - 1) for why, indexes in totals["failing"].items() if indexes]
+    named = [sheet.lines.index(sheet.question.line)] if sheet.question else [each[1] for each in failing]
+    wanted = {*range(min(row.size, PREVIEW_ROWS - 1)), *named, row.size - 1}
     # A row takes no more room than "1 more" would.
     indexes = sorted(wanted | {index + 1 for index in wanted if index + 2 in wanted})
     rows = _table_rows(sheet, transfers, indexes)
@@ -134,11 +153,11 @@ async def _preview(row: Bulk) -> dict[str, Any]:
         shown["skipped"] = index - before - 1
     return {
         **totals,
-        **await bulk_previews.check_payers(totals["payers"]),
         "bulk": row,
         "shown_in": shown_in,
         "remarks": sheet.remarks,
-        "stray_line": sheet.lines[totals["strays"][0]] if totals["strays"] else None,
+        "question": sheet.question,
+        "failing": [(why, sheet.lines[index], more) for why, index, more in failing],
         "repeats": repeats,
         "is_repeat": any(each.paid or each.waiting for each in repeats),
         "columns": _columns(sheet),
@@ -179,7 +198,7 @@ async def _download(row: Bulk, statuses: list[str], *, is_unpaid_only: bool) -> 
     # While the request can continue, it may still pay the rows that have not run.
     left_out = (*MAY_BE_PAID, NOT_RUN) if _can_continue(row) else MAY_BE_PAID
     indexes = [index for index, status in enumerate(statuses) if not (is_unpaid_only and status in left_out)]
-    text = await asyncio.to_thread(bulk_files.as_csv, sheet, statuses, indexes)
+    text = await asyncio.to_thread(as_csv, sheet, statuses, indexes)
     name = row.name.rpartition(".")[0] or row.name or row.id
     return attachment(text, "text/csv", f"{name}-{'unpaid' if is_unpaid_only else 'statuses'}.csv")
 

@@ -9,7 +9,6 @@ from typing import Any, Final, NamedTuple
 from django.db.models import Q
 
 from bankweb.ledger import bulks
-from bankweb.ledger.bulk_files import MAY_BE_PAID
 from bankweb.ledger.bulk_statuses import NOT_RUN, is_outlived
 from bankweb.ledger.bulks import Transfers
 from bankweb.ledger.gateway import gateway
@@ -17,6 +16,8 @@ from bankweb.ledger.models import UNFINISHED, Bulk
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from consensus.protocol.messages.client import Level
+from consensus.text_files.marks import MAY_BE_PAID
+from consensus.text_files.payment_totals import Totals
 
 PAYERS_CHECKED: Final = 50
 PAYERS_SHOWN: Final = 5
@@ -31,10 +32,6 @@ class Payer(NamedTuple):
     account: int
     amount: int
     balance: int | None
-
-    @property
-    def exists(self) -> bool:
-        return 1 <= self.account <= topology().accounts
 
     @property
     def is_short(self) -> bool:
@@ -55,42 +52,29 @@ class Repeat(NamedTuple):
     waiting: int
 
 
-def totals(transfers: Transfers) -> dict[str, Any]:
-    sum_by_payer: Counter[int] = Counter()
-    for sender, amount in zip(transfers.senders, transfers.amounts, strict=True):
-        sum_by_payer[sender] += amount
-    accounts, total = range(1, topology().accounts + 1), sum_by_payer.total()
-    return {
-        "sum": total,
-        "payer_count": len(sum_by_payer),
-        "receiver_count": len(set(transfers.receivers)),
-        "payers": sum_by_payer.most_common(PAYERS_CHECKED),
-        "strays": [
-            index
-            for index, pair in enumerate(zip(transfers.senders, transfers.receivers, strict=True))
-            if pair[0] not in accounts or pair[1] not in accounts
-        ],
-    }
-
-
-async def check_payers(largest: list[tuple[int, int]]) -> dict[str, Any]:
-    """Those that lack the money are shown first."""
+async def totals(transfers: Transfers) -> dict[str, Any]:
+    """The payers that lack the money are shown first."""
+    sums = await asyncio.to_thread(Totals, transfers, topology().accounts)
+    largest = sums.owed.most_common(PAYERS_CHECKED)
     balances = await asyncio.gather(*(_balance_of(account) for account, _ in largest))
     payers = [Payer(*payer, balance) for payer, balance in zip(largest, balances, strict=True)]
-    short_count = sum(payer.is_short for payer in payers)
+    known = {payer.account: payer.balance for payer in payers if payer.balance is not None}
+    uncovered = await asyncio.to_thread(sums.uncovered, known)
     shown = sorted(payers, key=lambda payer: not payer.is_short)[:PAYERS_SHOWN]
     return {
+        "sum": sums.owed.total() - sum(uncovered.values()),
+        "payer_count": len(sums.owed),
+        "receiver_count": len(sums.due),
+        "failing": {"no such account": sums.strays, "its payer cannot have that much": [*uncovered]},
         "payers": shown,
         "largest_amount": max((payer.amount for payer in shown), default=1),
         "checked_count": len(payers),
-        "short_count": short_count,
+        "short_count": sum(payer.is_short for payer in payers),
     }
 
 
 async def _balance_of(account: int) -> int | None:
     """None if the bank does not tell it at once. The preview then says so, and does not wait."""
-    if not 1 <= account <= topology().accounts:
-        return None
     try:
         result = await asyncio.wait_for(gateway().read(account, Level.LINEARIZABLE, 0, ()), BALANCE_WAIT_S)
     except (TimeoutError, Problem):

@@ -20,13 +20,14 @@ from bankweb.ledger.transactions import KEY
 from bankweb.ledger.undone import RESTORED
 from bankweb.rest.bodies import Answer, checked
 from bankweb.rest.cursors import CURSOR, LIMIT, next_url
-from bankweb.rest.fields import read_query
+from bankweb.rest.fields import Param, read_query
 from bankweb.rest.parsers import MEDIA_TYPE, decode, read_bytes
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
 from consensus.client.arguments import check_columns
 from consensus.protocol.types import TransferError
+from consensus.text_files.payable import Choice
 from consensus.text_files.transfer_table import MEDIA_TYPES, WORKBOOK_TYPE
 
 CSV_TYPE: Final = "text/csv"
@@ -45,6 +46,13 @@ _REQUIRED_KEY: Final = OpenApiParameter(
         "key with other transfers returns 422."
     ),
 )
+WHERE: Final = Param(
+    "where",
+    "texts",
+    "`COLUMN=VALUE`: pay only a table's rows with this value. Repeat it for further values or columns.",
+    default=(),
+)
+ALLOW_COPIES: Final = Param("allow_copies", "bool", "Pay exact copies of a row with a reference.", False)
 
 
 def from_json(data: bytes) -> Transfers:
@@ -65,7 +73,7 @@ class BulkTransfers(BankView):
             CSV_TYPE: {"type": "string", "example": "from,to,amount\n1,2,3\n"},
             WORKBOOK_TYPE: {"type": "string", "format": "binary"},
         },
-        params=(_REQUIRED_KEY,),
+        params=(_REQUIRED_KEY, WHERE, ALLOW_COPIES),
         errors=(409, 422, 503),
         statuses=(200, 202),
     )
@@ -86,11 +94,14 @@ class BulkTransfers(BankView):
         key = await requests.key_of(request, is_bulk=True)
         if not key:
             raise invalid("Idempotency-Key", "is missing; only with it can an interrupted request continue")
+        choice = Choice(*read_query(request, WHERE, ALLOW_COPIES).values())
         if request.content_type == MEDIA_TYPE:
+            if choice.where:
+                raise invalid("where", "chooses rows of a table, not of JSON")
             transfers, sheet = await asyncio.to_thread(from_json, read_bytes(request)), None
         elif request.content_type in MEDIA_TYPES:
             transfers, sheet = await asyncio.to_thread(
-                bulk_files.read, read_bytes(request), has_preview=False
+                bulk_files.read, read_bytes(request), choice, has_preview=False
             )
         else:
             detail = f"send the body as {MEDIA_TYPE}, {' or '.join(MEDIA_TYPES)}"

@@ -133,9 +133,8 @@ class BulkResult(BulkSummary):
     remarks: Annotated[
         list[str],
         about(
-            "Sentences on the file, if one was sent: titles that were left out, the values of a column of "
-            "statuses, several currencies, copies of rows, and references, which a bulk does not store. "
-            "They change nothing that is paid. A `GET` has them once the request is no longer running."
+            "Sentences on the file, if one was sent, such as which titles and rows were left out. A `GET` "
+            "has them once the request is no longer running."
         ),
     ] = field(default_factory=list)
 

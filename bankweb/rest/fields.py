@@ -24,7 +24,8 @@ class Param(NamedTuple):
     """A query parameter: an integer, a flag, one or more of ``choices``, or text of up to 200 characters.
 
     Attributes:
-        kind: ``int``, ``bool``, ``str`` or ``list``. A ``list`` is a comma-separated subset of ``choices``.
+        kind: ``int``, ``bool``, ``str``, ``list`` or ``texts``. A ``list`` is a comma-separated subset of
+            ``choices``. Only ``texts`` may occur several times.
         least: the minimum of an integer, inclusive.
         most: the maximum of an integer, inclusive, or a lower limit for the length of text.
         choices: the allowed values of a ``str`` or of the items of a ``list``.
@@ -54,6 +55,9 @@ class Param(NamedTuple):
                 self.name, array_schema, description=self.text, style="form", explode=False
             )
         schema: Any
+        if self.kind == "texts":
+            schema = {"type": "array", "items": {"type": "string", "maxLength": self._length_max}}
+            return OpenApiParameter(self.name, schema, description=self.text, style="form", explode=True)
         if self.kind == "int":
             schema = {"type": "integer", "minimum": self.least, "maximum": self.most}
         elif self.kind == "str" and not self.choices:
@@ -84,7 +88,7 @@ class Param(NamedTuple):
             return _BOOLEANS[text]
         if self.kind == "list":
             return [self._read_choice(part) for part in text.split(",")]
-        assert self.kind == "str", self.kind
+        assert self.kind in ("str", "texts"), self.kind
         if self.choices:
             return self._read_choice(text)
         if len(text) > self._length_max or "\x00" in text:
@@ -106,9 +110,12 @@ def read_query(request: HttpRequest, *params: Param) -> dict[str, Any]:
             known_names = ", ".join(param_by_name) or "none"
             unquoted_name = brief(name)[1:-1]
             raise invalid(unquoted_name, f"is not a parameter of this address; known: {known_names}")
-        if len(raw_values) != 1:
+        if param.kind == "texts":
+            values[name] = tuple(map(param.read, raw_values))
+        elif len(raw_values) != 1:
             raise invalid(name, "occurs more than once")
-        values[name] = param.read(raw_values[0])
+        else:
+            values[name] = param.read(raw_values[0])
     for param in params:
         if param.is_required and param.name not in request.GET:
             raise invalid(param.name, "is missing")

@@ -1,6 +1,6 @@
 """What the columns that are not read may say about a file's transfers: statuses, currencies and references.
 
-They never change what is paid or replayed, but the reader of the file is told.
+A replay only remarks on them. :mod:`.payable` decides what they mean for a payment.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def is_reference(title: str) -> bool:
     return _REFERENCE_TITLE.fullmatch(normalise(title)) is not None
 
 
-def values_remark(title: str, counts: Counter[str], verb: str, rows: str = "Rows") -> str:
+def values_remark(title: str, counts: Counter[str], verb: str) -> str:
     """For a column that has each value so often; "" if it says nothing. ``verb`` is "paid" or "replayed"."""
     name, values = normalise(title), set(counts) - {""}
     if _has_currencies(name, values):
@@ -58,7 +58,7 @@ def values_remark(title: str, counts: Counter[str], verb: str, rows: str = "Rows
         statuses = counts
     if not statuses:
         return ""
-    return f"{rows} are {verb} whatever the column {quote_cell(title)} says: {_counted(statuses)}."
+    return f"Rows are {verb} whatever the column {quote_cell(title)} says: {_counted(statuses)}."
 
 
 def currencies_remark(subject: str, counts: Counter[str], verb: str) -> str:
@@ -72,6 +72,13 @@ def copies_remark(title: str, lines: Sequence[int], verb: str) -> str:
     are = "is an exact copy of an earlier row" if len(lines) == 1 else "are exact copies of earlier rows"
     again = f"{'is' if len(lines) == 1 else 'are'} {verb} again"
     return f"{listed('Line', lines)} {are}, with the same {quote_cell(title)}, and {again}."
+
+
+def has_currencies(title: str, values: Iterable[str]) -> bool:
+    """For a refusal. A column "Asset" may as well list furniture, so its values must look like codes."""
+    name, filled = normalise(title), set(values) - {""}
+    are_things = name == "asset" and not all(value.isupper() and value.isalpha() for value in filled)
+    return _has_currencies(name, filled) and not are_things
 
 
 def _has_currencies(name: str, values: set[str]) -> bool:

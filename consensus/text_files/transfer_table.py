@@ -12,15 +12,14 @@ import csv
 import io
 import itertools
 import re
-from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final, NamedTuple
 
 from consensus import text_files
 from consensus.spreadsheets import SEPARATORS, NoTextError, repair_legacy_encoding, whole_number
-from consensus.text_files import further_columns, legends, number_formats, tables, workbooks
+from consensus.text_files import legends, number_formats, tables, workbooks
 from consensus.text_files.headers import CURRENCY, HEADER_LINES, RARER_HEADINGS, USUAL_HEADINGS, normalise
 from consensus.text_files.numbers import CHARS_MAX, Numbers
 from consensus.text_files.rows import RowError, joined, listed, printable, quote_cell
@@ -34,8 +33,6 @@ MEDIA_TYPES: Final = ("text/csv", WORKBOOK_TYPE)
 TEXT_CHARS_MAX: Final = 16 << 20
 LINES_MAX: Final = 1 << 20
 """As many as a sheet has. Spreadsheets also save empty rows."""
-STATUS_TITLES: Final = ("status", "transfer status")
-"""The second is for a file whose own column ``status`` means something else."""
 _SHARED_CELLS_MAX: Final = 1 << 14
 
 _OWN_NAMES: Final = {"from": ("sender", "from"), "to": ("receiver", "to"), "amount": ("amount",)}
@@ -91,53 +88,6 @@ class TransferTable:
     remarks: list[Remark]
     titles: list[Row]
     header_line: int
-
-    def column(self, name: str) -> list[str] | None:
-        titles = [normalise(title) for title in self.header]
-        if normalise(name) not in titles:
-            return None
-        place = titles.index(normalise(name))
-        return [cells[place].strip() for cells in self.rows]
-
-    def rows_marked_as(self, statuses: Collection[str]) -> set[int]:
-        """The indexes of the rows that have one of these statuses, as the download of a bulk does."""
-        columns = filter(None, map(self.column, STATUS_TITLES))
-        return {index for column in columns for index, cell in enumerate(column) if cell.lower() in statuses}
-
-    def remarks_on_further_columns(self, left_out: Collection[int] = ()) -> list[str]:
-        """Their statuses, currencies and repeated references, without the rows ``left_out``."""
-        paid = [
-            row for index, row in enumerate(zip(self.lines, self.rows, strict=True)) if index not in left_out
-        ]
-        further = {
-            place: title.strip() for place, title in enumerate(self.header) if place not in self.places
-        }
-        rows = "The other rows" if left_out else "Rows"
-        remarks = [
-            further_columns.values_remark(
-                title, Counter(cells[place].strip() for _, cells in paid), "paid", rows
-            )
-            for place, title in further.items()
-        ]
-        references = [place for place, title in further.items() if further_columns.is_reference(title)]
-        first_lines: dict[tuple[str, ...], int] = {}
-        copies = [
-            (line, filled[0])
-            for line, cells in paid
-            if (filled := [place for place in references if cells[place].strip()])
-            and first_lines.setdefault(tuple(map(str.strip, cells)), line) != line
-        ]
-        if copies:
-            lines, places = zip(*copies, strict=True)
-            remarks.append(further_columns.copies_remark(further[places[0]], lines, "paid"))
-        return [*filter(None, remarks)]
-
-    def refuse_hidden_rows(self) -> None:
-        """For a caller that cannot ask whether what a sheet hides is meant to be paid."""
-        for kind, lines, text in self.remarks:
-            if kind == "hidden":
-                cause = text.partition(". ")[0].removeprefix("The ")
-                raise TableError(f"the {cause}; show what is to be paid, and delete the rest", lines[0])
 
 
 def read(data: bytes, rows_max: int, *, allows_letters: bool = False) -> TransferTable:

@@ -248,9 +248,19 @@ async def test_no_balances_are_read_where_a_second_bulk_is_cheaper():
     assert (bank.bulks, bank.reads) == (2, 0)
 
 
-async def test_statuses_of_a_file_are_named_and_paid_all_the_same(tmp_path):
-    output, calls = await load(tmp_path, "from,to,amount,status\n1,2,5,cancelled\n3,4,5,committed\n")
-    assert "says: 1 'cancelled'." in output and calls == [[(1, 2, 5)]]
+async def test_a_doubtful_file_is_refused_until_options_answer(tmp_path):
+    session, line = session_with(), f"load {tmp_path}/pay.csv"
+    (tmp_path / "pay.csv").write_text("from,to,amount,State,ID\n1,2,5,void,1\n3,4,5,to do,2\n3,4,5,to do,2\n")
+    for fact, option in (
+        ("line 2: the column 'State'", "--where 'State=to do'"),
+        ("line 4", "--allow-copies"),
+    ):
+        output = " ".join((await session.type(line, fails=True)).split())
+        assert fact in output and option in output and not session.backend.calls
+        line += f" {option}"
+    await session.type(line)
+    assert session.backend.calls == [[(3, 4, 5), (3, 4, 5)]]
+    assert "usage: load" in await session.type(f"{line} --agian", fails=True)
 
 
 CHAIN = "(1,2,5)\n(2,3,4)\n(3,4,3)\n(4,5,2)\n"

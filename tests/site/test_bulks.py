@@ -483,10 +483,31 @@ async def test_a_preview_shows_the_row_that_will_fail_and_hides_no_single_row(
 
 
 async def test_a_preview_counts_transfers_and_excepts_the_rows_that_it_left_out(clerk: Clerk):
-    text = "from,to,amount,Status\n1,2,3,committed\n1,2,4,paid\n1,3,5,failed\n"
+    text = "from,to,amount,Status\n1,2,3,committed\n1,2,4,new\n1,3,5,\n"
     await clerk.confirm(await clerk.preview(text))
     page = await clerk.read(await clerk.preview(text))
-    assert "Pay 2 transfers anyway" in page and "The other rows are paid whatever" in page
+    assert "Pay 2 transfers anyway" in page and "Left out: 1" in page
+
+
+async def test_a_previews_total_leaves_out_the_rows_that_will_fail(clerk: Clerk):
+    page = await clerk.read(await clerk.preview("1,2,7\n1,99999,100\n3,4,11\n2,5,17\n"))
+    assert re.findall(r"<dd>\s*(\d+)", page)[0] == "24", "account 2 can pay 17 with the 7 that it gets"
+    assert re.findall(r"Line (\d) will fail", page) == ["2", "3"]
+
+
+DOUBTFUL = (
+    "id,from,to,amount,Ccy,State\n7,1,2,1,EUR,new\n7,1,2,1,EUR,new\n8,1,3,2,USD,new\n9,1,4,3,EUR,failed\n"
+)
+
+
+async def test_a_preview_pays_nothing_until_each_question_has_had_its_click(clerk: Clerk, bank: FakeBank):
+    url = await clerk.preview(DOUBTFUL)
+    for line in (4, 5, 3):
+        await clerk.confirm(url)
+        assert f"Line {line}:" in await clerk.read(url) and not bank.submitted
+        (url,) = {(await clerk.site.form(url, offer="0")).headers["location"] for _ in range(2)}
+    await clerk.confirm(url)
+    assert [bank.balances[account] for account in (2, 3, 4)] == [12, 10, 10]
 
 
 async def test_an_incomplete_upload_gives_its_reason_as_a_past_one(clerk: Clerk, bank: FakeBank):
@@ -585,10 +606,16 @@ async def test_nobody_keeps_asking_for_a_number_out_of_reach(site: Site, bank: F
     await until(lambda: not resolver.outcome_resolver())
 
 
-async def test_the_answer_names_statuses_currencies_and_copies(site: Site):
-    file = b"id,from,to,amount,currency,status\n7,1,2,1,EUR,paid\n7,1,2,1,EUR,paid\n8,3,4,1,USD,failed\n"
-    answer = (await send(site, file)).json
-    currencies, statuses, copies = answer["remarks"]
-    assert "2 'EUR', 1 'USD'" in currencies and "2 'paid', 1 'failed'" in statuses and "Line 3" in copies
-    assert answer["counts"] == {"committed": 3}
+async def test_rest_refuses_a_doubtful_table_until_its_options_answer(site: Site, bank: FakeBank):
+    headers, query = {"Idempotency-Key": "k", "content-type": "text/csv"}, "?"
+    for line, column, option in (
+        (4, "Ccy", "where=Ccy=EUR"), (5, "State", "where=state%3DNew"), (3, "id", "allow_copies=true"),
+    ):  # fmt: skip
+        refusal = await site.post(URL + query, DOUBTFUL.encode(), headers=headers)
+        assert (refusal.status, refusal.json["line"], bank.submitted) == (400, line, [])
+        assert f"column '{column}'" in refusal.json["detail"]
+        query += f"&{option}"
+    answer = (await site.post(URL + query, DOUBTFUL.encode(), headers=headers)).json
+    assert answer["counts"] == {"committed": 2} and "Left out: 2" in answer["remarks"][0]
     assert (await site.get(f"{URL}{answer['id']}/")).json == answer
+    assert (await site.post(URL + query, COLUMNS, headers={"Idempotency-Key": "j"})).json["field"] == "where"

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final
 
 import numpy as np
 
 from consensus.benchmark.replay.cells import Block, IntArray
-from consensus.benchmark.replay.table import LISTED_MAX, Table, find_column
+from consensus.benchmark.replay.table import Table
 from consensus.spreadsheets import repair_legacy_encoding
 from consensus.text_files import further_columns
 from consensus.text_files.numbers import currency_of
-from consensus.text_files.rows import printable, quote_cell
+from consensus.text_files.where import Where
 
 VALUE_BYTES_MAX: Final = 100
 """Only so much of a status is looked at."""
@@ -22,35 +22,24 @@ DISTINCT_MAX: Final = 1_000
 _VERB: Final = "replayed"
 
 
-class Where(NamedTuple):
-    """Only rows with ``value`` in this ``column`` are replayed. Case and outer spaces do not count."""
+def where_of(text: str, path: str, table: Table) -> Where:
+    try:
+        return Where.of(text, [repair_legacy_encoding(each) for each in table.names], path)
+    except ValueError as error:
+        raise table.error(str(error)) from error
 
-    column: int
-    value: str
-    width: int
 
-    @classmethod
-    def of(cls, text: str, path: str, table: Table) -> Where:
-        name, has_value, value = map(str.strip, text.partition("="))
-        names = [repair_legacy_encoding(each) for each in table.names]
-        index = find_column(names, name) if name and has_value else None
-        if index is None:
-            has = printable(", ".join(names[:LISTED_MAX]))
-            cause = f"{path} has no such column" if name and has_value else "must be COLUMN=VALUE"
-            raise table.error(f"where: {quote_cell(text)}: {cause}; the columns are {has}")
-        return cls(index, value, len(names))
-
-    def narrow(self, block: Block) -> None:
-        def matches(cell: str) -> bool:
-            return repair_legacy_encoding(cell).strip().casefold() == self.value.casefold()
-
-        if block.rows:
-            results, indexes = block.parse_distinct(block.column(self.column), matches)
-            is_kept = np.array(results)[indexes]
-            # The cells of a row that is wider than the header may have shifted. The parser says so.
-            if len(wide := np.flatnonzero(block.widths > self.width)):
-                is_kept[wide] |= ~block.is_empty_from(self.width, wide)
-            block.keep(is_kept)
+def narrow(block: Block, where: Where, width: int) -> None:
+    if block.rows:
+        cells = block.column(where.column)
+        results, indexes = block.parse_distinct(
+            cells, lambda cell: where.matches(repair_legacy_encoding(cell))
+        )
+        is_kept = np.array(results)[indexes]
+        # The cells of a row that is wider than the header may have shifted. The parser says so.
+        if len(wide := np.flatnonzero(block.widths > width)):
+            is_kept[wide] |= ~block.is_empty_from(width, wide)
+        block.keep(is_kept)
 
 
 class Tally:

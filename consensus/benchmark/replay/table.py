@@ -17,6 +17,7 @@ from consensus.text_files.headers import COMMON_NAMES, HEADER_LINES, RARER_HEADI
 from consensus.text_files.numbers import Numbers
 from consensus.text_files.rows import DIVIDER, RowError, printable
 from consensus.text_files.tables import CELL_CHARS_MAX, read_rows
+from consensus.text_files.where import find_column
 
 SEPARATORS: Final = (",", ";", "\t", "|", " ", DIVIDER)
 PAYSIM: Final = (
@@ -479,13 +480,3 @@ def _equals(name: str, pattern: str) -> bool:
 
 def _contains(name: str, pattern: str) -> bool:
     return pattern in name
-
-
-def find_column(names: Sequence[str], name: str) -> int | None:
-    """The index of the column that a user means by this name or number."""
-    if name in names:
-        return names.index(name)
-    normalised_names = [normalise(each) for each in names]
-    if normalise(name) in normalised_names:
-        return normalised_names.index(normalise(name))
-    return int(name) - 1 if name.isdecimal() and 1 <= int(name) <= len(names) else None

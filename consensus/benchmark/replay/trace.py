@@ -32,7 +32,7 @@ from consensus.benchmark.replay.forms import (
     SkippedRows,
     is_own_format,
 )
-from consensus.benchmark.replay.further import Tally, Where
+from consensus.benchmark.replay.further import Tally, narrow, where_of
 from consensus.benchmark.replay.names import Accounts
 from consensus.benchmark.replay.table import (
     NO_COLUMN,
@@ -64,6 +64,7 @@ from consensus.text_files.numbers import MARKS, Numbers
 from consensus.text_files.rows import DIVIDER, RowError, quote_cell
 from consensus.text_files.tables import CELL_CHARS_MAX, QuoteError, read_rows
 from consensus.text_files.typed_lists import IN_BRACKETS, first_in_brackets
+from consensus.text_files.where import Where
 
 PROGRESS_S: Final = 1.0
 PREVIEW_TRANSFERS: Final = 3
@@ -238,8 +239,7 @@ def prepare(
 def _no_transfers_error(path: str, plan: _Plan) -> LoadError:
     left_out = plan.left_out
     if plan.where and not left_out.rows:
-        column, value = quote_cell(plan.table.names[plan.where.column]), quote_cell(plan.where.value)
-        return plan.table.error(f"where: no row of {path} has {value} in the column {column}")
+        return plan.table.error(plan.where.no_row(plan.table.names, path))
     cause = f": {left_out.first}" if left_out.rows else f"; 1 to {due.REPLAY_ROWS_MAX} can be replayed"
     if REASONS[ZERO] in left_out.by_reason:
         cause += "; --zero-values count replays such rows"
@@ -302,7 +302,7 @@ def _make_plan(path: str, table: Table, lines: Sequence[str], reading: ParseOpti
     rows = [row for row, _ in read_rows(lines[table.lines :], table.separator) if any(map(str.strip, row))]
     row_width = min((len(row) for row in rows if len(row) >= len(table.names)), default=0)
     table = with_time_of_day(table, rows)._replace(row_width=row_width)
-    where = Where.of(reading.where, path, table) if reading.where else None
+    where = where_of(reading.where, path, table) if reading.where else None
     tally = Tally(table, rows, where)
 
     def cells_of_field(field: str) -> Iterator[str]:
@@ -396,7 +396,7 @@ def _write_transfers(
         try:
             transfers_left = (limit or sys.maxsize) - writer.count
             if plan.where:
-                plan.where.narrow(block)
+                narrow(block, plan.where, len(plan.table.names))
             writer.add(plan.parser.read(block, transfers_left))
             plan.tally.add(block, plan.parser.taken_rows)
         except RowError as error:

@@ -25,6 +25,7 @@ from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import SetReport, percentile
 from consensus.protocol.messages.client import Level
 from consensus.text_files import account_ranges
+from consensus.text_files.payable import Choice
 
 LOG_LINES: Final = 10
 STATEMENT_LINES: Final = 20
@@ -65,7 +66,10 @@ COMMANDS: Final[dict[str, Command]] = {
     "flush": Command(
         "", "reset: initial balances, empty logs, a new history (paxos-bank history FILE exports it)"
     ),
-    "load": Command("FILE", "pay a list of transfers in its order, or read a file of test sets"),
+    "load": Command(
+        "FILE [OPTION…]",
+        "pay a list of transfers in its order (--where COLUMN=VALUE, --allow-copies), or read test sets",
+    ),
     "next": Command("", "reset the bank and run the next set of the file"),
     "skip": Command("", "leave the next set out"),
     "help": Command("[COMMAND]", "this list"),
@@ -334,9 +338,10 @@ class Shell:
     # --- test sets --------------------------------------------------------
 
     async def _load(self, arguments: list[str]) -> None:
-        path = Path(arguments[0]).expanduser()
+        options = payments.parse_options(arguments)
+        path = Path(options.file).expanduser()
         try:
-            content = payments.read(path)
+            content = payments.read(path, Choice(tuple(options.where), options.allow_copies))
         except OSError as error:
             raise ShellError(f"{path}: {error.strerror}") from error
         except ValueError as error:  # the file is malformed

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import time
 from collections import Counter, defaultdict, deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from itertools import groupby
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, NoReturn
 
 from consensus.cli.shell.backend import PROGRESS_EVERY_S, RESTORED, BackendError, Balance, TransferMany
 from consensus.client.arguments import check_columns
@@ -18,6 +19,7 @@ from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import COMMANDS_MAX, Command, TestSet, has_sets, parse, read_data
 from consensus.protocol.types import AccountId, TransferError
 from consensus.supervisor.temporary_bank import to_stderr
+from consensus.text_files.payable import Choice, decide
 from consensus.text_files.transfer_table import TableError
 
 NOT_RUN: Final = "not_run"
@@ -27,6 +29,7 @@ READS_MAX: Final = 100
 """If more balances would have to be read to join a round to those before it, a bulk of its own is faster."""
 RANGES_MAX: Final = 20
 """How many ranges of lines are listed for each reason to abort."""
+ALL_ROWS: Final = Choice()
 
 ReadBalance = Callable[[AccountId], Awaitable[Balance]]
 
@@ -41,7 +44,20 @@ class Payments(NamedTuple):
     remarks: list[str]
 
 
-def read(path: Path) -> Payments | list[TestSet]:
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        raise ValueError(f"{message}; {' '.join(self.format_usage().split())}")
+
+
+def parse_options(arguments: list[str]) -> argparse.Namespace:
+    parser = _Parser("load", add_help=False, allow_abbrev=False)
+    parser.add_argument("file", metavar="FILE")
+    parser.add_argument("--where", action="append", default=[], metavar="COLUMN=VALUE")
+    parser.add_argument("--allow-copies", action="store_true")
+    return parser.parse_args(arguments)
+
+
+def read(path: Path, choice: Choice = ALL_ROWS) -> Payments | list[TestSet]:
     """A plain list that has only transfers is to be paid. Anything else is read as test sets.
 
     Raises:
@@ -54,23 +70,20 @@ def read(path: Path) -> Payments | list[TestSet]:
     except (TableError, FaultError):
         table = None  # unless the file is in another form, parsing it meets this error again
     if table and not has_sets(data):
-        table.refuse_hidden_rows()
-        marked = table.rows_marked_as((COMMITTED, UNKNOWN))
-        remarks = [remark.text for remark in table.remarks]
-        if len(marked) == len(table.rows):
-            raise ValueError("the file marks all its rows as committed or unknown, so nothing is left to pay")
-        if marked:
-            remarks.append(f"Left out: {len(marked):,} that the file marks as committed or unknown.")
-        remarks += table.remarks_on_further_columns(marked)
-        unpaid = [each for index, each in enumerate(plain_list.commands_of(table)) if index not in marked]
-        return _checked(unpaid, remarks)
+        decision = decide(table, choice)
+        if decision.question:
+            raise decision.question.refusal("--where {}", "--allow-copies")
+        return _checked(list(plain_list.commands_of(table)), decision.rows, decision.remarks)
+    if choice.where:
+        raise ValueError("--where chooses rows of a table of transfers, which this is not")
     sets = parse(data)
     if sets and sets[0].all_live and all(command.kind == "transfer" for command in sets[0].commands):
-        return _checked(sets[0].commands, list(sets[0].remarks))
+        return _checked(sets[0].commands, list(range(len(sets[0].commands))), list(sets[0].remarks))
     return sets
 
 
-def _checked(transfers: list[Command], remarks: list[str]) -> Payments:
+def _checked(whole: list[Command], rows: list[int], remarks: list[str]) -> Payments:
+    transfers = [whole[row] for row in rows]
     if len(transfers) > ORDERED_ROWS_MAX:
         remarks.append(
             f"More than {ORDERED_ROWS_MAX:,} transfers are paid as one bulk: their order is not kept."

@@ -1,0 +1,76 @@
+"""What a site keeps of a file that it pays, and that file again with a status for each row."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+import msgspec
+
+from consensus.text_files import further_columns, marks
+from consensus.text_files.downloads import csv_text
+from consensus.text_files.headers import normalise
+from consensus.text_files.payable import Decision, Question
+from consensus.text_files.rows import quote_cell
+from consensus.text_files.transfer_table import TransferTable, make_numbers_readable
+
+_PLAIN_HEADER: Final = ["sender", "receiver", "amount"]
+
+
+class Sheet(msgspec.Struct):
+    """A file as far as it is paid: one of ``lines`` and ``rows`` for each transfer. It is stored.
+
+    One with a ``question`` is never paid. It has the file as its ``source``, to be read with the answer.
+    """
+
+    header: list[str]
+    places: tuple[int, int, int]
+    lines: list[int]
+    rows: list[list[str]]
+    separator: str = ","
+    remarks: list[str] = []
+    question: Question | None = None
+    source: bytes = b""
+
+
+def of_table(table: TransferTable, decision: Decision, source: bytes) -> Sheet:
+    """A column of earlier statuses is left out, since the result has the new ones."""
+    titles = table.header or [""] * table.places[0] + _PLAIN_HEADER
+    rows = [table.rows[index] for index in decision.rows]
+    kept = [
+        place
+        for place, title in enumerate(titles)
+        if not marks.is_only_own(title, {cells[place].strip() for cells in rows})
+    ]
+    if len(kept) < len(titles):
+        rows = [[cells[place] for place in kept] for cells in rows]
+    sender, receiver, amount = map(kept.index, table.places)
+    header, places = [titles[place] for place in kept], (sender, receiver, amount)
+    lines = [table.lines[index] for index in decision.rows]
+    remarks = decision.remarks + _remarks_on_references(header, places)
+    question = decision.question
+    return Sheet(header, places, lines, rows, table.separator, remarks, question, source if question else b"")
+
+
+def of_columns(columns: Iterable[Sequence[int]]) -> Sheet:
+    rows = [[*map(str, transfer)] for transfer in zip(*columns, strict=True)]
+    return Sheet(_PLAIN_HEADER, (0, 1, 2), list(range(1, len(rows) + 1)), rows)
+
+
+def _remarks_on_references(header: list[str], places: tuple[int, int, int]) -> list[str]:
+    """Only for a column that is called so. Nobody expects a statement to show a column of row numbers."""
+    return [
+        f"Bulks store no references, so no statement or search has the column {quote_cell(title.strip())}."
+        for place, title in enumerate(header)
+        if place not in places and "ref" in title.lower() and further_columns.is_reference(title)
+    ]
+
+
+def as_csv(sheet: Sheet, statuses: list[str], indexes: Iterable[int]) -> str:
+    own_title, other_title = marks.OWN_TITLES
+    is_taken = own_title in map(normalise, sheet.header)
+    rows = [[*sheet.rows[index], statuses[index]] for index in indexes]
+    make_numbers_readable(rows, sheet.places)
+    header = [*sheet.header, other_title if is_taken else own_title]
+    text = csv_text([header, *rows], sheet.separator, "\r\n", has_numbers_as_text=True)
+    return text if text.isascii() else f"\ufeff{text}"  # without this mark, Excel misreads UTF-8

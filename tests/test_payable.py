@@ -1,0 +1,100 @@
+"""Which rows of a table may be paid: the decision that the page, REST and ``load`` share."""
+
+import pytest
+
+from consensus.text_files.payable import Choice, decide
+from consensus.text_files.transfer_table import TableError, read
+
+
+def decision(title, cells, *where, allows_copies=False):
+    rows = "".join(f"1,2,5,{cell}\n" for cell in cells.split("|"))
+    return decide(read(f"from,to,amount,{title}\n{rows}".encode(), 100), Choice(where, allows_copies))
+
+
+@pytest.mark.parametrize(
+    ("title", "cells", "line"),
+    [
+        ("Status", "open|paid", 3),
+        ("Payment status", "PAYMENT_FAILED|new", 2),
+        ("State", "CA|Cancelled by customer", 3),
+        ("Outcome", "pending|Reverted", 3),
+        ("Status", "approved|Awaiting approval", 3),
+        ("Status", "not paid|not approved", 3),
+        ("Status", "Completed|Completed", 2),
+        ("Zustand", "offen|storniert", 3),
+        ("Stage", "pending|failed", 3),
+        ("Approved", "yes|no", 3),
+        ("Approved?", "✓||✓", 3),
+        ("is_approved", "TRUE|FALSE", 3),
+        ("Paid", "no||x", 4),
+        ("isError", "0|1", 3),
+        ("Ccy", "EUR||eur|BRL", 5),
+        ("unit", "€|$", 3),
+        ("Invoice", "R1|R2|||R1", 6),
+    ],
+)
+def test_a_doubt_names_its_column_and_line_and_each_offer_settles_it(title, cells, line):
+    question = decision(title, cells).question
+    assert question.line == line and f"column {title!r}" in question.cause
+    for offer in question.offers:
+        chosen = decision(title, cells, *offer.choice.where, allows_copies=offer.choice.allows_copies)
+        assert (chosen.question, len(chosen.rows)) == (None, offer.size)
+
+
+@pytest.mark.parametrize(
+    ("title", "cells"),
+    [
+        ("State", "NY|CA|OK|PA"),
+        ("Status", "pending|unpaid|Not paid|to be paid|not yet sent|approved|"),
+        ("status", "insufficient_funds|unknown_account|invalid|not_run|undone"),
+        ("Marital status", "single|married"),
+        ("Approved", "yes|Y|TRUE|1|2027-01-04|Ann"),
+        ("Approved", "|"),
+        ("Approved by", "Ann|"),
+        ("Paid", "no|FALSE|0|0.00|-|"),
+        ("Currency", "EUR|eur|"),
+        ("Asset", "desk|chair"),
+        ("memo", "cancelled|paid"),
+        ("memo", "committed|unknown"),
+        ("Name", "Paid|Unknown"),
+        ("Date", "2027-01-04|2027-01-04"),
+        ("Reference", "R1|R2||"),
+    ],
+)
+def test_an_ordinary_column_raises_no_question(title, cells):
+    result = decision(title, cells)
+    assert (result.question, len(result.rows)) == (None, len(cells.split("|")))
+
+
+def test_the_first_offer_keeps_every_unmarked_row():
+    cells = "new|paid||NEW|void|due"
+    first = decision("Status", cells).question.offers[0]
+    assert not first.is_risky and decision("Status", cells, *first.choice.where).rows == [0, 2, 3, 5]
+
+
+def test_an_offer_finds_the_second_of_two_columns_with_one_title():
+    cells = "new,paid|new,due"
+    first = decision("State,State", cells).question.offers[0]
+    assert decision("State,State", cells, *first.choice.where).rows == [1]
+
+
+@pytest.mark.parametrize("title", ["status", "Transfer Status", "first try"])
+def test_no_choice_pays_a_committed_row(title):
+    cells = "committed|not_run|unknown"
+    assert decision(title, cells, f"{title}=committed", f"{title}=not_run").rows == [1]
+    with pytest.raises(TableError, match="nothing is left"):
+        decision(title, cells, f"{title}=committed")
+
+
+@pytest.mark.parametrize(
+    ("where", "cause"),
+    [
+        (["Status"], "must be COLUMN=VALUE"),
+        (["Stat=new"], "no such column"),
+        (["Status=new", "Status=deu"], "no row of the file has 'deu'"),
+        (["Status=new", "Ccy=USD"], "no row has all"),
+    ],
+)
+def test_a_choice_that_is_probably_mistyped_is_refused(where, cause):
+    with pytest.raises(TableError, match=cause):
+        decision("Status,Ccy", "new,EUR|due,USD", *where)
