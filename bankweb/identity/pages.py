@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from asgiref.sync import sync_to_async
 from django import forms
@@ -20,6 +20,10 @@ from bankweb.identity.action_log import actor_of
 from bankweb.identity.passwords import TooManyAttemptsError
 from bankweb.identity.roles import RIGHTS
 from bankweb.identity.tokens import from_header
+
+NAME_TAKEN: Final = (
+    "You have a token of this name, which was shown only once. Revoke it, or choose another name."
+)
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
@@ -81,6 +85,8 @@ async def tokens(request: HttpRequest) -> HttpResponse:
         form = TokenForm(request.POST)
         if form.is_valid() and len(valid_tokens) >= personal_tokens.TOKENS_MAX:
             form.add_error(None, f"You have {len(valid_tokens)} tokens; revoke one first.")
+        if form.is_valid() and any(token.name == form.cleaned_data["name"] for token in valid_tokens):
+            form.add_error("name", NAME_TAKEN)  # as after a reload of the page that shows the new token
         if form.is_valid():
             name, days = form.cleaned_data["name"], form.cleaned_data["days"]
             new_token = await sync_to_async(personal_tokens.make)(request.user, name, days)

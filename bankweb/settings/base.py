@@ -128,6 +128,7 @@ MIDDLEWARE = [
     "bankweb.identity.gate.Gate",
     "bankweb.middleware.Csrf",
     "bankweb.middleware.Messages",
+    "bankweb.identity.repeats.Repeats",
     "django_htmx.middleware.HtmxMiddleware",
 ]
 
@@ -174,6 +175,7 @@ SESSION_COOKIE_SAMESITE = "Lax"
 CSRF_COOKIE_NAME = f"bank_csrf_{_COOKIE_SUFFIX}"
 CSRF_COOKIE_SAMESITE = "Lax"
 CSRF_COOKIE_HTTPONLY = True
+ANSWER_COOKIE_NAME = f"bank_answer_{_COOKIE_SUFFIX}"
 SESSION_COOKIE_SECURE = CSRF_COOKIE_SECURE = bool(BANK_TLS)
 CSRF_TRUSTED_ORIGINS = [
     origin.removesuffix("/") for origin in os.environ.get("PAXOS_BANK_ORIGINS", "").replace(",", " ").split()

@@ -65,7 +65,7 @@ async def test_token_stops_working_when_it_expires_or_its_user_is_deactivated(si
 
     await create_user(site, "ann", "viewer")
     browser, _ = await sign_in_with_password(site, "ann")
-    first_token, second_token = await create_token(browser), await create_token(browser)
+    first_token, second_token = await create_token(browser), await create_token(browser, name="other")
     token_key = first_token[:15]  # the database stores this prefix
     await PersonalToken.objects.filter(token_key=token_key).aupdate(expiry=timezone.now())
     assert (await site.get("/api/nodes/", token=first_token)).status == 401

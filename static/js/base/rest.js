@@ -2,9 +2,13 @@
 
 import { jsonOf } from "./json.js";
 
+export const MAY_BE_DONE = "It may have been done all the same; press again to find out.";
+
 /** On failure, throws an error with the site's message. */
 export async function fetchJson(url, options = { headers: { accept: "application/json" } }) {
-  const response = await fetch(url, options);
+  const response = await fetch(url, options).catch((error) => {
+    throw options.method === "POST" ? new Error(`The site cannot be reached. ${MAY_BE_DONE}`, { cause: error }) : error;
+  });
   const body = await jsonOf(response);
   if (!response.ok) throw new Error(body.detail ?? `the site answered ${response.status}`);
   return body;

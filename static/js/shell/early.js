@@ -18,3 +18,36 @@
     for (const button of clicked) button.click();
   }, { once: true });
 })();
+
+/*
+ * One gesture changes the bank once. The site knows a repeat only until it has answered (bankweb/identity/repeats.py),
+ * which is often between the two clicks of a double click. The second may then hit another button, or another page.
+ */
+(() => {
+  const DOUBLE_CLICK_MS = 500;
+  /** Fields that an answer may fill anew. */
+  const RENEWED = "[name=csrfmiddlewaretoken], [name=key], [data-name=Idempotency-Key]";
+  const changes = (form) => Boolean(form?.elements.csrfmiddlewaretoken);
+  const guard = (type, isRepeat) => addEventListener(type, (event) => {
+    if (!isRepeat(event)) return;
+    event.preventDefault();
+    event.stopImmediatePropagation();
+  }, true);
+  /** Buttons with `data-sends` send a form that is elsewhere. */
+  const sends = (control) => Boolean(control) && (changes(control.form) || "sends" in control.dataset);
+  guard("click", ({ detail, target }) => detail > 1 && sends(target.closest("button:not([type=button]), [data-sends]")));
+  guard("keydown", ({ repeat, key, target }) => repeat && key === "Enter" && sends(target.closest("input, button")));
+
+  // Two taps, two presses of a key, or clicks between which the pointer has slipped.
+  let last = { wish: "", at: 0 };
+  guard("submit", ({ target: form, submitter, timeStamp }) => {
+    if (!changes(form)) return false;
+    const fields = [...form.elements].filter((field) => field.matches(":is(input, select, textarea):enabled") && !field.matches(RENEWED));
+    const values = fields.map(({ name, value, checked }) => [name, value, checked]);
+    const wish = JSON.stringify([submitter?.getAttribute("formaction") ?? form.getAttribute("action"), submitter?.name, submitter?.value, values]);
+    // htmx would queue the second request, and send it after the answer.
+    if (wish === last.wish && (timeStamp - last.at < DOUBLE_CLICK_MS || form.matches(".htmx-request"))) return true;
+    last = { wish, at: timeStamp };
+    return false;
+  });
+})();

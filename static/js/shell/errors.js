@@ -3,9 +3,12 @@
  * recovers from a trouble that may have caused it. The document then gets the event "recovered".
  */
 
+import { MAY_BE_DONE } from "../base/rest.js";
 import { activeFaults, leaderOf } from "../feed/select.js";
 import { isFromUser } from "./pending.js";
 import { dropErrors, toast } from "./toasts.js";
+
+const adviceAfter = ({ detail }) => (detail.requestConfig.verb === "get" ? "Try again." : MAY_BE_DONE);
 
 /** Report the requests of htmx that fail, and drop errors at the visitor's next action. */
 export function startErrors() {
@@ -21,10 +24,15 @@ export function startErrors() {
     else if (!failedUpdate?.isConnected) failedUpdate = toast(`${cause} This page may be out of date.`, "bad");
   };
   document.addEventListener("htmx:responseError", (event) => {
-    report(event, `The site answered ${event.detail.xhr.status}.`, "Nothing was changed by this click.");
+    const { status } = event.detail.xhr;
+    report(
+      event,
+      `The site answered ${status}.`,
+      status < 500 ? "Nothing was changed by this click." : adviceAfter(event),
+    );
   });
   document.addEventListener("htmx:sendError", (event) => {
-    report(event, "The site cannot be reached.", "The bank may still be running; try again.");
+    report(event, "The site cannot be reached.", adviceAfter(event));
   });
   document.addEventListener("htmx:afterRequest", ({ detail }) => detail.successful && failedUpdate?.remove());
 }
