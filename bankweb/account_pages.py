@@ -6,6 +6,7 @@ import zlib
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from django import forms
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.utils.html import escape
@@ -13,7 +14,6 @@ from django.views.decorators.http import require_safe
 
 from bankweb.ledger import history as stored_transactions
 from bankweb.ledger.account_history import chart_of, rows_of
-from bankweb.ledger.forms import DatesForm
 from bankweb.ledger.gateway import gateway, incarnation
 from bankweb.ledger.replicas import replicas_of
 from bankweb.ledger.schemas import AccountReplicas, KeptTransaction
@@ -26,6 +26,13 @@ VERSIONS_SHOWN: Final = 50
 BULK_LINES_SHOWN: Final = 24
 MISSED_MAX: Final = 3
 """The page lists at most this many changes that a lagging replica has not applied."""
+
+
+class DatesForm(forms.Form):
+    """The period of an account's statement."""
+
+    since = forms.DateField(label="First day", required=False, widget=forms.DateInput({"type": "date"}))
+    until = forms.DateField(label="Last day", required=False, widget=forms.DateInput({"type": "date"}))
 
 
 @require_safe

@@ -18,24 +18,21 @@ from bankweb.rest.file_input import LimitedFileInput
 from consensus.protocol.types import AMOUNT_MAX
 
 
-def _new_idempotency_key() -> str:
-    return f"form-{secrets.token_urlsafe(16)}"
+def _key_field(*, required: bool) -> forms.RegexField:
+    """A hidden Idempotency-Key, so that a form that is submitted twice pays once."""
+    return forms.RegexField(
+        r"^[\x21-\x7e]{1,100}$",
+        required=required,
+        initial=lambda: f"form-{secrets.token_urlsafe(16)}",
+        widget=forms.HiddenInput,
+    )
 
 
 class TransferForm(forms.Form):
-    """A transfer between two accounts.
-
-    The hidden field ``key`` is an Idempotency-Key: a form that is submitted twice sends only one transfer.
-    Templates must therefore render the hidden fields.
-    """
-
     sender = forms.IntegerField(label="From account", min_value=1)
     receiver = forms.IntegerField(label="To account", min_value=1)
     amount = forms.IntegerField(min_value=1, max_value=AMOUNT_MAX)
-    # 1 to 200 printable ASCII characters, without spaces.
-    key = forms.RegexField(
-        r"^[\x21-\x7e]{1,200}$", required=False, initial=_new_idempotency_key, widget=forms.HiddenInput
-    )
+    key = _key_field(required=False)
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -67,12 +64,15 @@ class TransferForm(forms.Form):
         values = self.cleaned_data
         return (values["sender"], -values["amount"], values["receiver"], values["amount"])
 
+    def idempotency_keys(self) -> tuple[str, str]:
+        """The form's own, and the one for these values if others have taken that."""
+        key = self.cleaned_data["key"]
+        return key, key and "{key}:{sender}:{receiver}:{amount}".format(**self.cleaned_data)
+
 
 class BulkForm(forms.Form):
-    """A file of transfers. ``key`` is as in :class:`TransferForm`."""
-
     file = forms.FileField(widget=LimitedFileInput(attrs={"accept": ".csv,.tsv,.txt,.xlsx"}))
-    key = forms.RegexField(r"^[\x21-\x7e]{1,100}$", initial=_new_idempotency_key, widget=forms.HiddenInput)
+    key = _key_field(required=True)
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args, auto_id="bulk_%s")
@@ -110,42 +110,23 @@ class FilterForm(forms.Form):
         return values
 
 
-class DatesForm(forms.Form):
-    """The period of an account's statement."""
-
-    since = forms.DateField(label="First day", required=False, widget=forms.DateInput({"type": "date"}))
-    until = forms.DateField(label="Last day", required=False, widget=forms.DateInput({"type": "date"}))
-
-
-# --- a transfer form that was refused because the session had changed -----------------------------
-# This happens if the user has signed out, or signed in again, since the form was loaded. The form's values
-# are put into a query string, from which the transactions page fills in the form again.
-#
-# The values include the hidden idempotency key. So if an earlier submission of the same form did run, sending
-# the form again does not repeat the transfer.
-
-FIELDS = tuple(TransferForm.base_fields)
-_VALUE_LENGTH_MAX = 200
-
-
 def is_transfer(request: HttpRequest) -> bool:
-    if request.method != "POST" or request.path != reverse("transactions"):
-        return False
-    return all(request.POST.get(name) for name in ("sender", "receiver", "amount"))
+    is_posted = request.method == "POST" and request.path == reverse("transactions")
+    return is_posted and all(request.POST.get(name) for name in ("sender", "receiver", "amount"))
 
 
 def resume_url(request: HttpRequest) -> str:
+    """Where a form that was refused because its session had ended is filled in again, with its key."""
     if not is_transfer(request):
         return ""
-    values = {name: request.POST.get(name, "")[:_VALUE_LENGTH_MAX] for name in FIELDS}
-    query = urlencode({name: value for name, value in values.items() if value})
-    return f"{reverse('transactions')}?{query}"
+    values = {name: request.POST.get(name, "")[:KEY_BYTES_MAX] for name in TransferForm.base_fields}
+    return f"{reverse('transactions')}?{urlencode({name: value for name, value in values.items() if value})}"
 
 
 def form_with_values(submitted_values: QueryDict) -> TransferForm:
     """An unbound transfer form that is prefilled with the submitted values. Invalid values are left out."""
-    if not any(name in submitted_values for name in FIELDS):
+    if submitted_values.keys().isdisjoint(TransferForm.base_fields):
         return TransferForm()
-    bound_form = TransferForm({name: submitted_values[name] for name in FIELDS if name in submitted_values})
+    bound_form = TransferForm(submitted_values)
     bound_form.is_valid()
     return TransferForm(initial={name: value for name, value in bound_form.cleaned_data.items() if value})

@@ -14,6 +14,7 @@ from django.db.models import Q
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import reverse
+from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
@@ -30,16 +31,22 @@ from bankweb.observatory.live import live_feed
 from bankweb.orchestration import hosts, processes
 from bankweb.orchestration.nodes import cluster_rows
 from bankweb.rest.problems import Problem
-from bankweb.rest.snippets import post_snippets
+from bankweb.rest.retry import NO, SAME_KEY
+from bankweb.rest.snippets import payment_snippets
 from bankweb.store import StoreError, read
 from bankweb.tasks import start
-from consensus.client.results import REFUSED, UNKNOWN
+from consensus.client.results import REFUSED
 from consensus.protocol.faults import LINK_ARGUMENTS
 from consensus.trace.events import TraceError
 
 BULKS_LISTED: Final = 5
 CLIPS_LISTED: Final = 3
 UNFINISHED_LISTED: Final = 1_000
+REPEATED: Final = "You had sent this transfer already, so it was not sent again."
+UNTOLD: Final = "It has no outcome yet. If it commits, Transactions will list it."
+OPEN: Final = "This transfer may still commit. Send asks again, and does not pay it twice."
+TOO_OLD: Final = "This was sent before, and its outcome is gone. Read the statement: Send now pays anew."
+_LEVELS: Final = {"committed": messages.SUCCESS, "aborted": messages.WARNING}
 
 
 async def cluster(request: HttpRequest) -> HttpResponse:
@@ -67,14 +74,11 @@ async def cluster(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def transactions(request: HttpRequest) -> HttpResponse:
-    """``/transactions/``: the list, and the upload of files. Template ``transactions.html``.
-
-    A POST sends the transfer in the fields ``sender``, ``receiver`` and ``amount``. It then redirects, with
-    ``?tx=<id>``, to the page that the field ``next`` names: ``cluster`` or ``transactions``. A form with
-    errors is shown again with status 422. A GET with those fields fills in the stage's form.
-    """
+    """``/transactions/``: the list. The stage's form posts here, and asks here for its ``part=outcome``."""
     if request.method == "POST":
         return await _send_transfer(request)
+    if request.GET.get("part") == "outcome":
+        return _outcome_line(request, await _sent_before(request))
     if not request.GET.keys().isdisjoint(TransferForm.base_fields):
         return redirect(f"{reverse('cluster')}?{request.GET.urlencode()}")
     await processes.refresh()
@@ -112,41 +116,77 @@ async def render_transactions(
 transactions.resume_url = resume_url  # for :mod:`bankweb.identity.gate`
 
 
+@never_cache
 async def _send_transfer(request: HttpRequest) -> HttpResponse:
-    return_page = "cluster" if request.POST.get("next") == "cluster" else "transactions"
-    is_htmx = bool(request.headers.get("HX-Request"))
+    """The form keeps its key until it is answered with a final outcome. Errors have the status 422."""
     form = TransferForm(request.POST)
-    sent_transaction = refused_transaction = None
-    if form.is_valid():
-        record = Record(form.transfer(), "form", actor_of(request))
+    template = "partials/stage_transfer.html" if request.htmx else "unsent.html"
+    if not form.is_valid():
+        return render(request, template, {"form": form}, status=422)
+    try:
+        sent, is_repeated = await _pay(request, form)
+    except Problem as problem:
+        retry = problem.extra.get("retry") if problem.code == "conflict" else ""
+        if retry == NO:
+            form = TransferForm(form.cleaned_data | {"key": TransferForm()["key"].initial})
+        form.add_error(None, {SAME_KEY: OPEN, NO: TOO_OLD}.get(str(retry), problem.detail))
+        refused = await _found(request, str(problem.extra.get("id", "")))
+        context = {"form": form, "outcome": refused, "is_open": retry == SAME_KEY}
+        return render(request, template, context, status=422)
+    start(clips.keep(sent.id, live_feed().run))
+    if is_repeated:
+        messages.warning(request, REPEATED + ("" if _is_open(sent) else " Send now pays anew."), "lasting")
+    values = {name: value for name, value in form.cleaned_data.items() if name != "key" or _is_open(sent)}
+    if request.htmx:
+        context = {"form": TransferForm(initial=values), "outcome": sent, "is_open": _is_open(sent)}
+        return render(request, template, context | {"is_repeated": is_repeated})
+    messages.add_message(request, _LEVELS.get(sent.outcome, messages.ERROR), sent.text)
+    page = reverse("cluster" if request.POST.get("next") == "cluster" else "transactions")
+    return redirect(f"{page}?{urlencode({'tx': sent.id} | (values if _is_open(sent) else {}))}")
+
+
+async def _pay(request: HttpRequest, form: TransferForm) -> tuple[KeptTransaction, bool]:
+    """The transfer, and whether this form had sent it before."""
+    (key, second_key), owner = form.idempotency_keys(), keys.owner_of(request)
+    record = Record(form.transfer(), "form", actor_of(request), is_keyed=bool(key))
+    first, second = await _found(request, key), await _found(request, second_key)
+    if second is None:
         try:
-            sent_transaction = await sending.send_from_form(
-                record, form.cleaned_data["key"], keys.owner_of(request)
-            )
+            sent = await sending.send_from_form(record, key, owner)
+            return sent, first is not None and first.id == sent.id
         except Problem as problem:
-            form.add_error(None, problem.detail)
-            refused_transaction = await _refused_by_bank(problem)
-        else:
-            start(clips.keep(sent_transaction.id, live_feed().run))
-            if not is_htmx:
-                messages.add_message(request, _message_level(sent_transaction.outcome), sent_transaction.text)
-                return redirect(f"{reverse(return_page)}?{urlencode({'tx': sent_transaction.id})}")
-            # Show a new form with the same values. It has a new Idempotency-Key, so it can be sent again.
-            same_values = {name: form.cleaned_data[name] for name in ("sender", "receiver", "amount")}
-            form = TransferForm(initial=same_values)
-    template = "partials/stage_transfer.html" if is_htmx else "unsent.html"
-    context = {"form": form, "outcome": sent_transaction or refused_transaction}
-    return render(request, template, context, status=200 if sent_transaction else 422)
+            if problem.code != "key_reused":
+                raise
+    messages.warning(request, f"About your earlier transfer: {first.text if first else UNTOLD}", "lasting")
+    sent = await sending.send_from_form(record, second_key, owner)
+    return sent, second is not None and second.id == sent.id
 
 
-async def _refused_by_bank(problem: Problem) -> KeptTransaction | None:
-    with contextlib.suppress(DatabaseError):  # the form's error says the same
-        return await history.find(str(problem.extra.get("id", "")))
+async def _sent_before(request: HttpRequest) -> KeptTransaction | None:
+    """The transfer that a form with the values and the key in the query has sent. This pays nothing."""
+    form = TransferForm(request.GET)
+    for key in form.idempotency_keys() if form.is_valid() else ():
+        found = await _found(request, key)
+        if found and tuple(number for leg in found.legs for number in leg) == form.transfer():
+            return found
     return None
 
 
-def _message_level(outcome: str) -> int:
-    return {"committed": messages.SUCCESS, "aborted": messages.WARNING}.get(outcome, messages.ERROR)
+async def _found(request: HttpRequest, id_or_key: str) -> KeptTransaction | None:
+    with contextlib.suppress(DatabaseError):  # sending reports the error
+        rows = (await search.find({"q": id_or_key}, "", keys.owner_of(request))).rows if id_or_key else []
+        return next((row for row in rows if row.source == "form"), None)
+    return None
+
+
+def _is_open(transaction: KeptTransaction) -> bool:
+    return transaction.outcome == "unknown" and transaction.retry == SAME_KEY
+
+
+def _outcome_line(request: HttpRequest, transaction: KeptTransaction | None) -> HttpResponse:
+    if transaction is None or _is_open(transaction):
+        return HttpResponse(status=204)
+    return render(request, "partials/outcome.html", {"transaction": transaction})
 
 
 @require_safe
@@ -160,7 +200,7 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
     line that the stage shows of it, or 204 while its outcome is unknown.
     """
     if request.GET.get("part") == "outcome":
-        return await _outcome(request, tx_id)
+        return _outcome_line(request, await look_up(tx_id))
     await processes.refresh()
     details = await look_up(tx_id)
     if details is None:
@@ -185,16 +225,9 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
     context = {
         "transaction": details,
         "has_steps": details.is_traced and not is_unreported,
-        "snippets": snippets(request, details),
+        "snippets": payment_snippets(request, details.legs, details.reference),
     }
     return render(request, "transaction.html", context)
-
-
-async def _outcome(request: HttpRequest, tx_id: str) -> HttpResponse:
-    found = await look_up(tx_id)
-    if found is None or found.outcome == UNKNOWN:
-        return HttpResponse(status=204)
-    return render(request, "partials/outcome.html", {"transaction": found})
 
 
 async def shelf(request: HttpRequest) -> HttpResponse:
@@ -202,25 +235,6 @@ async def shelf(request: HttpRequest) -> HttpResponse:
     ids = [] if request.headers.get("HX-Request") else await asyncio.to_thread(clips.newest)
     found = await history.find_as_of_now(ids[:CLIPS_LISTED])
     return await recording_pages.recording_list(request, {"transactions": found})
-
-
-def snippets(request: HttpRequest, about: KeptTransaction) -> dict[str, str] | None:
-    """The code for curl, Python and ``bankshell``, under the keys ``curl``, ``python`` and ``shell``.
-
-    The result is None if the transaction's legs (the changes to its accounts) are not stored.
-    """
-    if not about.legs:
-        return None
-    if about.amount is None:  # not a simple transfer
-        body: dict[str, Any] = {"legs": about.legs}
-        shell_command = f"# bankshell sends two-leg transfers only; this one has {len(about.legs)} legs"
-    else:
-        body = {"sender": about.sender, "receiver": about.receiver, "amount": about.amount}
-        shell_command = f"send {about.sender} {about.receiver} {about.amount}"
-    if about.reference:
-        body["reference"] = about.reference
-    curl_and_python = post_snippets(request, "api-transactions", body)
-    return {**curl_and_python, "shell": shell_command}
 
 
 def _is_recorded(recording_id: str, tx: str) -> bool:

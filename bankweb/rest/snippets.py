@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import secrets
+from collections.abc import Sequence
 from typing import Any
 
 from django.http import HttpRequest
@@ -10,24 +12,47 @@ from django.urls import reverse
 
 
 def post_snippets(
-    request: HttpRequest, view: str, body: dict[str, Any], *view_args: object
+    request: HttpRequest, view: str, body: dict[str, Any], *view_args: object, has_key: bool = False
 ) -> dict[str, str]:
     """Two snippets that POST ``body`` to the URL named ``view``, under the keys ``curl`` and ``python``.
 
     The URL has the host of ``request``. The snippets do not contain the API token, because users paste them
-    elsewhere. They read it from an environment variable.
+    elsewhere. They read it from an environment variable. With ``has_key``, both have the same new
+    Idempotency-Key, so that they take effect once, however often they run.
     """
     url = request.build_absolute_uri(reverse(view, args=view_args))
+    headers = {"Content-Type": "application/json"}
+    if has_key:
+        headers["Idempotency-Key"] = secrets.token_hex(16)
     # Escape each single quote for the shell: close the quoted string, add an escaped quote, and reopen it.
     escaped_json = json.dumps(body).replace("'", "'\\''")
     curl_command = (
         f'curl -X POST {url} \\\n  -H "Authorization: Token $TOKEN" \\\n'
-        f"  -H 'Content-Type: application/json' \\\n  -d '{escaped_json}'"
+        + "".join(f"  -H '{name}: {value}' \\\n" for name, value in headers.items())
+        + f"  -d '{escaped_json}'"
     )
     python_code = (
         "import json, os, urllib.request\n\n"
         f'request = urllib.request.Request("{url}", json.dumps({body}).encode(), {{\n'
-        '    "Authorization": "Token " + os.environ["TOKEN"],\n    "Content-Type": "application/json",\n})\n'
-        "print(urllib.request.urlopen(request).read().decode())"
+        '    "Authorization": "Token " + os.environ["TOKEN"],\n'
+        + "".join(f'    "{name}": "{value}",\n' for name, value in headers.items())
+        + "})\nprint(urllib.request.urlopen(request).read().decode())"
     )
     return {"curl": curl_command, "python": python_code}
+
+
+def payment_snippets(
+    request: HttpRequest, legs: Sequence[Sequence[int]], reference: str | None
+) -> dict[str, str]:
+    """Snippets for a payment with these pairs of account and delta; none if they are not stored."""
+    if not legs:
+        return {}
+    body: dict[str, Any] = {"legs": legs}
+    shell = {}
+    if len(legs) == 2 and legs[0][1] < 0:
+        (sender, _), (receiver, amount) = legs
+        body = {"sender": sender, "receiver": receiver, "amount": amount}
+        shell = {"shell": f"send {sender} {receiver} {amount}"}
+    if reference:
+        body["reference"] = reference
+    return post_snippets(request, "api-transactions", body, has_key=True) | shell

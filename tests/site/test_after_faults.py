@@ -11,7 +11,7 @@ from tests.site.fakes import FakeBank, Site
 
 async def send(site: Site) -> str:
     await site.sign_in()
-    fields = {"sender": 1, "receiver": 2, "amount": 3}
+    fields = {"sender": 1, "receiver": 2, "amount": 3, "key": "form-1"}
     return (await site.form("/transactions/", headers={"hx-request": "true"}, **fields)).text
 
 

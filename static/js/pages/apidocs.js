@@ -4,6 +4,7 @@ import { attribute, find, findAll, show, text } from "../base/dom.js";
 import { parseJson } from "../base/json.js";
 
 const SHOWN_BYTES_MAX = 200_000;
+const KEY = "[data-name=Idempotency-Key]";
 const quoted = (word) => `'${String(word).replaceAll("'", "'\\''")}'`;
 
 function requestOf(form) {
@@ -66,13 +67,24 @@ function showTransfer({ body }, words, { id, clusters = [] } = {}) {
   play.href = `/transactions/${id}/`;
 }
 
+const showCurl = (form) => text(find("[data-curl] code"), curlOf(requestOf(form)));
+
 function showRequest(form) {
-  const request = requestOf(form);
-  text(find("[data-curl] code"), curlOf(request));
-  showTransfer(request, "Not sent yet. Change the body below, or send it as it is.");
+  showCurl(form);
+  showTransfer(requestOf(form), "Not sent yet. Change the body below, or send it as it is.");
 }
 
+/** Give a route that takes a key a new one, unless the visitor has typed or deleted it. */
+function renewKey(form) {
+  const field = find(KEY, form);
+  if (!field || field.value !== field.defaultValue) return;
+  field.defaultValue = crypto.getRandomValues(new Uint32Array(4)).join("-");
+  field.value = field.defaultValue;
+}
+
+/** Resolves with whether the answer is final. Otherwise the next press repeats the request under its key. */
 async function send(form) {
+  let isFinal = false;
   const [status, body, link, details, headers] = findAll("#answer :is(.tag, pre, a, details)");
   const say = (textContent, look = "") => Object.assign(status, { textContent, className: `tag ${look}` });
   const request = requestOf(form);
@@ -88,7 +100,8 @@ async function send(form) {
     link.href = URL.createObjectURL(blob);
     link.download = /filename="(.+?)"/.exec(response.headers.get("Content-Disposition"))?.[1] ?? "answer";
     const answer = fieldsOf(body.textContent);
-    const { outcome, clusters } = answer;
+    const { outcome, clusters, retry } = answer;
+    isFinal = response.status < 500 && retry !== "same_key";
     const where = clusters?.length > 1 ? `across clusters ${clusters.join(" and ")}` : `within cluster ${clusters}`;
     const hasRun = outcome === "committed" || outcome === "aborted";
     showTransfer(request, hasRun ? `${outcome} ${where}, in ${answer.latency_ms?.toFixed(1)}\u00a0ms.` : "See the answer.", hasRun ? answer : {});
@@ -100,19 +113,25 @@ async function send(form) {
   }
   show(body, true);
   status.scrollIntoView({ block: "nearest" });
+  return isFinal;
 }
 
 export function start() {
   const form = find("#request");
   if (!form) return;
+  renewKey(form);
   showRequest(form);
-  form.addEventListener("input", () => showRequest(form));
+  form.addEventListener("input", () => {
+    renewKey(form);
+    showRequest(form);
+  });
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     const button = find("button", form);
     if (button.ariaDisabled) return;
     button.ariaDisabled = "true";
-    await send(form);
+    if (await send(form)) renewKey(form);
+    showCurl(form);
     button.ariaDisabled = null;
   });
 }

@@ -5,6 +5,7 @@ import { find, text } from "../base/dom.js";
 import { holdingsOf, isRestarting, leaderOf, reachesMajority } from "../feed/select.js";
 import { closeDrawer } from "../shell/drawer.js";
 import { toast } from "../shell/toasts.js";
+import { startTransferForm } from "./transferform.js";
 
 /** @param {import("./bankstage.js").BankStage} stage */
 export function startStageActions({ store, actions, moves }, stage) {
@@ -35,7 +36,7 @@ export function startStageActions({ store, actions, moves }, stage) {
     else toast("The cluster has no leader at the moment.", "warn");
   };
 
-  keepFormTrue(store);
+  startTransferForm(store);
 
   let awaited = null;
   document.addEventListener("htmx:beforeRequest", ({ target: form }) => {
@@ -46,10 +47,10 @@ export function startStageActions({ store, actions, moves }, stage) {
     stage.expect(...expected);
     awaited = { form, pending: stage.pending };
   });
-  // A request that is refused or never sent has no events to wait for.
+  // A request that is refused, repeated or never sent has no events to wait for.
   const giveUp = (form) => form === awaited?.form && stage.pending === awaited.pending && stage.close();
   document.addEventListener("htmx:beforeOnLoad", ({ target: form, detail: { xhr } }) => {
-    if (xhr.status >= 400 || xhr.responseText.includes("toast-error")) giveUp(form);
+    if (xhr.status >= 400 || /toast-error|data-repeated/.test(xhr.responseText)) giveUp(form);
   });
   document.addEventListener("htmx:sendError", ({ target: form }) => giveUp(form));
 }
@@ -61,23 +62,6 @@ function firstWithAccounts(head) {
   const first = firstByOwners.get(head.owners) ?? Object.values(head.clusters).find((each) => holdingsOf(head, each)?.owned !== 0)?.id;
   firstByOwners.set(head.owners, first);
   return first;
-}
-
-/** The outcome beside the form is that of its last transfer, until a reset undoes it. A refusal goes with its cause. */
-function keepFormTrue(store) {
-  const dropOutcome = () => find("#outcome").replaceChildren();
-  const dropRefusal = () => find("#transfer [data-refused]")?.remove();
-  document.addEventListener("htmx:beforeRequest", ({ target }) => {
-    if (!target.matches("[data-transfer]")) return;
-    dropOutcome();
-    dropRefusal();
-  });
-  document.addEventListener("recovered", dropRefusal);
-  let incarnation = 0;
-  store.subscribe(() => {
-    if (incarnation > 0 && store.head.inc > incarnation) dropOutcome();
-    incarnation = store.head.inc || incarnation;
-  });
 }
 
 /** Whether the link form is about to cut the last link that a leader needs for its majority. */

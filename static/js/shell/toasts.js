@@ -1,4 +1,4 @@
-/** Shows toasts (short pop-up messages). Errors stay as long as errors.js says, and all others disappear after a few seconds. */
+/** Shows toasts (short pop-up messages). Errors stay as long as errors.js says, and others, unless lasting, disappear after a few seconds. */
 
 import { find, findAll, icon, make } from "../base/dom.js";
 
@@ -39,7 +39,7 @@ export function startToasts() {
     for (const element of box.children) {
       if (element.dataset.timed) continue;
       element.dataset.timed = "yes";
-      if (!isError(element)) setTimeout(() => element.remove(), VISIBLE_MS);
+      if (!isError(element) && !element.dataset.toast) setTimeout(() => element.remove(), VISIBLE_MS);
     }
   };
   new MutationObserver(prune).observe(box, { childList: true });

@@ -1,0 +1,60 @@
+/**
+ * Keeps the transfer form and the outcome beside it true. A transfer without a final answer stays in the tab's storage,
+ * so that after a reload the form still has its key, under which Send cannot pay it twice.
+ */
+
+import { find, findAll } from "../base/dom.js";
+import { withStorage } from "../base/storage.js";
+
+const STORED = "open-transfer";
+const FIELDS = ["sender", "receiver", "amount", "key"];
+
+const form = () => find("#transfer-form");
+const query = () => new URLSearchParams(FIELDS.map((name) => [name, form().elements[name].value]));
+const forget = () => withStorage("sessionStorage", (storage) => storage.removeItem(STORED));
+const dropOutcome = () => find("#outcome").replaceChildren();
+const dropRefusal = () => find("#transfer [data-refused]")?.remove();
+
+/** The line asks the site for the outcome until it has one. That pays nothing. */
+function showUnanswered(sent) {
+  const line = find("#unanswered").content.firstElementChild.cloneNode(true);
+  line.setAttribute("hx-get", `${form().action}?part=outcome&${sent}`);
+  find("#outcome").replaceChildren(line);
+  globalThis.htmx.process(line);
+}
+
+function restore() {
+  const sent = withStorage("sessionStorage", (storage) => storage.getItem(STORED));
+  if (!sent) return;
+  const isFilledByLink = new URLSearchParams(location.search).has("sender");
+  for (const [name, value] of new URLSearchParams(sent)) {
+    if (name === "key" || !isFilledByLink) form().elements[name].value = value;
+  }
+  showUnanswered(sent);
+}
+
+export function startTransferForm(store) {
+  restore();
+  let sent = "";
+  const on = (type, listener) =>
+    document.addEventListener(type, (event) => event.target === form() && listener(event.detail));
+  on("htmx:beforeRequest", () => {
+    sent = query();
+    withStorage("sessionStorage", (storage) => storage.setItem(STORED, sent));
+    dropOutcome();
+    dropRefusal();
+    for (const remark of findAll(".toast-warning[data-toast=lasting]")) remark.remove();
+  });
+  on("htmx:sendError", () => showUnanswered(sent));
+  on("htmx:responseError", ({ xhr }) => xhr.status >= 500 && showUnanswered(sent));
+  find("#transfer").addEventListener("htmx:afterSwap", () => form().matches("[data-open]") || forget());
+  find("#outcome").addEventListener("htmx:afterSwap", () => find("#outcome [data-result]:not([hx-get])") && forget());
+  document.addEventListener("recovered", dropRefusal);
+
+  // A reset undoes the last transfer.
+  let incarnation = 0;
+  store.subscribe(() => {
+    if (incarnation > 0 && store.head.inc > incarnation) dropOutcome();
+    incarnation = store.head.inc || incarnation;
+  });
+}

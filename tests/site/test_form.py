@@ -1,0 +1,104 @@
+"""The transfer form after a lost answer and with an open outcome, and the snippets that pay."""
+
+from __future__ import annotations
+
+import html
+import re
+from typing import Any
+
+import pytest
+
+from bankweb.rest.problems import Problem
+from tests.site.fakes import Answer, FakeBank, Site
+
+HTMX = {"hx-request": "true"}
+FIRST = {"sender": 1, "receiver": 2, "amount": 3, "key": "form-1"}
+OTHER = FIRST | {"receiver": 5, "amount": 1}
+
+
+@pytest.fixture(autouse=True)
+async def _signed_in(site: Site) -> None:
+    await site.sign_in()
+
+
+async def send(site: Site, fields: dict[str, Any]) -> Answer:
+    return await site.form("/transactions/", headers=HTMX, next="cluster", **fields)
+
+
+def key_in(answer: Answer) -> str:
+    return str(re.findall(r'name="key" value="([^"]+)"', answer.text)[0])
+
+
+async def test_another_transfer_after_a_lost_answer_is_paid_once_and_tells_of_the_first(
+    site: Site, bank: FakeBank
+) -> None:
+    await send(site, FIRST)
+    for _ in range(2):
+        answer = await send(site, OTHER)
+        assert answer.status == 200 and "Idempotency" not in answer.text
+        assert "transfer of 3 from 1 to 2 is committed" in answer.text
+    assert "data-repeated" in answer.text and "data-repeated" in (await send(site, FIRST)).text
+    assert (bank.balances[2], bank.balances[5]) == (13, 11)
+    assert "data-repeated" not in (await send(site, OTHER | {"key": key_in(answer)})).text
+    assert bank.balances[5] == 12
+
+
+async def test_a_refused_transfer_can_be_sent_again_or_changed(site: Site, bank: FakeBank) -> None:
+    for key, then in (("form-1", FIRST), ("form-2", OTHER)):
+        bank.verdicts = ["refused:no_majority"]
+        refusal = await send(site, FIRST | {"key": key})
+        answer = await send(site, then | {"key": key_in(refusal)})
+        assert 'data-result="committed"' in answer.text and "data-repeated" not in answer.text
+    assert (bank.balances[2], bank.balances[5]) == (13, 11)
+
+
+@pytest.mark.parametrize("has_scripts", [True, False])
+async def test_an_open_outcome_is_repeated_under_its_key(
+    site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch, has_scripts: bool
+) -> None:
+    monkeypatch.setattr("bankweb.ledger.resolver.Resolver.add", lambda *_: None)
+    bank.verdicts = ["unknown"]
+    answer = await site.form("/transactions/", headers=HTMX if has_scripts else {}, next="cluster", **FIRST)
+    if not has_scripts:
+        answer = await site.get(answer.headers["location"], token=None)
+    assert "It may still commit" in answer.text and key_in(answer) == FIRST["key"]
+    repeat = await send(site, FIRST)
+    assert 'data-result="committed"' in repeat.text and key_in(repeat) != FIRST["key"]
+    assert bank.balances[2] == 13
+
+
+@pytest.mark.parametrize(("retry", "keeps_key"), [("same_key", True), ("no", False)])
+async def test_a_conflict_of_keys_is_told_in_plain_words(
+    site: Site, monkeypatch: pytest.MonkeyPatch, retry: str, keeps_key: bool
+) -> None:
+    async def refuse(*_: object) -> None:
+        raise Problem("conflict", "about the Idempotency-Key", extra={"retry": retry})
+
+    monkeypatch.setattr("bankweb.ledger.sending.send_from_form", refuse)
+    answer = await send(site, FIRST)
+    assert answer.status == 422 and "Idempotency" not in answer.text
+    assert (key_in(answer) == FIRST["key"], "data-open" in answer.text) == (keeps_key, keeps_key)
+
+
+async def test_asking_for_an_outcome_pays_nothing_and_tells_only_of_that_transfer(
+    site: Site, bank: FakeBank
+) -> None:
+    async def ask(fields: dict[str, Any]) -> int:
+        query = "&".join(f"{name}={value}" for name, value in fields.items())
+        return int((await site.get(f"/transactions/?part=outcome&{query}", token=None)).status)
+
+    assert await ask(FIRST) == 204 and not bank.submitted
+    await send(site, FIRST)
+    assert [await ask(FIRST), await ask(OTHER)] == [200, 204]
+    await send(site, OTHER)
+    assert await ask(OTHER) == 200
+
+
+async def test_the_snippets_of_a_payment_share_a_key(site: Site, bank: FakeBank) -> None:
+    order = {"sender": 1, "receiver": 2, "amount": 1}
+    paid = (await site.post("/api/transactions/", order)).json
+    page = html.unescape((await site.get(f"/transactions/{paid['id']}/")).text)
+    in_curl, in_python = re.findall(r"Idempotency-Key\W+(\w+)", page)
+    for key in (in_curl, in_python):
+        await site.post("/api/transactions/", order, headers={"Idempotency-Key": key})
+    assert bank.balances[2] == 12
