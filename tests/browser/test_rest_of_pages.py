@@ -49,6 +49,7 @@ def test_links_on_the_help_page_work(visit: Visit) -> None:
 
 
 def send(page, status: str) -> str:
+    page.wait_for_timeout(500)  # or it would be the second half of a double click
     page.get_by_role("button", name="Send it").click()
     expect(page.locator("#answer [role=status]")).to_contain_text(status)
     return page.locator("#answer > pre").inner_text()
