@@ -20,6 +20,11 @@ urlpatterns = [
         "transactions/bulk/<slug:bulk_id>/", open_to_viewers(bulk_views.BulkDetail.as_view()), name="api-bulk"
     ),
     path(
+        "transactions/loaded/<slug:digest>/",
+        open_to_viewers(bulk_views.LoadedFile.as_view()),
+        name="api-loaded",
+    ),
+    path(
         "transactions/<str:tx_id>/",
         open_to_viewers(transactions.TransactionDetail.as_view()),
         name="api-transaction",

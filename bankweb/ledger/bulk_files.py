@@ -2,30 +2,17 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 import msgspec
 
 from bankweb.ledger import schemas
 from bankweb.ledger.bulks import Transfers
 from bankweb.rest.problems import Problem
-from consensus.client.arguments import check_columns
-from consensus.protocol.types import TransferError
+from consensus.client.loaded_files import checked_rows
 from consensus.text_files import paid_sheet, payable, transfer_table
-from consensus.text_files.paid_sheet import Sheet
-from consensus.text_files.transfer_table import TableError, TransferTable
+from consensus.text_files.transfer_table import TableError
 
 
-class _Remarks(msgspec.Struct):
-    remarks: list[str] = []
-
-
-class Upload(NamedTuple):
-    transfers: Transfers
-    sheet: bytes
-
-
-def read(data: bytes, choice: payable.Choice, *, has_preview: bool) -> Upload:
+def read(data: bytes, choice: payable.Choice, *, has_preview: bool) -> tuple[Transfers, bytes]:
     """Raises Problem (400) if the file is refused. Without a preview, a question refuses it too."""
     try:
         table = transfer_table.read(data, schemas.BULK_MAX)
@@ -38,28 +25,9 @@ def read(data: bytes, choice: payable.Choice, *, has_preview: bool) -> Upload:
         if not has_preview and decision.question:
             raise decision.question.refusal("the parameter `where` set to {}", "`allow_copies=true`")
         sheet = msgspec.msgpack.encode(paid_sheet.of_table(table, decision, data))
-        return Upload(_transfers_of(table, decision.rows), sheet)
+        columns = checked_rows((table.senders, table.receivers, table.amounts), decision.rows, table.lines)
+        return Transfers(*columns), sheet
     except TableError as error:
         if error.line is None:
             raise Problem("invalid", f"file: {error}", "file") from error
         raise Problem("invalid", str(error), "file", extra={"line": error.line}) from error
-
-
-def _transfers_of(table: TransferTable, indexes: list[int]) -> Transfers:
-    columns = (
-        [column[index] for index in indexes] for column in (table.senders, table.receivers, table.amounts)
-    )
-    try:
-        return Transfers(*check_columns(*columns))
-    except TransferError as error:
-        name, _, index = error.field.removesuffix("]").partition("s[")
-        raise TableError(f"{name}: {error.detail}", table.lines[indexes[int(index)]]) from error
-
-
-def sheet_of(stored: bytes | None, transfers: Transfers) -> Sheet:
-    """The stored sheet. Transfers that came as JSON get one with three columns."""
-    return paid_sheet.of_columns(transfers) if stored is None else msgspec.msgpack.decode(stored, type=Sheet)
-
-
-def remarks_of(stored: bytes | None) -> list[str]:
-    return [] if stored is None else msgspec.msgpack.decode(stored, type=_Remarks).remarks

@@ -28,7 +28,7 @@ from bankweb.rest.problems import Problem
 from bankweb.rest.views import attachment
 from consensus.client.results import COMMITTED, UNKNOWN
 from consensus.text_files.marks import MAY_BE_PAID
-from consensus.text_files.paid_sheet import Sheet, as_csv
+from consensus.text_files.paid_sheet import Sheet, as_csv, decode
 from consensus.text_files.payable import Choice
 
 FORM_WAIT_S: Final = 0.5
@@ -115,6 +115,9 @@ async def _act(request: HttpRequest, row: Bulk) -> Bulk:
             raise Problem("conflict", OUTDATED)
         await _confirm(row, actor_of(request), set(request.POST.getlist("seen")), shown_in)
     elif bulks.is_unfinished(row):  # any other may expire now, and its key would then pay all of it again
+        if later := await bulk_previews.payer_of_rest(row):
+            name = later.name or "a REST request"
+            raise Problem("conflict", f"Nothing was sent: {name} has sent some of the rest. Drop it here.")
         await bulks.send_rest(row, actor_of(request), FORM_WAIT_S)
     return row
 
@@ -135,7 +138,7 @@ async def _confirm(row: Bulk, actor: str, seen: set[str], shown_in: int) -> None
 
 
 async def _sheet_of(row: Bulk, transfers: bulks.Transfers) -> Sheet:
-    return await asyncio.to_thread(bulk_files.sheet_of, await bulks.file_of(row), transfers)
+    return await asyncio.to_thread(decode, await bulks.file_of(row), transfers)
 
 
 async def _preview(row: Bulk) -> dict[str, Any]:
@@ -160,7 +163,7 @@ async def _preview(row: Bulk) -> dict[str, Any]:
         "failing": [(why, sheet.lines[index], more) for why, index, more in failing],
         "repeats": repeats,
         "is_repeat": any(each.paid or each.waiting for each in repeats),
-        "columns": _columns(sheet),
+        "columns": sheet.shown_columns(),
         "rows": rows,
     }
 
@@ -185,7 +188,7 @@ async def _result(row: Bulk, result: BulkResult) -> dict[str, Any]:
         rows = _table_rows(sheet, transfers, others[:ROWS_SHOWN])
         for shown, index in zip(rows, others, strict=False):
             shown |= {"status": _label(statuses[index]), "kind": _kind_of(statuses[index], False)}
-        context |= {"columns": _columns(sheet), "rows": rows}
+        context |= {"columns": sheet.shown_columns(), "rows": rows}
     return context
 
 
@@ -203,24 +206,13 @@ async def _download(row: Bulk, statuses: list[str], *, is_unpaid_only: bool) -> 
     return attachment(text, "text/csv", f"{name}-{'unpaid' if is_unpaid_only else 'statuses'}.csv")
 
 
-def _shown_places(sheet: Sheet) -> list[int]:
-    """The columns that are paid come first, so that no others push them out of sight."""
-    return sorted(range(len(sheet.header)), key=lambda place: place not in sheet.places)
-
-
-def _columns(sheet: Sheet) -> list[tuple[str, str]]:
-    """Each column's title, and what it was read as, if at all."""
-    roles = dict(zip(sheet.places, ("from", "to", "amount"), strict=True))
-    return [(sheet.header[place], roles.get(place, "")) for place in _shown_places(sheet)]
-
-
 def _table_rows(sheet: Sheet, transfers: bulks.Transfers, indexes: list[int]) -> list[dict[str, Any]]:
     """A cell is its text, whether it was read, and the account that it names, if the bank has that."""
     rows = []
     for index in indexes:
         pair = (transfers.senders[index], transfers.receivers[index])
         accounts = {p: a for p, a in zip(sheet.places, pair, strict=False) if 1 <= a <= topology().accounts}
-        cells = [(sheet.rows[index][p], p in sheet.places, accounts.get(p)) for p in _shown_places(sheet)]
+        cells = [(sheet.rows[index][p], p in sheet.places, accounts.get(p)) for p in sheet.shown_places()]
         rows.append({"line": sheet.lines[index], "cells": cells})
     return rows
 

@@ -26,6 +26,8 @@ COMPLETE: Final = "complete"
 INCOMPLETE: Final = "incomplete"
 NOT_RUN: Final = "not_run"
 DROPPED: Final = "dropped"
+LOADS: Final = "\nloads"
+"""Owns the parts of loaded files. They count as dropped from the start, so that nobody continues one."""
 OUTLIVED: Final = "the bank was reset or restored after this request began, so the rest of it is not sent"
 REPLACED: Final = "this request began in another bank, so the rest of it is not sent"
 INTERRUPTED: Final = "the site stopped while it sent the transfers"
@@ -53,7 +55,7 @@ def summary(row: Bulk, *, is_running: bool, is_complete: bool = False) -> schema
     reason, detail = (row.reason, row.detail) if row.ended else ("interrupted", INTERRUPTED)
     if is_outlived(row):
         reason, detail = undone.RESTORED, REPLACED if undone.is_other_bank(row.bank) else OUTLIVED
-    elif row.is_dropped:
+    elif row.is_dropped and row.owner != LOADS:
         reason, detail = DROPPED, "the rest of this request was dropped"
     is_incomplete = not is_running and not is_complete
     has_work_left = is_incomplete and not row.is_dropped and not may_rest_have_run(row)

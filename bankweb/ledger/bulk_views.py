@@ -12,7 +12,7 @@ from drf_spectacular.utils import OpenApiParameter
 from msgspec.structs import replace
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import bulk_files, bulk_statuses, bulks, keys, requests, schemas
+from bankweb.ledger import bulk_files, bulk_loads, bulk_statuses, bulks, keys, requests, schemas
 from bankweb.ledger.bulk_statuses import COMPLETE, DROPPED
 from bankweb.ledger.bulks import Transfers
 from bankweb.ledger.models import UNFINISHED, Bulk
@@ -27,6 +27,7 @@ from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
 from consensus.client.arguments import check_columns
 from consensus.protocol.types import TransferError
+from consensus.text_files.paid_sheet import remarks_of
 from consensus.text_files.payable import Choice
 from consensus.text_files.transfer_table import MEDIA_TYPES, WORKBOOK_TYPE
 
@@ -53,12 +54,15 @@ WHERE: Final = Param(
     default=(),
 )
 ALLOW_COPIES: Final = Param("allow_copies", "bool", "Pay exact copies of a row with a reference.", False)
+SIZE: Final = Param("size", "int", "Its number of rows.", least=1, most=schemas.BULK_MAX, is_required=True)
 
 
-def from_json(data: bytes) -> Transfers:
+def from_json(data: bytes) -> tuple[Transfers, schemas.FilePart | None]:
     body = checked(decode(data), schemas.Bulk)
+    if body.part and len(body.part.rows) != len(body.senders):
+        raise invalid("part.rows", "must have an index for each transfer")
     try:
-        return Transfers(*check_columns(body.senders, body.receivers, body.amounts))
+        return Transfers(*check_columns(body.senders, body.receivers, body.amounts)), body.part or None
     except TransferError as error:
         raise invalid(error.field, error.detail) from error
     except ValueError as error:
@@ -94,11 +98,11 @@ class BulkTransfers(BankView):
         key = await requests.key_of(request, is_bulk=True)
         if not key:
             raise invalid("Idempotency-Key", "is missing; only with it can an interrupted request continue")
-        choice = Choice(*read_query(request, WHERE, ALLOW_COPIES).values())
+        choice, sheet, part = Choice(*read_query(request, WHERE, ALLOW_COPIES).values()), None, None
         if request.content_type == MEDIA_TYPE:
             if choice.where:
                 raise invalid("where", "chooses rows of a table, not of JSON")
-            transfers, sheet = await asyncio.to_thread(from_json, read_bytes(request)), None
+            transfers, part = await asyncio.to_thread(from_json, read_bytes(request))
         elif request.content_type in MEDIA_TYPES:
             transfers, sheet = await asyncio.to_thread(
                 bulk_files.read, read_bytes(request), choice, has_preview=False
@@ -106,14 +110,16 @@ class BulkTransfers(BankView):
         else:
             detail = f"send the body as {MEDIA_TYPE}, {' or '.join(MEDIA_TYPES)}"
             raise Problem("unsupported_media_type", detail, "Content-Type")
-        row = await bulks.send(
-            actor_of(request), keys.owner_of(request), key, transfers, "", REST_WAIT_S, sheet
-        )
+        actor, owner = actor_of(request), keys.owner_of(request)
+        if part:
+            row = await bulk_loads.send(actor, key, transfers, part, REST_WAIT_S)
+        else:
+            row = await bulks.send(actor, owner, key, transfers, "", REST_WAIT_S, sheet)
         body = await _with_remarks(row, sheet)
         if body.state == COMPLETE:
             return Answer(body)
         location = f"/api/transactions/bulk/{row.id}/"
-        if body.reason in (RESTORED, DROPPED):
+        if body.reason in (RESTORED, DROPPED) and not part:
             detail = f"{body.detail}; {location} has its statuses"
             raise Problem("conflict", detail, "Idempotency-Key", {"Location": location}, {"id": row.id})
         return Answer(body, 202, {"Location": location, "Retry-After": "1"})
@@ -146,6 +152,13 @@ class BulkDetail(BankView):
         return await _with_remarks(row, await bulks.file_of(row))
 
 
+class LoadedFile(BankView):
+    @documented("What the bank has paid of a file", params=(SIZE,), errors=(409, 503))
+    async def get(self, request: HttpRequest, digest: str) -> schemas.LoadedFile:
+        """The shell's `load` asks this before it pays. It counts the requests of all users."""
+        return await bulk_loads.record_of(digest, read_query(request, SIZE)["size"])
+
+
 async def look_up(bulk_id: str) -> schemas.BulkResult:
     row = await _find_sent(bulk_id)
     # A running request is described from memory, so that it can be polled while the database is away.
@@ -153,7 +166,7 @@ async def look_up(bulk_id: str) -> schemas.BulkResult:
 
 
 async def _with_remarks(row: Bulk, sheet: bytes | None) -> schemas.BulkResult:
-    return replace(await bulks.describe(row), remarks=bulk_files.remarks_of(sheet))
+    return replace(await bulks.describe(row), remarks=remarks_of(sheet))
 
 
 async def _find_sent(bulk_id: str) -> Bulk:

@@ -93,7 +93,7 @@ def _request_of(
     columns = msgspec.msgpack.encode(transfers)
     row = Bulk(
         id=secrets.token_hex(8), owner=owner, key=key, body_hash=keys.digest("bulk", columns), actor=actor,
-        name=name, size=len(transfers.senders), created=now(),
+        name=name, size=len(transfers.senders), created=now(), is_dropped=owner == bulk_statuses.LOADS,
     )  # fmt: skip
     return _Request(row, columns, file)
 

@@ -90,12 +90,35 @@ BULK_MAX: Final = 100_000
 _COLUMN: Final = Meta(min_length=1, max_length=BULK_MAX)
 
 
+_Rows = Annotated[list[Annotated[int, Meta(ge=0, lt=BULK_MAX)]], Meta(max_length=BULK_MAX)]
+
+
+class FilePart(RequestBody):
+    """With this, the shell's `load` records rows of a file. Such a request is never continued."""
+
+    file: Annotated[str, Meta(pattern=r"^[0-9a-f]{64}$"), about("The digest of the file's transfers.")]
+    name: Annotated[str, Meta(min_length=1, max_length=100, pattern=r"^[^\x00]*$")]
+    number: Annotated[int, Meta(ge=0, lt=2**31), about("Each can be used once, by any user.")]
+    incarnation: Annotated[int, Meta(ge=0, le=INT_MAX), about("It pays only in this one; 0 means in any.")]
+    rows: Annotated[_Rows, about("The index in the file of each transfer.")]
+    renews: Annotated[_Rows, about("Rows whose earlier payments no longer count.")]
+    is_again: bool
+
+
+class LoadedFile(Body):
+    statuses: Annotated[list[str], about("For each row: `committed`, `unknown`, or `not_run` if unpaid.")]
+    next_number: int
+    incarnation: int
+    is_running: bool
+
+
 class Bulk(RequestBody):
     """Transfers as three columns of equal length. An account that does not exist aborts its transfer."""
 
     senders: Annotated[list[_AnyAccount], _COLUMN, example([1, 3])]
     receivers: Annotated[list[_AnyAccount], _COLUMN, example([2, 4])]
     amounts: Annotated[list[Annotated[int, Meta(ge=1, le=AMOUNT_MAX)]], _COLUMN, example([5, 1])]
+    part: FilePart | UnsetType = UNSET
 
 
 class BulkSummary(Body):

@@ -37,5 +37,8 @@ async def _main(options: dict[str, Any], history_path: Path | None) -> int:
             raise UsageError(str(error)) from error
         return await run_shell(Shell(site, console), console, site.title, history_path)
     topology = topology_of(options["clusters"], options["nodes"], options["accounts"], options["balance"])
-    async with private_bank(topology) as bank, local_backend(topology, bank.secret) as backend:
+    async with (
+        private_bank(topology) as bank,
+        local_backend(topology, bank.secret, folder=bank.data_dir) as backend,
+    ):
         return await run_shell(Shell(backend, console), console, backend.title, history_path)

@@ -32,6 +32,28 @@ class Sheet(msgspec.Struct):
     question: Question | None = None
     source: bytes = b""
 
+    def shown_places(self) -> list[int]:
+        """The columns that are paid come first, so that no others push them out of sight."""
+        return sorted(range(len(self.header)), key=lambda place: place not in self.places)
+
+    def shown_columns(self) -> list[tuple[str, str]]:
+        """Each column's title, and what it was read as, if at all."""
+        roles = dict(zip(self.places, ("from", "to", "amount"), strict=True))
+        return [(self.header[place], roles.get(place, "")) for place in self.shown_places()]
+
+
+class _Remarks(msgspec.Struct):
+    remarks: list[str] = []
+
+
+def decode(stored: bytes | None, columns: Iterable[Sequence[int]]) -> Sheet:
+    """Transfers that came without a file get a sheet with three columns."""
+    return of_columns(columns) if stored is None else msgspec.msgpack.decode(stored, type=Sheet)
+
+
+def remarks_of(stored: bytes | None) -> list[str]:
+    return [] if stored is None else msgspec.msgpack.decode(stored, type=_Remarks).remarks
+
 
 def of_table(table: TransferTable, decision: Decision, source: bytes) -> Sheet:
     """A column of earlier statuses is left out, since the result has the new ones."""

@@ -4,6 +4,24 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+PAYERS_SHOWN: Final = 5
+
+
+class Payer(NamedTuple):
+    account: int
+    amount: int
+    balance: int | None
+
+    @property
+    def is_short(self) -> bool:
+        return self.balance is not None and self.amount > self.balance
+
+    @property
+    def covered(self) -> int:
+        """The part of the amount that it has."""
+        return min(self.amount, self.balance or 0)
 
 
 class Totals:
@@ -22,10 +40,30 @@ class Totals:
             else:
                 self.strays.append(index)
 
-    def uncovered(self, balances: Mapping[int, int]) -> dict[int, int]:
-        """By index, the amounts that exceed their payer's balance and all that the list pays to it."""
-        return {
+    def figures(self, balances: Mapping[int, int | None]) -> dict[str, Any]:
+        """For a preview, from the balances of the largest payers. Those that lack the money come first."""
+        payers = [Payer(account, self.owed[account], balance) for account, balance in balances.items()]
+        shown = sorted(payers, key=lambda payer: not payer.is_short)[:PAYERS_SHOWN]
+        uncovered = {
             index: amount
             for index, (sender, _, amount) in self._rows.items()
-            if sender in balances and amount > balances[sender] + self.due[sender]
+            if (balance := balances.get(sender)) is not None and amount > balance + self.due[sender]
         }
+        return {
+            "sum": self.owed.total() - sum(uncovered.values()),
+            "payer_count": len(self.owed),
+            "receiver_count": len(self.due),
+            "failing": {"no such account": self.strays, "its payer lacks the amount": [*uncovered]},
+            "payers": shown,
+            "largest_amount": max((payer.amount for payer in shown), default=1),
+            "checked_count": len(payers),
+            "short_count": sum(payer.is_short for payer in payers),
+        }
+
+
+def count_shared(
+    wanted: Counter[Any], earlier: Iterable[Sequence[int]], statuses: list[str], counted: tuple[str, ...]
+) -> int:
+    """How many of the ``wanted`` transfers an earlier request has with one of the ``counted`` statuses."""
+    rows = zip(zip(*earlier, strict=True), statuses, strict=True)
+    return (wanted & Counter(transfer for transfer, status in rows if status in counted)).total()

@@ -5,6 +5,7 @@ import random
 import subprocess
 import sys
 from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -12,9 +13,8 @@ from hypothesis import strategies as st
 
 from consensus.cli.shell import payments
 from consensus.cli.shell.backend import BackendError, Balance
-from consensus.cli.shell.rest import SiteBackend, to_csv
+from consensus.cli.shell.rest import to_csv
 from consensus.client.results import STATUS_NAMES, BulkResult
-from consensus.client.site_client import SiteClient
 from consensus.course.testset.parser import parse
 from tests.client.test_shell import PROJECT, Session
 
@@ -27,6 +27,22 @@ def result_of(*statuses, **fields):
 
 async def no_money(account):
     return Balance(account, 0, 0, 0, 0.0)
+
+
+def record_with(transfer_many):
+    """A record that knows no file."""
+
+    async def look_up(file, size):
+        return ["not_run"] * size
+
+    record = SimpleNamespace(open=look_up, look_up=look_up, pay=lambda columns, *_: transfer_many(*columns))
+    return lambda name: nullcontext(record)
+
+
+async def pay(rows, transfer_many, statuses, read_balance):
+    indexes = list(range(len(rows)))
+    listed = payments.Payments(*map(list, zip(*rows, strict=True)), indexes, indexes, [], "", len(rows))
+    await payments.pay(listed, lambda part: transfer_many(*part[:3]), statuses, read_balance)
 
 
 def session_with(*answers):
@@ -43,7 +59,7 @@ def session_with(*answers):
             raise answer
         return answer
 
-    session.backend.bulks = lambda: nullcontext(transfer_many)
+    session.backend.file_record = record_with(transfer_many)
     session.backend.balance = no_money
     return session
 
@@ -151,10 +167,10 @@ async def test_rows_wait_only_for_rows_that_share_an_account(tmp_path):
     assert calls == [[(61, 31, 10), (7, 8, 1), (7, 8, 2)], [(31, 1, 20)], [(1, 2, 30)]]
 
 
-@pytest.mark.parametrize(("count", "bulks"), [(10_000, 2), (10_001, 1)])
-async def test_a_longer_list_is_one_bulk_and_the_shell_says_so(tmp_path, count, bulks):
+@pytest.mark.parametrize(("count", "bulks"), [(10_000, 2), (10_001, 1), (50_001, 3)])
+async def test_a_longer_list_loses_its_order_and_the_shell_says_so(tmp_path, count, bulks):
     output, calls = await load(tmp_path, "3,1,1\n" + "1,2,1\n" * (count - 1))
-    assert len(calls) == bulks and ("order is not kept" in output) == (bulks == 1)
+    assert len(calls) == bulks and ("order is not kept" in output) == (count > 10_000)
 
 
 class PaperBank:
@@ -188,8 +204,7 @@ class PaperBank:
 
     async def pay(self, rows):
         statuses = ["not_run"] * len(rows)
-        listed = payments.Payments(*map(list, zip(*rows, strict=True)), [], [])
-        await payments.pay(listed, self.transfer_many, statuses, self.balance)
+        await pay(rows, self.transfer_many, statuses, self.balance)
         return statuses
 
 
@@ -205,7 +220,7 @@ async def test_joined_rounds_end_as_if_the_rows_were_paid_one_by_one():
 @pytest.mark.parametrize(("money", "bulks"), [(150, 1), (140, 11)])
 async def test_a_payroll_is_one_bulk_as_far_as_the_balance_covers_it(tmp_path, money, bulks):
     bank, session = PaperBank(dict.fromkeys(range(2, 152), 0) | {1: money}), Session()
-    session.backend.bulks, session.backend.balance = lambda: nullcontext(bank.transfer_many), bank.balance
+    session.backend.file_record, session.backend.balance = record_with(bank.transfer_many), bank.balance
     (tmp_path / "pay.csv").write_text("".join(f"1,{receiver},1\n" for receiver in range(2, 152)))
     assert f"{money} of 150 committed" in await session.type(f"load {tmp_path}/pay.csv")
     assert (bank.bulks, bank.reads) == (bulks, 1)
@@ -236,9 +251,8 @@ async def test_ctrl_c_leaves_true_statuses_of_joined_rows(stopped_in, rest):
         return await getattr(bank, stopped_in)(*arguments)
 
     calls[stopped_in] = until_first_bulk_is_paid
-    listed = payments.Payments([1, 2, 2], [2, 3, 4], [2, 1, 1], [], [])
     with pytest.raises(asyncio.CancelledError):
-        await payments.pay(listed, calls["transfer_many"], statuses, calls["balance"])
+        await pay([(1, 2, 2), (2, 3, 1), (2, 4, 1)], calls["transfer_many"], statuses, calls["balance"])
     assert statuses == ["committed", rest, rest]
 
 
@@ -277,35 +291,7 @@ CHAIN = "(1,2,5)\n(2,3,4)\n(3,4,3)\n(4,5,2)\n"
 async def test_nothing_is_sent_after_a_row_without_an_outcome(tmp_path, answer, told):
     output, calls = await load(tmp_path, CHAIN, result_of("committed"), answer, fails=True)
     assert len(calls) == 2 and output.splitlines()[1:-1] == ["1 of 4 committed", *told]
-    assert "no leader" in output and "pay twice" in output
-
-
-@pytest.mark.parametrize(
-    ("second", "told"),
-    [
-        ({"incarnation": 2}, "1 of 4 committed\n1 unknown: line 1\n2 not_run: lines 3–4"),
-        ({"counts": {"undone": 1}, "statuses": ["undone"]}, "1 unknown: line 1\n3 not_run: lines 2–4"),
-    ],
-)
-async def test_a_reset_of_a_site_ends_the_list(tmp_path, site, monkeypatch, second, told):
-    cluster = {"id": 1, "nodes": [{"id": 1, "host": "a", "port": 1}], "first_account": 1, "last_account": 9}
-    site.answers["/api/clusters/"] = (200, {"results": [cluster]})
-    first = {"state": "done", "reason": None, "detail": "", "counts": {}, "statuses": ["committed"]}
-    bodies, send = (
-        iter([first | {"incarnation": 1}, first | {"incarnation": 1} | second]),
-        SiteClient.transfer_many,
-    )
-
-    async def transfer_many(*arguments):
-        site.answers["/api/transactions/bulk/"] = (200, next(bodies))
-        return await send(*arguments)
-
-    monkeypatch.setattr(SiteClient, "transfer_many", transfer_many)
-    session = session_with()
-    session.backend.bulks = SiteBackend(site.url, "").bulks
-    (tmp_path / "test.csv").write_text(CHAIN)
-    output = await session.type(f"load {tmp_path}/test.csv", fails=True)
-    assert told in output and "reset or restored" in output
+    assert "no leader" in output and "load the same file again" in output
 
 
 async def test_an_abort_does_not_stop_the_rows_below(tmp_path):
@@ -332,7 +318,7 @@ def test_a_real_bank_pays_two_lists_and_runs_a_third_as_a_set(tmp_path):
     files = {"a.csv": "from,to,amount\n1,2,5\n1,2,50\n", "b.txt": "(1,7,1)\n", "c.txt": "(1,7,2)\n(7)\n"}
     for name, text in files.items():
         (tmp_path / name).write_text(text)
-    lines = "send 1 3 1\nload a.csv\nload b.txt\nbalance 1 ryw\nload c.txt\nnext\nbalance 7\n"
+    lines = "send 1 3 1\nload a.csv\nload b.txt\nload a.csv\nbalance 1 ryw\nload c.txt\nnext\nbalance 7\n"
     command = [
         sys.executable,
         PROJECT / "manage.py",

@@ -510,6 +510,14 @@ async def test_a_preview_pays_nothing_until_each_question_has_had_its_click(cler
     assert [bank.balances[account] for account in (2, 3, 4)] == [12, 10, 10]
 
 
+async def test_send_the_rest_does_not_pay_what_a_later_request_has_paid(clerk: Clerk, bank: FakeBank):
+    bank.verdicts = ["commit", "refused:no_majority"]
+    url = await clerk.confirm(await clerk.preview("1,2,1\n1,3,1\n"))
+    await send(clerk.site, b"1,3,1\n")
+    await clerk.confirm(url)
+    assert bank.balances[3] == 11
+
+
 async def test_an_incomplete_upload_gives_its_reason_as_a_past_one(clerk: Clerk, bank: FakeBank):
     bank.verdicts = ["refused:no_majority"]
     page = await clerk.read(await clerk.confirm(await clerk.preview("1,2,1\n")))

@@ -122,6 +122,7 @@ async def test_every_reading_route_answers_as_declared(site, document, checked, 
         "audit/?totals=1",
         "nodes/1/db/?limit=1",
         "transactions/by-key/?kind=bulk&key=populated",
+        f"transactions/loaded/{'0' * 64}/?size=2",
     ):
         assert (await site.get(f"/api/{url}")).status == 200
     record = await site.post("/api/benchmarks/", {"replay": TRACE, "epochs": 2, "dry_run": True})

@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
+from consensus.client.loaded_files import Columns, Part
 from consensus.client.results import BulkResult
 from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement import Statement
@@ -20,8 +21,10 @@ from consensus.redistribution.reshard import Reshard
 PROGRESS_EVERY_S: Final = 2.0
 RESTORED: Final = "restored"
 """The reason in a bulk's result if a reset or a restore may have undone the bulks before it."""
-TransferMany = Callable[[list[AccountId], list[AccountId], list[int]], Awaitable[BulkResult]]
-"""Takes senders, receivers and amounts."""
+OVERTAKEN: Final = "overtaken"
+"""The reason in a bulk's result if another load of the same file has got ahead."""
+Request = Callable[[str, str], Awaitable[dict[str, Any]]]
+"""Takes a method, and a path of the REST API."""
 
 
 class BackendError(Exception):
@@ -90,6 +93,19 @@ class LogEntry(msgspec.Struct, frozen=True):
     summary: str
 
 
+class FileRecord(Protocol):
+    """A bank's record of the files that it has paid (:mod:`consensus.client.loaded_files`)."""
+
+    async def look_up(self, file: str, size: int) -> list[str]:
+        """The status of each row of the file with this digest."""
+
+    async def open(self, file: str, size: int) -> list[str]:
+        """Like :meth:`look_up`, for the file that :meth:`pay` continues."""
+
+    async def pay(self, columns: Columns, part: Part) -> BulkResult:
+        """Record the next part, and pay it as a bulk."""
+
+
 class Backend(Protocol):
     """Access to a bank. Every method may raise :class:`BackendError`."""
 
@@ -97,8 +113,8 @@ class Backend(Protocol):
 
     async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer: ...
 
-    def bulks(self) -> AbstractAsyncContextManager[TransferMany]:
-        """Gives a function that pays a bulk. Its result says if some did not run, or have no outcome."""
+    def file_record(self, name: str) -> AbstractAsyncContextManager[FileRecord]:
+        """For one ``load`` of the file called ``name``."""
 
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0

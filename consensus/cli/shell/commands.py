@@ -6,6 +6,7 @@ import re
 import shlex
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -13,11 +14,10 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Column, Table
 
-from consensus.cli.shell import payments, steering
+from consensus.cli.shell import loading, payments, steering
 from consensus.cli.shell.backend import Backend, BackendError, Transfer
 from consensus.cli.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.client.reads import BOUND_MS_DEFAULT
-from consensus.client.results import COMMITTED, UNKNOWN
 from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement_words import describe_gap, remarks
 from consensus.course.testset.parser import LEVELS, TestSet
@@ -68,7 +68,7 @@ COMMANDS: Final[dict[str, Command]] = {
     ),
     "load": Command(
         "FILE [OPTION…]",
-        "pay a list of transfers in its order (--where COLUMN=VALUE, --allow-copies), or read test sets",
+        "pay a list of transfers once (--where COLUMN=VALUE, --allow-copies, --again), or read test sets",
     ),
     "next": Command("", "reset the bank and run the next set of the file"),
     "skip": Command("", "leave the next set out"),
@@ -347,7 +347,9 @@ class Shell:
         except ValueError as error:  # the file is malformed
             raise ShellError(f"{path}: {error}") from error
         if isinstance(content, payments.Payments):
-            await self._pay(content)
+            self._print_notes(content.remarks)
+            tell = partial(self._console.print, markup=False)
+            await loading.load(self._backend, content, path.name, tell, is_again=options.again)
         else:
             self._print_notes(remark for test_set in content for remark in test_set.remarks)
             self.load_sets(content)
@@ -355,20 +357,6 @@ class Shell:
     def _print_notes(self, notes: Iterable[str]) -> None:
         for note in notes:
             self._console.print(f"[yellow]note:[/yellow] {escape(note)}")
-
-    async def _pay(self, listed: payments.Payments) -> None:
-        self._print_notes(listed.remarks)
-        statuses = [payments.NOT_RUN] * len(listed.lines)
-        self._console.print(f"paying {len(statuses):,} transfer{'s' * (len(statuses) != 1)} …")
-        try:
-            async with self._backend.bulks() as transfer_many:
-                await payments.pay(listed, transfer_many, statuses, self._backend.balance)
-        except BackendError as error:
-            may_have_paid = COMMITTED in statuses or UNKNOWN in statuses
-            warning = "; loading the whole file again could pay twice" if may_have_paid else ""
-            raise ShellError(f"{error}{warning}") from error
-        finally:
-            self._console.print("\n".join(payments.outcomes(listed, statuses)))
 
     async def _next(self, arguments: list[str]) -> None:
         test_set = self._upcoming_set()

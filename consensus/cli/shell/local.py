@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
+from pathlib import Path
 from typing import Any, Final
 
 from consensus.cli.shell.backend import (
@@ -16,12 +17,12 @@ from consensus.cli.shell.backend import (
     Replica,
     Summary,
     Transfer,
-    TransferMany,
 )
+from consensus.cli.shell.folder_record import FolderRecord, locked
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, OperatorError
-from consensus.client.results import VERSION_UNKNOWN, BulkResult
+from consensus.client.results import VERSION_UNKNOWN
 from consensus.client.seen_versions import SeenVersions
 from consensus.client.site_clusters import ClusterState, Progress, Redistribution
 from consensus.client.statement import Statement
@@ -44,8 +45,15 @@ NEEDS_SITE: Final = "this needs the site of a running bank; start the shell with
 
 class LocalBackend:
     def __init__(
-        self, topology: Topology, client: BankClient, fleet: AdminClient, secret: str, deadline_s: float
+        self,
+        topology: Topology,
+        client: BankClient,
+        fleet: AdminClient,
+        secret: str,
+        deadline_s: float,
+        folder: Path | None = None,
     ) -> None:
+        self._folder = folder
         self._deadline_s = deadline_s
         self._seen_versions = SeenVersions()
         self._topology = topology
@@ -72,16 +80,16 @@ class LocalBackend:
         )
 
     @asynccontextmanager
-    async def bulks(self) -> AsyncIterator[TransferMany]:
-        yield self._transfer_many
-
-    async def _transfer_many(
-        self, senders: list[AccountId], receivers: list[AccountId], amounts: list[int]
-    ) -> BulkResult:
-        with _backend_errors():
-            result = await self._client.transfer_many(senders, receivers, amounts)
-        self._seen_versions.note_versions(result.versions.items())
-        return result
+    async def file_record(self, name: str) -> AsyncIterator[FolderRecord]:
+        if self._folder is None:
+            raise BackendError("this shell has no data folder in which to record what it pays")
+        with _backend_errors(), locked(self._folder) as database:
+            # A client that has not heard of a reset yet would count what that has undone.
+            statuses = await self._admin.statuses()
+            newest = max((status["incarnation"] for status in statuses.values()), default=0)
+            if not newest or not await self._client.wait_for_incarnation(newest):
+                raise BackendError("the bank does not answer; nothing was paid")
+            yield FolderRecord(database, self._client, self._seen_versions)
 
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0
@@ -272,13 +280,13 @@ def _backend_errors() -> Iterator[None]:
 
 @asynccontextmanager
 async def local_backend(
-    topology: Topology, secret: str, deadline_s: float = DEADLINE_S
+    topology: Topology, secret: str, deadline_s: float = DEADLINE_S, folder: Path | None = None
 ) -> AsyncIterator[LocalBackend]:
     async with (
         AdminClient(topology, secret) as admin,
         BankClient(topology, secret, name="bankshell") as client,
     ):
-        yield LocalBackend(topology, client, admin, secret, deadline_s)
+        yield LocalBackend(topology, client, admin, secret, deadline_s, folder)
 
 
 def log_entry(entry: dict[str, Any]) -> LogEntry:

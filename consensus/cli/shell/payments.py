@@ -11,20 +11,21 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final, NamedTuple, NoReturn
 
-from consensus.cli.shell.backend import PROGRESS_EVERY_S, RESTORED, BackendError, Balance, TransferMany
-from consensus.client.arguments import check_columns
-from consensus.client.results import COMMITTED, UNKNOWN
+from consensus.cli.shell.backend import OVERTAKEN, PROGRESS_EVERY_S, RESTORED, BackendError, Balance
+from consensus.client.loaded_files import NOT_RUN, checked_rows, digest
+from consensus.client.results import COMMITTED, UNKNOWN, BulkResult
 from consensus.course.testset import plain_list
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import COMMANDS_MAX, Command, TestSet, has_sets, parse, read_data
-from consensus.protocol.types import AccountId, TransferError
+from consensus.protocol.types import AccountId
 from consensus.supervisor.temporary_bank import to_stderr
 from consensus.text_files.payable import Choice, decide
 from consensus.text_files.transfer_table import TableError
 
-NOT_RUN: Final = "not_run"
 ORDERED_ROWS_MAX: Final = 10_000
 """Each row may have to wait for the one above, so a longer list could take very long."""
+PART_ROWS_MAX: Final = 25_000
+"""So many fit into a request to a site, whatever their numbers."""
 READS_MAX: Final = 100
 """If more balances would have to be read to join a round to those before it, a bulk of its own is faster."""
 RANGES_MAX: Final = 20
@@ -35,13 +36,25 @@ ReadBalance = Callable[[AccountId], Awaitable[Balance]]
 
 
 class Payments(NamedTuple):
-    """Transfers to pay, the line of each in its file, and what the reader should know of that file."""
+    """Transfers to pay, the line of each in its file, and what the reader should know of that file.
+
+    ``rows`` are their indexes among the file's ``file_size`` transfers, of which ``file`` is the digest.
+    """
 
     senders: list[AccountId]
     receivers: list[AccountId]
     amounts: list[int]
     lines: list[int]
+    rows: list[int]
     remarks: list[str]
+    file: str
+    file_size: int
+
+    def only(self, indexes: Sequence[int]) -> Payments:
+        senders, receivers, amounts, lines, rows = (
+            [column[index] for index in indexes] for column in self[:5]
+        )
+        return self._replace(senders=senders, receivers=receivers, amounts=amounts, lines=lines, rows=rows)
 
 
 class _Parser(argparse.ArgumentParser):
@@ -54,6 +67,7 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("file", metavar="FILE")
     parser.add_argument("--where", action="append", default=[], metavar="COLUMN=VALUE")
     parser.add_argument("--allow-copies", action="store_true")
+    parser.add_argument("--again", action="store_true")
     return parser.parse_args(arguments)
 
 
@@ -83,18 +97,14 @@ def read(path: Path, choice: Choice = ALL_ROWS) -> Payments | list[TestSet]:
 
 
 def _checked(whole: list[Command], rows: list[int], remarks: list[str]) -> Payments:
-    transfers = [whole[row] for row in rows]
-    if len(transfers) > ORDERED_ROWS_MAX:
+    if len(rows) > ORDERED_ROWS_MAX:
         remarks.append(
-            f"More than {ORDERED_ROWS_MAX:,} transfers are paid as one bulk: their order is not kept."
+            f"More than {ORDERED_ROWS_MAX:,} transfers are paid in bulks: their order is not kept."
         )
-    lines = [transfer.line for transfer in transfers]
-    columns = zip(*((*transfer.accounts, transfer.amount) for transfer in transfers), strict=True)
-    try:
-        return Payments(*check_columns(*columns), lines, remarks)
-    except TransferError as error:
-        name, _, index = error.field.removesuffix("]").partition("s[")
-        raise ValueError(f"line {lines[int(index)]}: {name}: {error.detail}") from error
+    lines = [transfer.line for transfer in whole]
+    columns = list(zip(*((*transfer.accounts, transfer.amount) for transfer in whole), strict=True))
+    checked = checked_rows(columns, rows, lines)
+    return Payments(*checked, [lines[row] for row in rows], rows, remarks, digest(columns), len(whole))
 
 
 def rounds(senders: Sequence[AccountId], receivers: Sequence[AccountId]) -> list[list[int]]:
@@ -104,7 +114,8 @@ def rounds(senders: Sequence[AccountId], receivers: Sequence[AccountId]) -> list
     round than any other above it with which it shares an account.
     """
     if len(senders) > ORDERED_ROWS_MAX:
-        return [list(range(len(senders)))]
+        rows = range(len(senders))
+        return [list(rows[start : start + PART_ROWS_MAX]) for start in rows[::PART_ROWS_MAX]]
     result: list[list[int]] = []
     latest: dict[AccountId, tuple[int, tuple[AccountId, AccountId]]] = {}  # its round, and its pair there
     for index, pair in enumerate(zip(senders, receivers, strict=True)):
@@ -135,7 +146,7 @@ class _Rounds:
         pairs: defaultdict[AccountId, set[tuple[AccountId, AccountId]]] = defaultdict(set)
         read_now: set[AccountId] = set()
         indexes: list[int] = []
-        while self.waiting:
+        while self.waiting and len(indexes) + len(self.waiting[0]) <= PART_ROWS_MAX:
             accounts: set[AccountId] = set()
             for sender, receiver, amount in map(self._transfer, self.waiting[0]):
                 owed[sender] += amount
@@ -175,7 +186,7 @@ class _Rounds:
 
 async def pay(
     payments: Payments,
-    transfer_many: TransferMany,
+    pay_part: Callable[[Payments], Awaitable[BulkResult]],
     statuses: list[str],
     read_balance: ReadBalance | None = None,
 ) -> None:
@@ -193,16 +204,17 @@ async def pay(
     unpaid = _Rounds(payments, read_balance)
     while unpaid.waiting:
         indexes = await unpaid.next_bulk()
-        columns = (payments.senders, payments.receivers, payments.amounts)
         note(indexes, [UNKNOWN] * len(indexes))
         try:
-            result = await transfer_many(*([column[index] for index in indexes] for column in columns))
+            result = await pay_part(payments.only(indexes))
         except asyncio.CancelledError as interruption:
             if so_far := getattr(interruption, "result", None):
                 note(indexes, so_far.statuses)
             raise
         if result.reason == RESTORED:
             statuses[:] = [UNKNOWN if status == COMMITTED else status for status in statuses]
+        if result.reason == OVERTAKEN:
+            statuses[:] = [UNKNOWN if status == NOT_RUN else status for status in statuses]
         note(indexes, result.statuses)
         if result.reason == RESTORED or not result.complete:
             raise BackendError(result.detail or result.reason)
@@ -222,10 +234,14 @@ def outcomes(payments: Payments, statuses: list[str]) -> Iterator[str]:
         lines_by_status[status].append(line)
     yield f"{len(lines_by_status.pop(COMMITTED, ())):,} of {len(statuses):,} committed"
     for status, lines in lines_by_status.items():
-        ranges = list(_ranges(lines))
-        if len(ranges) > RANGES_MAX and status not in (UNKNOWN, NOT_RUN):
-            ranges[RANGES_MAX:] = ["…"]
-        yield f"{len(lines):,} {status}: line{'s' * (lines[0] != lines[-1])} {', '.join(ranges)}"
+        yield f"{len(lines):,} {status}: {lines_text(lines, is_whole=status in (UNKNOWN, NOT_RUN))}"
+
+
+def lines_text(lines: Sequence[int], *, is_whole: bool = False) -> str:
+    ranges = list(_ranges(lines))
+    if len(ranges) > RANGES_MAX and not is_whole:
+        ranges[RANGES_MAX:] = ["…"]
+    return f"line{'s' * (len(set(lines)) > 1)} {', '.join(ranges)}"
 
 
 def _ranges(lines: Sequence[int]) -> Iterator[str]:

@@ -12,7 +12,6 @@ import secrets
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
-from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, TypeVar
 from urllib.parse import urlencode
@@ -22,7 +21,6 @@ import msgspec
 from consensus.cli.command import HISTORY_ENDS
 from consensus.cli.shell.backend import (
     PROGRESS_EVERY_S,
-    RESTORED,
     BackendError,
     Balance,
     ClusterViews,
@@ -31,14 +29,14 @@ from consensus.cli.shell.backend import (
     Replica,
     Summary,
     Transfer,
-    TransferMany,
 )
 from consensus.cli.shell.local import LOG_ENTRIES_MAX, log_entry
-from consensus.client.errors import ClientError, IncompleteError, UnreachableError
+from consensus.cli.shell.site_record import SiteRecord
+from consensus.client.errors import ClientError, UnreachableError
 from consensus.client.rest import NoResponseError, RestApi
-from consensus.client.results import VERSION_UNKNOWN, BulkResult
+from consensus.client.results import VERSION_UNKNOWN
 from consensus.client.seen_versions import SeenVersions
-from consensus.client.site_client import SiteClient, open_site
+from consensus.client.site_client import open_site
 from consensus.client.site_clusters import Clusters, ClusterState, Redistribution
 from consensus.client.statement import Statement
 from consensus.course.testset.parser import TestSet
@@ -100,26 +98,8 @@ class SiteBackend:
         )
 
     @asynccontextmanager
-    async def bulks(self) -> AsyncIterator[TransferMany]:
-        try:
-            async with await open_site(self._url, self._token, "bankshell", TIMEOUT_S) as client:
-                yield partial(self._transfer_many, client)
-        except ClientError as error:
-            raise BackendError(str(error)) from error
-
-    async def _transfer_many(
-        self, client: SiteClient, senders: list[AccountId], receivers: list[AccountId], amounts: list[int]
-    ) -> BulkResult:
-        self._paid_in_bulks.update(senders, receivers)
-        incarnation = client.bulk_incarnation
-        try:
-            result = await client.transfer_many(senders, receivers, amounts)
-        except IncompleteError as error:
-            result = error.result
-        if result.reason == "undone" or 0 < incarnation != client.bulk_incarnation:
-            detail = "the bank was reset or restored meanwhile"
-            return msgspec.structs.replace(result, reason=RESTORED, detail=detail)
-        return result
+    async def file_record(self, name: str) -> AsyncIterator[SiteRecord]:
+        yield SiteRecord(self._api, self._request, name, self._paid_in_bulks)
 
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0

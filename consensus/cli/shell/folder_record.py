@@ -1,0 +1,101 @@
+"""The record of loaded files that a bank without a site keeps in its data folder.
+
+A part is stored with the progress of its ``transfer_many``, which is saved before anything is sent. From
+that, the bank can tell what became of each row, also after a kill, a reset or a restore.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from consensus.cli.shell.backend import BackendError
+from consensus.client.bank import BankClient
+from consensus.client.loaded_files import Columns, Part, statuses_of
+from consensus.client.results import BulkResult
+from consensus.client.seen_versions import SeenVersions
+
+FILE_NAME: Final = "loads.sqlite3"
+FORMAT: Final = 1
+FILES_MAX: Final = 1_000
+PARTS_MAX: Final = 100_000
+"""Beyond either bound, the files that were loaded longest ago are forgotten, each as a whole."""
+
+_SCHEMA: Final = f"""
+CREATE TABLE IF NOT EXISTS part (id INTEGER PRIMARY KEY, file TEXT, rows BLOB, progress BLOB);
+CREATE INDEX IF NOT EXISTS part_by_file ON part (file);
+PRAGMA user_version = {FORMAT};
+"""
+_TRIM: Final = """
+DELETE FROM part WHERE file != ? AND file IN (
+    SELECT file FROM (
+        SELECT file, row_number() OVER newer AS files, sum(count(*)) OVER newer AS parts
+        FROM part GROUP BY file WINDOW newer AS (ORDER BY max(id) DESC)
+    ) WHERE files >= ? OR parts > ?
+)
+"""
+
+
+class FolderRecord:
+    def __init__(self, database: sqlite3.Connection, client: BankClient, seen: SeenVersions) -> None:
+        self._database, self._client, self._seen = database, client, seen
+        self._file = ""
+
+    async def open(self, file: str, size: int) -> list[str]:
+        self._file = file
+        self._database.execute(_TRIM, (file, FILES_MAX, PARTS_MAX))
+        return await self.look_up(file, size)
+
+    async def look_up(self, file: str, size: int) -> list[str]:
+        stored = self._database.execute(
+            "SELECT id, rows, progress FROM part WHERE file = ? ORDER BY id", [file]
+        )
+        parts = []
+        for part_id, encoded_rows, progress in stored.fetchall():
+            result = await self._client.resolve_many(progress)
+            if result.progress != progress:  # the bank does not keep the outcomes of a killed load for ever
+                self._save(part_id, result.progress)
+            parts.append(msgspec.msgpack.decode(encoded_rows, type=Part)._replace(statuses=result.statuses))
+        return statuses_of(size, parts)
+
+    async def pay(self, columns: Columns, part: Part) -> BulkResult:
+        part_id = None
+
+        def save(progress: bytes) -> None:
+            nonlocal part_id
+            if part_id is None:
+                values = (self._file, msgspec.msgpack.encode(part), progress)
+                part_id = self._database.execute("INSERT INTO part VALUES (NULL, ?, ?, ?)", values).lastrowid
+            else:
+                self._save(part_id, progress)
+
+        try:
+            result = await self._client.transfer_many(*columns, save=save)
+        except sqlite3.Error as error:
+            raise BackendError(f"{FILE_NAME} cannot be written: {error}") from error
+        self._seen.note_versions(result.versions.items())
+        return result
+
+    def _save(self, part_id: int, progress: bytes) -> None:
+        self._database.execute("UPDATE part SET progress = ? WHERE id = ?", (progress, part_id))
+
+
+@contextmanager
+def locked(folder: Path) -> Iterator[sqlite3.Connection]:
+    """One load at a time has the record, since a running one's progress does not tell what it will pay."""
+    path = folder / FILE_NAME
+    try:
+        with closing(sqlite3.connect(path, timeout=0, isolation_level=None)) as database:
+            database.executescript("PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE; COMMIT;")
+            if (found := database.execute("PRAGMA user_version").fetchone()[0]) > FORMAT:
+                raise BackendError(f"{path} has format {found}, which is newer than this release")
+            database.executescript(f"PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; {_SCHEMA}")
+            yield database
+    except sqlite3.Error as error:
+        is_locked = error.sqlite_errorcode == sqlite3.SQLITE_BUSY
+        raise BackendError("another load is paying a file" if is_locked else f"{path}: {error}") from error

@@ -1,0 +1,73 @@
+"""What a bank has paid of a file, worked out from the *parts* in which the shell's ``load`` sent it.
+
+A file is known by its transfers, so its name, its other columns and its line ends do not count. Its parts
+are numbered, and a number can be taken only once. A load reads all parts, and then takes the next numbers.
+So of two loads that have read the same, only one pays.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+
+from consensus.client.arguments import INT_MAX, check_columns
+from consensus.client.results import COMMITTED, UNKNOWN
+from consensus.protocol.types import AccountId, TransferError
+from consensus.text_files.transfer_table import TableError
+
+NOT_RUN: Final = "not_run"
+Columns = tuple[list[AccountId], list[AccountId], list[int]]
+"""Senders, receivers and amounts."""
+
+
+class Part(NamedTuple):
+    """``rows`` are indexes in the file, with their ``statuses`` as the bank holds them now.
+
+    Each part of a ``load --again`` ``is_again``. Its first ``renews`` all chosen rows, whose earlier payments
+    then no longer count.
+    """
+
+    rows: Sequence[int]
+    renews: Sequence[int] = ()
+    is_again: bool = False
+    statuses: Sequence[str] = ()
+
+
+def digest(columns: Iterable[Iterable[int]]) -> str:
+    """The hash that a site stores for a bulk request with these transfers, so it must not change."""
+    bounded = [[max(-INT_MAX, min(number, INT_MAX)) for number in column] for column in columns]
+    return hashlib.sha256(msgspec.msgpack.encode(("bulk", msgspec.msgpack.encode(bounded)))).hexdigest()
+
+
+def checked_rows(columns: Iterable[Sequence[int]], rows: Sequence[int], lines: Sequence[int]) -> Columns:
+    """Those ``rows`` of a file's columns. Raises TableError for a value that the bank does not allow."""
+    try:
+        return check_columns(*([column[row] for row in rows] for column in columns))
+    except TransferError as error:
+        name, _, index = error.field.removesuffix("]").partition("s[")
+        raise TableError(f"{name}: {error.detail}", lines[rows[int(index)]]) from error
+
+
+def statuses_of(size: int, parts: Sequence[Part], *, has_gaps: bool = False) -> list[str]:
+    """For each row: committed, unknown, or not run, which includes aborted and undone.
+
+    ``parts`` are in the order sent. With ``has_gaps``, older ones have expired. Those may have paid any row,
+    unless the bank has nothing left even of the later ones.
+    """
+    settled: dict[int, str] = {}
+    paid: dict[int, str] = {}
+    has_paid_again = False
+    for part in reversed(parts):
+        for row, status in zip(part.rows, part.statuses, strict=True):
+            if status in (COMMITTED, UNKNOWN):
+                has_paid_again |= part.is_again
+                if paid.get(row) != COMMITTED:
+                    paid[row] = status
+        if part.renews and has_paid_again:  # one that has failed, or was undone, renews nothing
+            settled = {row: paid.get(row, NOT_RUN) for row in part.renews} | settled
+            has_paid_again = False
+    others = UNKNOWN if has_gaps and (paid or settled or not parts) else NOT_RUN
+    return [settled.get(row) or paid.get(row, others) for row in range(size)]

@@ -1,0 +1,85 @@
+"""The shell's ``load`` without a site, which keeps its record in the bank's data folder."""
+
+import asyncio
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from consensus.cli.shell import folder_record
+from consensus.cli.shell.commands import Shell
+from consensus.cli.shell.local import local_backend
+from consensus.client.loaded_files import Part, statuses_of
+from tests.client.test_shell import Session
+from tests.virtual.bank import SECRET, Setup, on_virtual_bank
+
+SMALL = Setup(accounts=60, balance=10)
+CHAIN = "1,31,10\n31,2,20\n2,32,30\n"
+"""Each row needs the money of the one above, so each is a part of its own."""
+
+
+async def type_in_new_shell(bank, folder, *lines, fails=False):
+    session = Session()
+    async with local_backend(bank.topology, SECRET, folder=folder) as backend:
+        session.shell = Shell(backend, session.shell._console)
+        return [await session.type(line, fails=fails) for line in lines][-1]
+
+
+def load_of(folder, text=CHAIN):
+    (folder / "pay.csv").write_text(text)
+    return f"load {folder}/pay.csv"
+
+
+@on_virtual_bank(SMALL)
+async def test_a_paid_file_is_refused_until_again_or_a_reset(bank, tmp_path):
+    load = load_of(tmp_path, "1,31,4\n")
+    await type_in_new_shell(bank, tmp_path, load)
+    assert "--again" in await type_in_new_shell(bank, tmp_path, load, fails=True)
+    assert "1: 2 " in await type_in_new_shell(bank, tmp_path, f"{load} --again", "balance 1")
+    assert "1: 6 " in await type_in_new_shell(bank, tmp_path, "flush", load, "balance 1")
+
+
+@pytest.mark.parametrize("saves", range(1, 6))
+@on_virtual_bank(SMALL)
+async def test_a_load_that_ends_at_any_save_is_completed_by_the_next(bank, tmp_path, monkeypatch, saves):
+    load, client_class = load_of(tmp_path), folder_record.BankClient
+    transfer_many, left = client_class.transfer_many, [saves]
+
+    async def until_killed(client, *columns, save):
+        def counted(progress):
+            if left[0] > 0:
+                save(progress)
+            left[0] -= 1
+            if left[0] < 0:  # what the last progress names has been sent by now
+                raise asyncio.CancelledError
+
+        return await transfer_many(client, *columns, save=counted)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(client_class, "transfer_many", until_killed)
+        with pytest.raises(asyncio.CancelledError):
+            await type_in_new_shell(bank, tmp_path, load)
+    output = await type_in_new_shell(bank, tmp_path, load, fails=saves == 5)
+    assert "insufficient_funds" not in output
+    assert "32: 40 " in await type_in_new_shell(bank, tmp_path, "balance 32")
+
+
+@on_virtual_bank(SMALL)
+async def test_the_record_has_a_bound_a_format_and_one_user(bank, tmp_path, monkeypatch):
+    monkeypatch.setattr(folder_record, "FILES_MAX", 2)
+    for receiver in (2, 3, 4):
+        await type_in_new_shell(bank, tmp_path, load := load_of(tmp_path, f"1,{receiver},1\n"))
+    with folder_record.locked(tmp_path) as database:
+        assert database.execute("SELECT count(DISTINCT file) FROM part").fetchone() == (2,)
+        assert "another load" in await type_in_new_shell(bank, tmp_path, load, fails=True)
+    with closing(sqlite3.connect(tmp_path / folder_record.FILE_NAME)) as database:
+        database.execute("PRAGMA user_version = 2")
+    assert "newer" in " ".join((await type_in_new_shell(bank, tmp_path, load, fails=True)).split())
+
+
+@pytest.mark.parametrize(("again", "first_row"), [("undone", "committed"), ("committed", "not_run")])
+def test_earlier_payments_count_unless_a_load_again_has_paid(again, first_row):
+    first = Part([0, 1], statuses=["committed", "insufficient_funds"])
+    renewal = Part([2], [0, 1, 2], True, [again])
+    rest = Part([1], statuses=["committed"])
+    assert statuses_of(3, [first, renewal, rest])[:2] == [first_row, "committed"]
