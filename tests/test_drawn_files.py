@@ -65,7 +65,7 @@ def rows_of(rng, transfers, columns, separator, form="{}"):
             "time": 1_000 + number,
             "number": number,
             "memo": f'"{memo}"' if separator == "," else memo,
-            "status": rng.choice(["paid", "cancelled", "open"]),
+            "status": rng.choice(["unpaid", "due", "open"]),
         }
         yield form.format(separator.join(str(values[column]) for column in columns))
 

@@ -54,7 +54,9 @@ async def record_of(digest: str, size: int) -> schemas.LoadedFile:
         int(row.key.rpartition("-")[2]): row for row in await bulks.newest(parts_of(digest), PARTS_MAX)
     }
     whole = await bulks.newest(Q(body_hash=digest, size=size) & ~Q(owner=LOADS), PARTS_MAX)
-    rows = [*heapq.merge(whole[::-1], map(numbered.get, sorted(numbered)), key=attrgetter("created"))]
+    rows = [
+        *heapq.merge(whole[::-1], [numbered[each] for each in sorted(numbered)], key=attrgetter("created"))
+    ]
     next_number = max(numbered, default=-1) + 1
     parts = [await _part_of(await bulks.find(row.id)) for row in rows]
     statuses = statuses_of(size, parts, has_gaps=len(numbered) < next_number)

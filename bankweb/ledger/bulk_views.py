@@ -95,10 +95,10 @@ class BulkTransfers(BankView):
           names it.
         * 503: repeat the request with its key.
         """
+        choice, sheet, part = Choice(*read_query(request, WHERE, ALLOW_COPIES).values()), None, None
         key = await requests.key_of(request, is_bulk=True)
         if not key:
             raise invalid("Idempotency-Key", "is missing; only with it can an interrupted request continue")
-        choice, sheet, part = Choice(*read_query(request, WHERE, ALLOW_COPIES).values()), None, None
         if request.content_type == MEDIA_TYPE:
             if choice.where:
                 raise invalid("where", "chooses rows of a table, not of JSON")

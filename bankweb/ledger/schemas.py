@@ -90,7 +90,7 @@ BULK_MAX: Final = 100_000
 _COLUMN: Final = Meta(min_length=1, max_length=BULK_MAX)
 
 
-_Rows = Annotated[list[Annotated[int, Meta(ge=0, lt=BULK_MAX)]], Meta(max_length=BULK_MAX)]
+_Rows = Annotated[list[Annotated[int, Meta(ge=0, le=BULK_MAX - 1)]], Meta(max_length=BULK_MAX)]
 
 
 class FilePart(RequestBody):
@@ -98,7 +98,7 @@ class FilePart(RequestBody):
 
     file: Annotated[str, Meta(pattern=r"^[0-9a-f]{64}$"), about("The digest of the file's transfers.")]
     name: Annotated[str, Meta(min_length=1, max_length=100, pattern=r"^[^\x00]*$")]
-    number: Annotated[int, Meta(ge=0, lt=2**31), about("Each can be used once, by any user.")]
+    number: Annotated[int, Meta(ge=0, le=INT_MAX), about("Each can be used once, by any user.")]
     incarnation: Annotated[int, Meta(ge=0, le=INT_MAX), about("It pays only in this one; 0 means in any.")]
     rows: Annotated[_Rows, about("The index in the file of each transfer.")]
     renews: Annotated[_Rows, about("Rows whose earlier payments no longer count.")]

@@ -48,6 +48,7 @@ async def populate(site: Site, workers: dict[int, FakeWorker]) -> Populated:
         "node": 1,
         "cluster": 1,
         "run": run_id,
+        "digest": "0" * 64,
         "bulk_id": bulk_answer.json["id"],
         "tx_id": transfer_answer.json["id"],
         "recording": recording_answer.json["id"],

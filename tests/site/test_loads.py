@@ -45,7 +45,8 @@ class Operator(Session):
 
 
 @pytest.fixture
-def operator(site, tmp_path, monkeypatch):
+def operator(site, bank, tmp_path, monkeypatch):
+    bank.incarnation = 1
     monkeypatch.setattr("consensus.cli.shell.site_record.POLL_S", 0.01)
     return Operator(site, tmp_path)
 
@@ -139,14 +140,13 @@ async def test_of_two_loads_at_once_each_row_is_paid_by_one(operator, site, bank
 
 async def test_what_a_restore_has_undone_is_paid_again(operator, bank):
     await operator.load()
-    bank.incarnation = 2
     restore(bank, slot=1)
     assert "paid them before: line 2 paying 2 transfers" in await operator.load()
 
 
 async def test_a_restore_ends_a_load(operator, bank):
     async def restore_once():
-        operator.on_payment, bank.incarnation = None, 2
+        operator.on_payment = None
         restore(bank, slot=0)
 
     operator.on_payment = restore_once

@@ -64,7 +64,7 @@ class FolderRecord:
         return statuses_of(size, parts)
 
     async def pay(self, columns: Columns, part: Part) -> BulkResult:
-        part_id = None
+        part_id: int | None = None
 
         def save(progress: bytes) -> None:
             nonlocal part_id
