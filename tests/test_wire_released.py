@@ -42,9 +42,14 @@ def test_released_sample_keeps_its_fields_when_decoded_and_reencoded(family: str
 
 def test_every_kind_of_log_entry_that_the_first_release_lacks_has_a_gate() -> None:
     kinds = {kind.__name__ for kind in get_args(Entry)}
-    assert kinds == {*RELEASED_SAMPLES["entry"], "Bulk", "PackedBulk", "Convoy"}, (
-        "a new kind needs a feature level (ADR 83)"
-    )
+    assert kinds == {
+        *RELEASED_SAMPLES["entry"],
+        "Bulk",
+        "PackedBulk",
+        "Convoy",
+        "ZeroTransact",
+        "ZeroPrepare",
+    }, "a new kind needs a feature level (ADR 83)"
 
 
 def _begins_with(current: Any, released: Any) -> bool:

@@ -69,8 +69,8 @@ from consensus.protocol.messages.control import Place, Role, Welcome
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import (
-    AMBIENT_PREFIX,
     KEPT_PREFIX,
+    ZERO_PREFIX,
     AccountId,
     ClusterId,
     NodeId,
@@ -586,12 +586,12 @@ class BankClient:
 
         Args:
             keep: mark the id so that nodes always trace the transaction (``types.KEPT_PREFIX``).
-            ambient: mark the id as generated background traffic (``types.AMBIENT_PREFIX``).
+            ambient: an id for a zero transfer of the site's own traffic (``types.ZERO_PREFIX``).
         """
         if keep:
             prefix = KEPT_PREFIX
         else:
-            prefix = AMBIENT_PREFIX if ambient else b""
+            prefix = ZERO_PREFIX if ambient else b""
         session = self.session_for(prefix)
         return TxId(session.id, session.reserve())
 

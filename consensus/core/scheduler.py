@@ -69,7 +69,7 @@ from consensus.core.bank.twophase_state import Prepared
 from consensus.core.context import FAR_US, Context
 from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.client import Status
-from consensus.protocol.messages.entries import Batch, CrossItem, CrossPrepare, Item, PartPrepare
+from consensus.protocol.messages.entries import Batch, CrossItem, CrossPrepare, Item, PartPrepare, ZeroPrepare
 from consensus.protocol.messages.txn import PrepareRow
 from consensus.protocol.types import CONVOY_SUFFIX, AccountId, ClusterId, Slot, TxId, tx_id
 
@@ -641,7 +641,7 @@ class Scheduler:
             self.bulk_slot = 0
             self._wake(self.accounts_of_turns())
         for entry in batch.entries if self.claims or self._queues else ():
-            if isinstance(entry, CrossPrepare):
+            if isinstance(entry, CrossPrepare) and type(entry) is not ZeroPrepare:
                 for item in entry.items:
                     tx = tx_id((entry.session, item.number))
                     if tx in prepared and prepared[tx].coordinates:

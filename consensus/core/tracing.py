@@ -35,7 +35,16 @@ from consensus.protocol.messages.client import Status, reason_name
 from consensus.protocol.messages.migration import STEP_NAMES
 from consensus.protocol.messages.packed import Flat
 from consensus.protocol.messages.txn import VoteRow
-from consensus.protocol.types import KEPT_PREFIX, AccountId, Ballot, ClusterId, SessionId, Slot, TxId
+from consensus.protocol.types import (
+    KEPT_PREFIX,
+    ZERO_PREFIX,
+    AccountId,
+    Ballot,
+    ClusterId,
+    SessionId,
+    Slot,
+    TxId,
+)
 from consensus.protocol.vocabulary import ENTRIES, NO_OP
 
 SAMPLE_RUN: Final = 4
@@ -216,6 +225,8 @@ class Tracer:
         leg_pairs = list(zip(item.legs[::2], item.legs[1::2], strict=False))
         payer = next((account for account, delta in leg_pairs if delta < 0), None)
         payee = next((account for account, delta in leg_pairs if delta > 0), None)
+        if session.startswith(ZERO_PREFIX) and len(leg_pairs) > 1:
+            payer, payee = item.legs[0], item.legs[2]
         if payer is None or payee is None:
             return
         amount = -sum(delta for _, delta in leg_pairs if delta < 0)

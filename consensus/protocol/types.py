@@ -29,6 +29,8 @@ KEPT_PREFIX: Final = b"keep"
 """The session id prefix of transactions that every node traces in full, for later inspection."""
 AMBIENT_PREFIX: Final = b"ambi"
 """The session id prefix of background transfers, which the Django site sends so that a bank is not idle."""
+ZERO_PREFIX: Final = AMBIENT_PREFIX + b"zero"
+"""The prefix of a session of *zero transfers*, which take the usual rounds and touch no account."""
 CONVOY_SUFFIX: Final = b"convoy"
 """The end of the session in a convoy's id. No client has that session."""
 OPEN_NUMBERS_MAX: Final = 16_384

@@ -46,7 +46,7 @@ from consensus.protocol.messages.client import (
 )
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Cluster
-from consensus.protocol.types import AccountId, ClusterId, NodeId
+from consensus.protocol.types import ZERO_PREFIX, AccountId, ClusterId, NodeId
 from consensus.simulation.client_requests import ClientRequests, Habits
 from consensus.simulation.invariants import Checker, Violation
 from consensus.simulation.seeded_random import SeededRandom
@@ -313,6 +313,9 @@ class SimClient:
 
     def _begin_session(self) -> None:
         self.session = self._rng.raw(16)
+        self._sends_zeros = bool(self.habits.zeros) and self._rng.chance(self.habits.zeros)
+        if self._sends_zeros:
+            self.session = ZERO_PREFIX + self.session[len(ZERO_PREFIX) :]
         for place in self._routes.places.values():
             place.opened = place.is_presumed_open = False
         self._is_ending_session = False
@@ -423,7 +426,11 @@ class SimClient:
         item = self._pop_due_retry(now_us)
         if item is None:
             self._next_number += 1
-            item = self._generator.generate_transaction(self._next_number - 1, now_us)
+            generator = self._generator
+            generate = (
+                generator.generate_zero_transfer if self._sends_zeros else generator.generate_transaction
+            )
+            item = generate(self._next_number - 1, now_us)
         return Transaction(item, now_us, now_us, self._routes.place_of(payer_of(item)))
 
     def _new_bulk(self, now_us: int) -> Transaction:

@@ -58,6 +58,8 @@ class Habits(msgspec.Struct, frozen=True):
     bulks: float = 0.0
     packed: float = 0.0
     """Share of the bulks that are packed. The others are as a client of release 0.4 sends them."""
+    zeros: float = 0.0
+    """Share of the sessions that send zero transfers."""
 
 
 class ClientRequests:
@@ -83,6 +85,14 @@ class ClientRequests:
         sender, receiver = self._pick_two_accounts()
         amount = rng.between(1, 40)
         return Item(number, (sender, -amount, receiver, amount))
+
+    def generate_zero_transfer(self, number: int, now_us: int) -> Item:
+        """Some of the edge cases keep their amounts, which a session of zero transfers must not pay."""
+        item = self.generate_transaction(number, now_us)
+        if self._rng.chance(self._habits.odd / 2):
+            return item
+        legs = tuple([value for account in item.legs[::2] for value in (account, 0)])
+        return Item(number, legs, (), item.age_us)
 
     def _cross_cluster(self, number: int, now_us: int) -> Item:
         """Generate a cross-cluster transaction.

@@ -31,6 +31,8 @@ from consensus.protocol.messages.entries import (
     PartPrepare,
     Resolve,
     Transact,
+    ZeroPrepare,
+    ZeroTransact,
 )
 from consensus.protocol.messages.txn import MOVED, PrepareRow
 from consensus.protocol.types import (
@@ -120,7 +122,8 @@ class Bank(ModelState):
                 continue
             if self.is_held(TxId(entry.session, item.number)):
                 continue
-            verdict = self._execute(item, changed_accounts)
+            is_zero = isinstance(entry, ZeroTransact)
+            verdict = self._execute_zero(item) if is_zero else self._execute(item, changed_accounts)
             if verdict is not None:
                 self._record_outcome(entry.session, session, item.number, verdict)
                 if verdict.status == Status.COMMITTED:
@@ -179,6 +182,10 @@ class Bank(ModelState):
             self._apply_deltas(legs, changed_accounts)
         return Verdict(status, self.slot, self._versions_and_balances(legs))
 
+    def _execute_zero(self, item: Item) -> Verdict | None:
+        status = self._status_if_run(item, dict.fromkeys(item.legs[::2], 0), is_zero=True)
+        return None if status is None else Verdict(status, self.slot, ())
+
     def _apply_deltas(
         self, legs: dict[AccountId, int], changed_accounts: set[AccountId], even_zero: bool = False
     ) -> None:
@@ -196,7 +203,7 @@ class Bank(ModelState):
             [value for account in legs for value in (self.versions[account], self.balances[account])]
         )
 
-    def _status_if_run(self, item: Item, legs: dict[AccountId, int]) -> Status | None:
+    def _status_if_run(self, item: Item, legs: dict[AccountId, int], is_zero: bool = False) -> Status | None:
         """The status that the transaction gets if it runs now.
 
         Returns None if it cannot run, because an account is locked, migrating, or owned by another cluster.
@@ -210,6 +217,8 @@ class Bank(ModelState):
             return None
         if missing_accounts:
             return Status.UNKNOWN_ACCOUNT
+        if is_zero:
+            return Status.COMMITTED
         if self.busy(legs):
             return None
         return self._check_funds_and_conditions(legs, item.conditions)
@@ -301,7 +310,8 @@ class Bank(ModelState):
             if session is not None:
                 session.settle(entry.settled_below)
                 for item in entry.items:
-                    self._prepare_as_coordinator(TxId(entry.session, item.number), session, item)
+                    tx = TxId(entry.session, item.number)
+                    self._prepare_as_coordinator(tx, session, item, isinstance(entry, ZeroPrepare))
         elif isinstance(entry, PartPrepare):
             self._advance_finished_below(entry.coordinator, entry.finished_below)
             for row in entry.rows:
@@ -327,7 +337,9 @@ class Bank(ModelState):
             assert isinstance(entry, Audit)
             self.audit = max(self.audit, entry.number)
 
-    def _prepare_as_coordinator(self, tx: TxId, session: ModelSession, item: CrossItem) -> None:
+    def _prepare_as_coordinator(
+        self, tx: TxId, session: ModelSession, item: CrossItem, is_zero: bool
+    ) -> None:
         """Prepare a transaction, or abort it if this cluster's legs fail the checks."""
         if item.number in session.verdicts or self.is_held(tx) or not session.accepts(item.number):
             return
@@ -344,6 +356,8 @@ class Bank(ModelState):
                 return
             if missing_accounts:
                 status = Status.UNKNOWN_ACCOUNT
+            elif is_zero:
+                status, local_legs = Status.COMMITTED, {}
             elif self.busy(local_legs):
                 return
             else:
@@ -402,6 +416,10 @@ class Bank(ModelState):
             self._decide_convoy(tx, held, row, changed_accounts)
             return
         legs_by_cluster = {home: _flatten(_legs_in(held.all_legs, held.homes, home)) for home in held.homes}
+        if not held.legs:  # a zero transfer
+            legs_by_cluster = dict.fromkeys(held.homes, ())
+            if not self._may_end_zero(tx, held.all_legs[0]):
+                return
         if row.status == MOVED and not held.statuses:  # the attempt is cancelled without an outcome
             return
         parts = self.whole.decided(
@@ -418,7 +436,7 @@ class Bank(ModelState):
             if reported != expected_states:
                 raise ModelError(f"{tx} reports {row.legs}, not {expected_states}")
             self._commit(held.legs, changed_accounts, even_zero=bool(held.statuses))
-        elif not held.is_packed:
+        elif held.legs and not held.is_packed:
             local_legs = _legs_in(held.all_legs, held.homes, self.cluster_id)
             reported_states = zip(held.homes, _pairs(reported), strict=True)
             local_states = [state for home, state in reported_states if home == self.cluster_id]
@@ -430,6 +448,13 @@ class Bank(ModelState):
                 self.statuses_by_bulk[tx] = bytes(NOT_RUN if row.status else s for s in held.statuses)
                 states = () if row.status else states
             self._record_outcome(row.session, session, row.number, Verdict(row.status, self.slot, states))
+
+    def _may_end_zero(self, tx: TxId, payer: AccountId) -> bool:
+        """A zero transfer gets its outcome only where its payer is at rest, and only once."""
+        session = self.sessions.get(tx.session)
+        if session is None or tx.number in session.verdicts or not session.accepts(tx.number):
+            return False
+        return payer in self.balances and payer not in self.migrating
 
     def _commit(
         self, legs: tuple[int, ...], changed_accounts: set[AccountId], even_zero: bool = False

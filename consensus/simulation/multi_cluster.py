@@ -22,6 +22,8 @@ FIRST_BULK_SEED: Final = 32
 """From here on, two seeds in three have bulks. Stored regressions rely on the runs of the others."""
 FIRST_STORMY_SEED: Final = 1_001
 """From here on, the odd seeds have storms in place of a schedule."""
+FIRST_ZERO_SEED: Final = 1_501
+"""From here on, one seed in five has sessions of zero transfers."""
 LARGE_MOVE_ACCOUNTS: Final = 160
 """The accounts of each cluster in a run with large moves, which one in eight of those later seeds has."""
 CRASHES: Final = frozenset({"crash", "crash_leader", "crash_all"})
@@ -32,6 +34,13 @@ BATCH_BYTES_MIN: Final = 2_048
 
 def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
     """The configuration for ``seed``, with one or more clusters. ``schedule`` replaces the random faults."""
+    config, replace = _draw_paying_run(seed, schedule), msgspec.structs.replace
+    if seed < FIRST_ZERO_SEED or seed % 5 != 1:
+        return config
+    return replace(config, habits=replace(config.habits, zeros=0.5))
+
+
+def _draw_paying_run(seed: int, schedule: list[Fault] | None) -> Config:
     if seed >= FIRST_STORMY_SEED and seed % 2 and not schedule:  # a stored schedule keeps its run
         return stormy_config(seed, schedule)
     replace = msgspec.structs.replace

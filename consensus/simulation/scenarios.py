@@ -39,6 +39,7 @@ class Scenario(msgspec.Struct, frozen=True):
     drift_ppm: int = 0
     cross: float = 0.5
     restarts: float = 0.0
+    zeros: float = 0.0
     alone: bool = False
     theme: str = ""
     """If set, the run has storms of this theme, and the seed draws everything else."""
@@ -86,6 +87,14 @@ SCENARIOS: Final[dict[str, Scenario]] = {
         move_every_us=5_000,
         restarts=0.05,
     ),
+    "zero-transfers": Scenario(
+        "Zero transfers run beside payments, while accounts move, clients restart and leaders crash.",
+        ("crash_leader", "isolate_leader"),
+        gap_us=500_000,
+        move_every_us=5_000,
+        restarts=0.05,
+        zeros=0.5,
+    ),
     "five-replicas": Scenario(
         "Clusters of five, of which two may be down.", ("crash", "isolate", "fail", "pause"), nodes=5
     ),
@@ -108,8 +117,9 @@ def scenario_config(name: str, seed: int, schedule: list[Fault] | None = None) -
     if schedule is None:
         schedule = draw_for_clusters(seed, topology, scenario.kinds, scenario.gap_us, FAULTS_UNTIL_US)
     client_habits = msgspec.structs.replace(
-        base_config.habits, cross=scenario.cross, window=4, hot_accounts=12, restarts=scenario.restarts
-    )
+        base_config.habits, cross=scenario.cross, window=4, hot_accounts=12, restarts=scenario.restarts,
+        zeros=scenario.zeros,
+    )  # fmt: skip
     if scenario.alone:
         client_habits = Habits(
             window=1, tick_min_us=20, tick_max_us=200, reads=0, odd=0.3, hot_accounts=2, cross=scenario.cross,

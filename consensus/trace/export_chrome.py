@@ -218,7 +218,7 @@ class _Writer:
 
     def _on_tx_apply(self, event: TraceEvent) -> Iterator[Row]:
         lock_event = self._lock_events.pop((event["n"], event["tx"]), None)
-        if lock_event is None:
+        if lock_event is None or lock_event.get("accounts") == []:  # a zero transfer locks nothing
             return
         name = f"locks {', '.join(map(str, lock_event.get('accounts', ())))}".strip()
         args = {"tx": event["tx"], "outcome": event["outcome"]}

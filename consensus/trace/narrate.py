@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from consensus.protocol.faults import OUTAGES
+from consensus.protocol.types import ZERO_PREFIX
 from consensus.trace.events import TraceEvent
 
 LEVELS: Final = ("plain", "course", "paper")
@@ -76,6 +77,8 @@ def _template_fields(event: Mapping[str, Any]) -> dict[str, Any]:
     if event["k"] == "paxos.ballot":
         candidate = event["b"][1]  # a ballot is [round, node]
         fields["own"] = candidate == event["n"]  # whether the node reports its own ballot
+    if event["k"] in ("tx.lock", "tx.apply"):
+        fields["zero"] = event["tx"].startswith(ZERO_PREFIX.hex())
     if event["k"] == "ctl":  # a control command, such as failing a node
         args = event.get("args", {})
         fields |= {"target": args.get("node"), "scenario": args.get("scenario")}

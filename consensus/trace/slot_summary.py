@@ -98,4 +98,4 @@ def _rows(entry: entries.Entry) -> Iterator[tuple[TxId, str]]:
 def _transfer(legs: tuple[int, ...]) -> str:
     if len(legs) != 4:
         return f"{len(legs) // 2} legs"
-    return f"{legs[0]}→{legs[2]}" if legs[1] < 0 else f"{legs[2]}→{legs[0]}"
+    return f"{legs[0]}→{legs[2]}" if legs[1] <= 0 else f"{legs[2]}→{legs[0]}"

@@ -6,7 +6,9 @@ from collections import Counter
 
 import pytest
 
-from consensus.simulation.run import COMMITS, run_seed, run_seeds
+from consensus.protocol.types import ZERO_PREFIX
+from consensus.simulation.multi_cluster import FIRST_ZERO_SEED
+from consensus.simulation.run import COMMITS, config_of, play, run_seed, run_seeds
 from consensus.simulation.schedule import KINDS
 
 pytestmark = pytest.mark.long
@@ -72,3 +74,16 @@ def test_moves_do_not_overload_a_slow_cluster_for_ever() -> None:
 @pytest.mark.deep
 def test_aborts_do_not_starve_the_prepares_that_cause_them() -> None:
     assert run_seed(876_633_944, small=False).failure is None
+
+
+@pytest.mark.parametrize(
+    ("scenario", "seed"), [("zero-transfers", 1), ("zero-transfers", 2), ("", FIRST_ZERO_SEED + 5)]
+)
+def test_invariants_hold_with_zero_transfers(scenario: str, seed: int) -> None:
+    world, violation = play(config_of(seed, None, scenario), STEPS, commits=COMMITS)
+    assert violation is None, violation
+    verdicts = [each for checker in world.checkers.values() for each in checker.bank.verdict_by_tx.items()]
+    assert {tx.session.startswith(ZERO_PREFIX) for tx, verdict in verdicts if not verdict.status} == {
+        True,
+        False,
+    }

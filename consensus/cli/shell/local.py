@@ -298,7 +298,7 @@ def log_entry(entry: dict[str, Any]) -> LogEntry:
 def _command_text(command: dict[str, Any]) -> str:
     kind = command.get("kind", "?")
     session_prefix = str(command.get("session", ""))[:8]
-    if kind == "Transact":
+    if kind in ("Transact", "ZeroTransact"):
         transactions = command["items"]
         # The legs are a flat list: account, change of its balance, next account, and so on.
         first_legs = transactions[0]["legs"] if transactions and isinstance(transactions[0], dict) else []

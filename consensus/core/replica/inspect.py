@@ -356,11 +356,13 @@ def shard_map(replica: Replica, after: int, limit: int) -> dict[str, Any]:
 KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
     entries.OpenSession: ("OpenSession", ("session",)),
     entries.Transact: ("Transact", ("session", "settled_below", "items")),
+    entries.ZeroTransact: ("ZeroTransact", ("session", "settled_below", "items")),
     entries.Abort: ("Abort", ("session", "number", "reason", "payer")),
     entries.NewView: ("NewView", ("ballot", "watermark", "slots", "checkpoint")),
     entries.EvictSessions: ("EvictSessions", ("sessions",)),
     entries.Resolve: ("Resolve", ("session", "numbers", "payers")),
     entries.CrossPrepare: ("CrossPrepare", ("session", "settled_below", "items")),
+    entries.ZeroPrepare: ("ZeroPrepare", ("session", "settled_below", "items")),
     entries.Convoy: ("Convoy", ("session", "settled_below", "items", "members")),
     entries.PartPrepare: ("PartPrepare", ("coordinator", "finished_below", "rows")),
     entries.Decide: ("Decide", ("rows",)),

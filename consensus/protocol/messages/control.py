@@ -20,11 +20,11 @@ IDENTIFIED_VERSION = 3
 The protocol is the same. Releases that cannot check the identity refuse this number instead.
 """
 IDENTITY_LEVEL = 5
-FEATURE_LEVEL = 6
+FEATURE_LEVEL = 7
 """The feature set that this release supports. It matters when the nodes of a bank run different releases.
 
 Level 1 is the first release. Level 2 can also replace nodes, take backups and add clusters. Level 3
-has bulks, level 4 packed bulks, and level 5 the bank's identity.
+has bulks, level 4 packed bulks, level 5 the bank's identity, level 6 convoys, and level 7 zero transfers.
 """
 RESTORES_FROM = 10**9
 """No restore begins a lower incarnation, because every release takes the Unix time for its number."""
