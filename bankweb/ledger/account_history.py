@@ -54,7 +54,7 @@ async def rows_of(page: Statement) -> list[Row]:
     requests = {
         version: source
         for (ran_in, version), (source, _) in (await known_changes(page.account)).items()
-        if ran_in == incarnation() and source.bulk_id
+        if ran_in == incarnation()
     }
     ids = {line.id for line in page.results}
     stored: set[str] = await read(set, Kept.objects.filter(tx__in=ids).values_list("tx", flat=True))

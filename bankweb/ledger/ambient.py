@@ -1,12 +1,10 @@
 """Ambient traffic: background transfers that the site sends, so that its pages always show activity.
 
-The transfers use a few accounts near the end of each cluster's first range, and pair them by their present
-owners. The richer of two accounts pays, so no account runs empty. The transaction ids start with
-``types.AMBIENT_PREFIX``.
+They are zero transfers, which change and lock no account. They name a few accounts near the end of each
+cluster's first range, and pair them by their present owners.
 
 The traffic pauses during experiments (such as benchmarks) and while there is a lot of other traffic. It skips
-clusters that do not answer, and accounts that somebody has just used by hand. Unless somebody has asked
-for the traffic, it also pauses while nobody visits the site.
+clusters that do not answer. Unless somebody has asked for it, it also pauses while nobody visits the site.
 """
 
 from __future__ import annotations
@@ -29,7 +27,6 @@ from bankweb.identity import action_log
 from bankweb.ledger import schemas
 from bankweb.ledger.gateway import gateway
 from bankweb.ledger.models import Switch
-from bankweb.ledger.spared import spared
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.node_connections import Listener, connections
@@ -48,11 +45,10 @@ ACCOUNTS_PER_CLUSTER: Final = 20
 UNUSED_AT_END: Final = 30
 """The number of accounts at the end of a cluster's range that are never used.
 
-Users tend to try the first and the last accounts of a range, so ambient traffic stays away from both ends.
+Plans tell ambient transfers by their accounts, and users tend to try the first and the last of a range.
 """
 CROSS_SHARE: Final = 0.25
 """The fraction of transfers that cross clusters."""
-AMOUNT_MAX: Final = 3
 IN_FLIGHT_MAX: Final = 20
 BACKOFF_S: Final = 5.0
 OTHER_TRAFFIC_MAX_TPS: Final = 100.0
@@ -124,8 +120,6 @@ class Ambient(Listener):
         self.why = ""
         self.sent = self.committed = 0
         self._rng = random.Random(seed)
-        self._balances: dict[AccountId, int] = {}
-        """The last balance that the bank returned for each account."""
         self._skipped_until: dict[ClusterId, float] = {}
         self._all_traffic, self._own_traffic = Rate(), Rate()
         self._jobs = Jobs("ambient traffic")
@@ -228,9 +222,7 @@ class Ambient(Listener):
             await asyncio.sleep(next_send_at - time.monotonic())
             self._announce_mode(*self._current_mode())
             if self.mode == ON and len(self._jobs) <= IN_FLIGHT_MAX:
-                sender, receiver = self._pick_accounts()
-                if sender not in spared() and receiver not in spared():
-                    self._jobs.start(self._transfer(sender, receiver))
+                self._jobs.start(self._transfer(*self._pick_accounts()))
 
     def _current_mode(self) -> tuple[schemas.AmbientMode, str]:
         running_experiments = experiments().holders
@@ -257,23 +249,15 @@ class Ambient(Listener):
         available = [some for cluster, some in owned.items() if self._skipped_until.get(cluster, 0.0) <= now]
         return available if sum(map(len, available)) > 1 else []
 
-    def _pick_accounts(self) -> tuple[AccountId, AccountId]:
+    def _pick_accounts(self) -> list[AccountId]:
         available, rng = self._available_accounts(), self._rng
         with_partners = [accounts for accounts in available if len(accounts) > 1]
         if len(available) > 1 and (rng.random() < CROSS_SHARE or not with_partners):
-            sender, receiver = map(rng.choice, rng.sample(available, 2))
-        else:
-            sender, receiver = rng.sample(rng.choice(with_partners), 2)
-        balances = self._balances
-        if balances.get(receiver, 0) > balances.get(sender, 0):
-            sender, receiver = receiver, sender
-        return sender, receiver
+            return [rng.choice(accounts) for accounts in rng.sample(available, 2)]
+        return rng.sample(rng.choice(with_partners), 2)
 
     async def _transfer(self, sender: AccountId, receiver: AccountId) -> None:
-        balances = self._balances
-        amount = self._rng.randint(1, AMOUNT_MAX)
-        amount = max(1, min(amount, balances.get(sender, amount)))
-        legs = (sender, -amount, receiver, amount)
+        legs = (sender, 0, receiver, 0)
         self.sent += 1
         try:
             result = await gateway().submit_ambient(legs)
@@ -290,8 +274,6 @@ class Ambient(Listener):
         if result.outcome == REFUSED:
             self._back_off(result)
         self.committed += result.outcome == COMMITTED
-        for account, account_after in result.accounts.items():
-            balances[account] = account_after["balance"]
 
     def _back_off(self, result: TxResult) -> None:
         for cluster in result.clusters:

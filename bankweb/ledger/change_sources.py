@@ -1,4 +1,4 @@
-"""Who made an account's changes that have no stored transaction: a bulk request, or the site's traffic."""
+"""Which bulk request made an account's changes that have no stored transaction."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from typing import Final, NamedTuple
 from bankweb.ledger import schemas, undone
 from bankweb.ledger.account_order import Gap
 from bankweb.ledger.bulk_statuses import progress_of
-from bankweb.ledger.gateway import gateway
 from bankweb.ledger.models import Bulk, BulkChanges
 from bankweb.store import read
 from consensus.client.bulks import decode_progress
@@ -24,10 +23,8 @@ ROWS_READ_MAX: Final = 200
 
 
 class Source(NamedTuple):
-    """``bulk_id`` is empty for the site's own traffic."""
-
-    bulk_id: str = ""
-    name: str = ""
+    bulk_id: str
+    name: str
 
 
 Known = dict[tuple[int | None, int], tuple[Source, int]]
@@ -50,9 +47,6 @@ def rows_of(bulk_id: str, runs: Iterable[Run]) -> list[BulkChanges]:
 async def known_changes(account: AccountId) -> Known:
     known = await read(_changes_by_bulks, account)
     await _add_inherited(known)
-    for its_account, incarnation, version, balance in gateway().ambient_changes:
-        if its_account == account:
-            known[incarnation, version] = Source(), balance
     return known
 
 
@@ -97,9 +91,8 @@ def gap_document(gap: Gap, known: Known) -> schemas.Gap:
     sources: list[schemas.GapSource] = []
     for version in sorted((v for v in versions if gap.first_version <= v <= gap.last_version), reverse=True):
         source, balance = known[gap.incarnation, version]
-        bulk = source.bulk_id or None
-        if sources and (sources[-1].bulk, sources[-1].first_version) == (bulk, version + 1):
+        if sources and (sources[-1].bulk, sources[-1].first_version) == (source.bulk_id, version + 1):
             sources[-1].first_version = version
         else:
-            sources.append(schemas.GapSource(version, version, balance, bulk))
+            sources.append(schemas.GapSource(version, version, balance, source.bulk_id))
     return schemas.Gap(gap.incarnation, gap.first_version, gap.last_version, gap.why, sources)

@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import datetime
 import logging
-from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
 from typing import Final
@@ -49,8 +48,6 @@ transaction's deadline starts when it is sent, so a slow machine would miss the 
 sent together.
 """
 YIELD_EVERY: Final = 250
-AMBIENT_CHANGES_MAX: Final = 72_000
-"""Those of an hour."""
 OUTCOME_DELETED_REASONS: Final = ("session_expired", "session_unknown")
 _HISTORY_CODES: Final = {"busy": "overloaded", "reset": "conflict", "unbalanced": "conflict"}
 _NO_ID: Final = TxId(b"", 0)
@@ -110,8 +107,6 @@ class Gateway:
         self._client: BankClient | None = None
         self.origins: dict[ClusterId, tuple[int, str, Origin]] = {}
         """For :mod:`.undone`: each cluster's origin, after the incarnation and the bank that told it."""
-        self.ambient_changes: deque[tuple[AccountId, int, int, int]] = deque(maxlen=AMBIENT_CHANGES_MAX)
-        """For :mod:`.change_sources`: account, incarnation, version and balance."""
         self._batch_slots = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)
 
     async def client(self) -> BankClient:
@@ -173,16 +168,10 @@ class Gateway:
             return await client.submit(legs, tx_id=tx_id, keep=keep)
 
     async def submit_ambient(self, legs: Legs) -> TxResult:
-        """Run one transaction of ambient traffic, under an id that says so."""
+        """Run one zero transfer of the ambient traffic."""
         client = await self.client()
         with _client_errors_as_problems():
-            result = await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
-        if result.outcome == COMMITTED:
-            self.ambient_changes += [
-                (account, client.incarnation, after["version"], after["balance"])
-                for account, after in result.accounts.items()
-            ]
-        return result
+            return await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
 
     async def submit_all(self, batch: Sequence[Legs], tx_ids: Sequence[TxId] | None = None) -> list[TxResult]:
         """Run independent transactions and return their results in order.

@@ -444,12 +444,12 @@ class AccountRowPage(Page[AccountRow]): ...
 
 
 class GapSource(Body):
-    """Consecutive changes by one bulk request, or by the site's own traffic."""
+    """Consecutive changes by one bulk request."""
 
     first_version: int
     last_version: int
     balance: Annotated[int, about("After the last of them.")]
-    bulk: Annotated[str | None, about("The id of the bulk request; null for the site's own traffic.")]
+    bulk: Annotated[str | None, about("The id of the bulk request.")]
 
 
 class Gap(Body):

@@ -1,4 +1,4 @@
-"""The accounts that somebody has just used by hand. The site's own transfers leave them alone."""
+"""The accounts that somebody has just used by hand. A plan for trial transfers does not move them."""
 
 from __future__ import annotations
 
@@ -28,11 +28,9 @@ class Spared:
             if len(used_at) > most:
                 del used_at[next(iter(used_at))]
 
-    def __contains__(self, account: AccountId) -> bool:
-        return account in self._used_at and time.monotonic() - self._used_at[account] < SPARED_S
-
     def accounts(self) -> set[AccountId]:
-        return {account for account in self._used_at if account in self and account <= topology().accounts}
+        since, last = time.monotonic() - SPARED_S, topology().accounts
+        return {account for account, at in self._used_at.items() if at > since and account <= last}
 
 
 @cache

@@ -13,7 +13,6 @@ from bankweb.decisions import write_until_stored
 from bankweb.ledger.undone import is_past
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experiments
-from bankweb.orchestration.node_connections import IDLE_HZ
 from bankweb.redistribution import records
 from bankweb.redistribution.conditions import conditions, measured_tps
 from bankweb.redistribution.last_traffic import keeper
@@ -40,8 +39,6 @@ LEAD_IN_S: Final = 2.0
 """The own load runs this long before the first move, so that the mover knows the usual latency."""
 LOOKBACK_S: Final = 10
 """The series of measurements starts this long before the first move."""
-ROW_REACH_S: Final = 1.0 + 2 / IDLE_HZ
-"""A row covers a second. That ends at a node's last report, and may begin within an earlier one."""
 OUTLIVED: Final = "the bank was reset or restored after this redistribution began"
 TITLES: Final = {
     PLAN: "Redistribution {row.key:.8}",
@@ -234,14 +231,9 @@ class Execution:
 
 
 def recent_measurements() -> list[list[Any]]:
-    """Rows of a redistribution's ``series`` for the last seconds, with negative times.
-
-    They begin after the own load's bulks, whose throughput would dwarf all else.
-    """
+    """Rows of a redistribution's ``series`` for the last seconds, with negative times."""
     traffic = gatherer()
-    since_bulks_s = (now_ms() - loads().bulks_until_ms) / 1_000
     return [
         [-float(ago_s), traffic.cross_shard_share(1.0, ago_s)[0], 0, watch().tps(1.0, ago_s), None]
         for ago_s in range(LOOKBACK_S, 0, -1)
-        if ago_s + ROW_REACH_S < since_bulks_s
     ]

@@ -19,9 +19,9 @@ PARAMETER_RANGES = {"parts": (2, 2, K_MAX), "imbalance_pct": (3, 0, 1_000), "see
 """Default, minimum and maximum of each numeric partitioning parameter."""
 
 SOURCES: Final = {
-    "auto": ("Automatic", "Mine, or trial ones if too few. Balances may change."),
-    "recorded": ("My transfers", "Those sent so far. No balance changes."),
-    "own": ("Trial transfers", "Made up and sent now. Balances change."),
+    "auto": ("Automatic", "Mine, or trial ones if too few."),
+    "recorded": ("My transfers", "Those sent so far."),
+    "own": ("Trial transfers", "Made up and sent now."),
 }
 
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 RATE_SPAN_S: Final = 3.0
 """The transaction rate is measured over this many seconds."""
 OWN_RATE_SPAN_S: Final = 1.5
-"""The own load sends single transfers for at least this long before a plan, to measure their throughput."""
+"""The own load runs for at least this long before a plan, to measure its throughput."""
 POLL_S: Final = 0.5
 POLL_MIN_S: Final = 0.1
 """The next poll comes sooner than ``POLL_S`` if the window is about to be full, but not sooner than this."""
@@ -152,7 +152,7 @@ class Observing:
             if readiness.transactions > FEW_MAX and not loads().is_own:  # the user's traffic, however thin
                 self.readiness = readiness._replace(enough=True)
                 return False
-            start_own_load(load)
+            load.start()
             readiness = NO_TRAFFIC
         needed = max(load.transfers_needed(), 0 if readiness.enough else readiness.needed)
         missing = needed - readiness.transactions
@@ -174,11 +174,6 @@ class Observing:
 def _has_lost_patience(last_sign_ms: float) -> bool:
     """Whether ``PATIENCE_S`` have passed since both this time and the load's start."""
     return now_ms() - max(loads().flowing_ms, last_sign_ms) >= 1_000 * PATIENCE_S
-
-
-def start_own_load(load: OwnLoad) -> None:
-    """Start ``load`` to fill the window. Its bulks would falsify the figures of a user's benchmark."""
-    load.start(with_bulks=current_load() is None)
 
 
 def _readiness_for_a_good_plan(readiness: Readiness) -> Readiness:

@@ -1,17 +1,14 @@
 """The traffic that a redistribution brings if the bank has too little: transfers inside communities.
 
-The site sends them itself, so they start at once and never outlive it. They leave out the accounts
-that somebody has just used by hand. Bulks fill most of the window for a plan, which is fast. All the rest
-are single transfers, and only these count for the throughput.
+The site sends them itself, so they start at once and never outlive it. They are zero transfers, which take
+the rounds of a payment, but change and lock no account.
 """
 
 from __future__ import annotations
 
 import asyncio
-import math
 import secrets
 from collections.abc import Iterator
-from itertools import islice
 from typing import Final
 
 from bankweb.ledger import gateway
@@ -20,7 +17,8 @@ from bankweb.orchestration.bank import topology
 from bankweb.redistribution.traffic import GOOD_TRANSFERS_PER_ACCOUNT, gatherer, loads, now_ms
 from bankweb.runs.jobs import Jobs
 from consensus.client.bank import BankClient
-from consensus.client.results import COMMITTED, REFUSED, UNKNOWN
+from consensus.client.results import COMMITTED, REFUSED, UNKNOWN, TxResult
+from consensus.protocol.types import AccountId
 
 NAME: Final = "the redistribution's own transfers"
 CLIENTS: Final = 100
@@ -33,10 +31,36 @@ COMMUNITY_SEED: Final = 1
 """That of a benchmark by default, so that its preset ``communities`` has the same ones."""
 DURATION_MAX_S: Final = 600.0
 BACKOFF_S: Final = 0.2
-BULK_SHARE: Final = 0.8
-"""A plan is tried on the newest fifth of its window. Bulks would skew it, as they end cluster by cluster."""
-CALL_SIZE: Final = 4_000
-CALL_DEADLINE_S: Final = 5.0
+UNLOCK_SHARE: Final = 1 / 3
+"""A participant unlocks one round after the answer, which takes about this share of a transfer's time."""
+
+
+class ZeroSender:
+    """Lets zero transfers wait for each other as payments wait for locks, which they do not take.
+
+    Without that, a bank of ninety accounts would seem twice as fast as it is.
+    """
+
+    def __init__(self, client: BankClient) -> None:
+        self._client = client
+        self._held: dict[AccountId, asyncio.Event] = {}
+
+    async def send(self, payer: AccountId, payee: AccountId) -> TxResult:
+        client, held = self._client, self._held
+        while release := held.get(payer) or held.get(payee):
+            await release.wait()
+        is_across = client.owner_of(payer) != client.owner_of(payee)
+        if is_across:
+            held[payer], held[payee] = asyncio.Event(), asyncio.Event()
+        result = await client.submit((payer, 0, payee, 0), tx_id=client.new_tx_id(ambient=True))
+        if is_across:
+            self._release(payer)
+            delay_s = UNLOCK_SHARE * result.latency_ms / 1_000
+            asyncio.get_running_loop().call_later(delay_s, self._release, payee)
+        return result
+
+    def _release(self, account: AccountId) -> None:
+        self._held.pop(account).set()
 
 
 class OwnLoad:
@@ -53,12 +77,11 @@ class OwnLoad:
 
     @property
     def counted_s(self) -> float:
-        """The period that :attr:`tps` covers. It begins anew whenever single transfers begin to flow."""
+        """The period that :attr:`tps` covers. It begins anew whenever transfers begin to flow."""
         return 0.0 if self._counted_from_ms is None else (now_ms() - self._counted_from_ms) / 1_000
 
     @property
     def tps(self) -> float:
-        """Committed single transfers per second. The nodes' reports cannot tell them from those in bulks."""
         return round(self._committed / seconds, 1) if (seconds := self.counted_s) else 0.0
 
     def count_anew(self) -> None:
@@ -68,17 +91,17 @@ class OwnLoad:
     def transfers_needed() -> int:
         return max(TRANSFERS_MIN, round(TRANSFERS_PER_TRADER * min(topology().accounts, TRADERS_MAX)))
 
-    def start(self, *, with_bulks: bool = False) -> None:
+    def start(self) -> None:
         if not self.is_running:
             # Shells and programs do not send through the site, but the nodes know their transfers.
             spared().note((gatherer().few_transfers().accounts + 1).tolist())
             loads().begin_own()
             self._counted_from_ms = None
             self._unpaused.set()
-            self._jobs.start(self._send(with_bulks))
+            self._jobs.start(self._send())
 
     def pause(self) -> None:
-        """Send no further single transfers. Unlike :meth:`stop`, this does not end the load for others."""
+        """Send no further transfers. Unlike :meth:`stop`, this does not end the load for others."""
         self._unpaused.clear()
 
     def resume(self) -> None:
@@ -90,44 +113,27 @@ class OwnLoad:
             await self._jobs.close()
             loads().end()
 
-    async def _send(self, with_bulks: bool) -> None:
+    async def _send(self) -> None:
         client = gateway.client_factory()
-        transfers = _transfers(topology().accounts)
+        sender, transfers = ZeroSender(client), _transfers(topology().accounts)
         ends_at = asyncio.get_running_loop().time() + DURATION_MAX_S
         await client.start()
         try:
-            if with_bulks:
-                seen = (await gatherer().window()).count
-                await _send_bulks(client, transfers, round(BULK_SHARE * self.transfers_needed()) - seen)
             self.count_anew()
             async with asyncio.TaskGroup() as group:
                 for _ in range(CLIENTS):
-                    group.create_task(self._send_in_turn(client, transfers, ends_at))
+                    group.create_task(self._send_in_turn(sender, transfers, ends_at))
         finally:
             await client.close()
 
-    async def _send_in_turn(self, client: BankClient, transfers: Iterator[list[int]], ends_at: float) -> None:
+    async def _send_in_turn(self, sender: ZeroSender, transfers: Iterator[list[int]], ends_at: float) -> None:
         now = asyncio.get_running_loop().time
         while now() < ends_at:
             await self._unpaused.wait()
-            payer, payee = next(transfers)
-            result = await client.submit((payer, -1, payee, 1))
+            result = await sender.send(*next(transfers))
             self._committed += result.outcome == COMMITTED
             if result.outcome in (REFUSED, UNKNOWN):
                 await asyncio.sleep(BACKOFF_S)
-
-
-async def _send_bulks(client: BankClient, transfers: Iterator[list[int]], count: int) -> None:
-    """Gives up after a call that is not complete. Single transfers then fill the rest of the window."""
-    for sent in range(0, count, CALL_SIZE):
-        payers, payees = zip(*islice(transfers, min(CALL_SIZE, count - sent)), strict=True)
-        loads().bulks_until_ms = math.inf
-        try:
-            result = await client.transfer_many(payers, payees, [1] * len(payers), deadline_s=CALL_DEADLINE_S)
-        finally:
-            loads().bulks_until_ms = now_ms()
-        if not result.complete:
-            return
 
 
 def _transfers(accounts: int) -> Iterator[list[int]]:
@@ -139,6 +145,4 @@ def _transfers(accounts: int) -> Iterator[list[int]]:
     traffic.reseed(secrets.randbits(32))
     while True:
         pairs = traffic.transfers(1_024).accounts.reshape(-1, 2).astype("int64")
-        for payer, payee in (pairs * accounts // traders + 1).tolist():
-            if payer not in spared() and payee not in spared():
-                yield [payer, payee]
+        yield from (pairs * accounts // traders + 1).tolist()

@@ -13,7 +13,7 @@ from bankweb.redistribution import records
 from bankweb.redistribution.conditions import conditions, measured_tps, set_throughput
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.names import names
-from bankweb.redistribution.observing import Observing, current_load, start_own_load
+from bankweb.redistribution.observing import Observing, current_load
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.overfitting import fitted_to
 from bankweb.redistribution.own_load import OwnLoad
@@ -124,7 +124,7 @@ class Planning:
             return await traffic.window(seed)
         self.observing = Observing(wait_s, seed, self.load if self._traffic == AUTO else None)
         if self.row.own_traffic:
-            start_own_load(self.load)
+            self.load.start()
         try:
             sample = await self.observing.wait()
         finally:
@@ -199,7 +199,8 @@ class Planning:
 
         placement, asked = gatherer().serving(), self.row.options
         options = {name: asked[name] for name in PARTITIONER_OPTIONS if name in asked}
-        locked = self._locked | (spared().accounts() if self.row.own_traffic else set())
+        is_made_up = self.row.own_traffic or loads().is_own
+        locked = self._locked | (spared().accounts() if is_made_up else set())
         options["locked"] = sorted(account - 1 for account in locked)
         options["groups"] = (
             (await earlier_groups(self.row.incarnation, sample.vertices)).astype("<i4").tobytes()

@@ -102,10 +102,7 @@ class Figures(Body):
     throughput_tps: (
         Annotated[
             float | None,
-            about(
-                "Commits per second; null without traffic. If the site's own transfers are the load, those"
-                " of its single transfers. Predicted values assume full load."
-            ),
+            about("Commits per second; null without traffic. Predicted values assume full load."),
         ]
         | UnsetType
     ) = UNSET

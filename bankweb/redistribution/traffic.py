@@ -339,8 +339,6 @@ class Loads(Listener):
         self.flowing_ms = 0.0
         """When a load last started to send. The own load may stop and go on with the same window."""
         self.ended_ms = 0.0
-        self.bulks_until_ms = 0.0
-        """When the last bulk of the own load ended; infinite while one is in flight."""
         self.is_own = False
         """Whether the newest load is that of a redistribution."""
         self._script_ended_ms = 0.0

@@ -319,7 +319,7 @@ def test_own_transfers_come_together_by_number(visitor: Visitor) -> None:
     assert all(owners[sender - 1] == owners[receiver - 1] for sender, receiver in pairs)
 
     page.goto("/shards/")
-    expect(page.locator(".map-facts")).to_contain_text("change balances")
+    expect(page.locator(".map-facts")).to_contain_text("trial transfers")
     asking = f"/redistributions/{api_post(visitor, '/api/redistributions/')['id']}/"  # too few, so it asks
     page.goto(asking)
     page.get_by_role("link", name="See a plan that works").click(timeout=WAIT_MS)
@@ -357,7 +357,7 @@ def test_a_partition_of_ones_own_is_shown_applied_and_measured(visitor: Visitor,
     page.get_by_label("How many accounts").fill("120")
     page.get_by_text("For experts").click()
     page.get_by_label("as costly as").fill("0.5")
-    expect(page.get_by_label("Balances may change")).to_be_checked()
+    expect(page.get_by_label("trial ones if too few")).to_be_checked()
     page.get_by_label("Those sent so far").check()
     click(page, "Plan only")
     expect_state(page, "plan")

@@ -29,7 +29,7 @@ from consensus.protocol.messages import control
 from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Level, Outcome
 from consensus.protocol.messages.control import Command, CommandReply, Hello, Role, Telemetry, Welcome
-from consensus.protocol.types import AMBIENT_PREFIX, Ballot, TxId, payer_of
+from consensus.protocol.types import ZERO_PREFIX, Ballot, TxId, payer_of
 
 TIMEOUT_S = 10
 _OnDone = Callable[[TxResult], None]
@@ -196,7 +196,7 @@ class FakeBank:
 
     def new_tx_id(self, *, keep: bool = False, ambient: bool = False) -> TxId:
         self._last_number += 1
-        tx_id = TxId(AMBIENT_PREFIX + self.session[4:] if ambient else self.session, self._last_number)
+        tx_id = TxId(ZERO_PREFIX + self.session[8:] if ambient else self.session, self._last_number)
         self.reserved.add(tx_id)
         self._current_sessions.add(tx_id.session)
         self._open_numbers_by_session.setdefault(tx_id.session, {})[tx_id.number] = None
@@ -227,7 +227,7 @@ class FakeBank:
     def _apply(self, tx_id: TxId, legs: tuple[int, ...]) -> Outcome:
         deltas = list(zip(legs[::2], legs[1::2], strict=True))
         is_overdraft = any(self.balances[account] + delta < 0 for account, delta in deltas)
-        for account, delta in () if is_overdraft else deltas:
+        for account, delta in () if is_overdraft or tx_id.session.startswith(ZERO_PREFIX) else deltas:
             self.balances[account] += delta
             self.versions[account] += 1
             partner = next(other for other, _ in deltas if other != account)

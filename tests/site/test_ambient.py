@@ -15,7 +15,7 @@ import pytest
 
 from bankweb.ledger.ambient import ACCOUNTS_PER_CLUSTER, SWITCH_NAME, Ambient, ambient, ranges, write_switch
 from bankweb.orchestration.experiments import SCENARIO, Experiment, experiments
-from consensus.protocol.types import AMBIENT_PREFIX
+from consensus.protocol.types import ZERO_PREFIX
 from tests.site.database_faults import KINDS, DatabaseFaults
 from tests.site.fakes import FakeBank, FakeWorker, Site, until
 
@@ -33,7 +33,7 @@ async def test_traffic_is_off_by_default(site: Site, bank: FakeBank) -> None:
     assert bank.submitted == []
 
 
-async def test_transfers_circulate_money_among_a_few_accounts(
+async def test_zero_transfers_run_among_a_few_accounts(
     site: Site, bank: FakeBank, high_rate: None, settings: Any
 ) -> None:
     settings.BANK_AMBIENT = "fresh"
@@ -46,9 +46,7 @@ async def test_transfers_circulate_money_among_a_few_accounts(
     assert len(eligible_accounts) <= ACCOUNTS_PER_CLUSTER * len(ranges())
     assert len({bank.cluster_of(legs[0]) for _, legs in bank.submitted}) == 2
     assert any(bank.cluster_of(legs[0]) != bank.cluster_of(legs[2]) for _, legs in bank.submitted)
-    assert {tx.session[:4] for tx, _ in bank.submitted} == {AMBIENT_PREFIX}
-    assert min(bank.balances[account] for account in used_accounts) >= 4
-    assert sum(bank.balances.values()) == 600
+    assert {(tx.session[:8], legs[1::2]) for tx, legs in bank.submitted} == {(ZERO_PREFIX, (0, 0))}
     aborted_outcomes = [outcome for outcome in bank.stored.values() if outcome.status]
     assert aborted_outcomes == []
 
@@ -63,14 +61,6 @@ async def test_partners_are_chosen_by_their_present_owners(site, bank, high_rate
     await until(lambda: len(bank.submitted) > 600, "600 transfers")
     across = sum(len(bank.clusters_of(legs)) > 1 for _, legs in bank.submitted[1:601])
     assert across == 0 if moved_count == 10 else 110 < across < 190
-
-
-async def test_accounts_used_by_hand_are_spared(site: Site, bank: FakeBank, high_rate: None) -> None:
-    account = ranges()[0].first
-    await site.post("/api/transactions/", {"sender": account, "receiver": 1, "amount": 1})
-    await ambient().switch(on=True, actor="")
-    await until(lambda: len(bank.submitted) > 200, "200 transfers")
-    assert bank.balances[account] == 9 and all(account not in legs[::2] for _, legs in bank.submitted[1:])
 
 
 async def test_switch_works_by_rest_and_by_form_and_survives_a_restart(

@@ -534,17 +534,13 @@ async def test_rows_that_may_still_run_are_not_offered_for_mending(clerk: Clerk,
     assert (await clerk.read(f"{url}?format=csv&rows=unpaid")).split()[1:] == ["1,3,1,not_run"]
 
 
-async def test_an_accounts_history_names_the_bulk_and_the_sites_own_traffic(clerk: Clerk, bank: FakeBank):
-    from bankweb.ledger.gateway import gateway
-
+async def test_an_accounts_history_names_the_bulk(clerk: Clerk, bank: FakeBank):
     bank.incarnation = 1
     url = await clerk.confirm(await clerk.preview("1,2,1\n1,2,2\n"))
     await bank.submit((3, -1, 2, 1))
-    await gateway().submit_ambient((2, -1, 4, 1))
     await clerk.site.post("/api/transactions/", {"sender": 2, "receiver": 5, "amount": 1})
     (gap,) = (await clerk.site.get("/api/transactions/?account=2")).json["gaps"]
     assert gap["sources"] == [
-        {"first_version": 4, "last_version": 4, "balance": 13, "bulk": None},
         {"first_version": 1, "last_version": 2, "balance": 13, "bulk": url.split("/")[-2]},
     ]
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from bankweb.orchestration.experiments import BENCHMARK, SCENARIO, TESTSET, Experiment, experiments
-from tests.site.fakes import FakeBank, FakeWorker, Site, until
+from tests.site.fakes import FakeWorker, Site, until
 from tests.site.test_redistributions import (
     OTHER_EXPERIMENT,
     PLAN_KEY,
@@ -77,7 +77,7 @@ async def nodes(site: Site, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[No
 
     fake = Nodes()
     for name, value in {
-        "own_load.OwnLoad._send": lambda load, _: fake.send(load),
+        "own_load.OwnLoad._send": lambda load: fake.send(load),
         "execution.ask": fake.ask, "execution.VERIFY_S": 0.05,
         "execution.LEAD_IN_S": 0.0, "service.REST_S": 0.01, "observing.RATE_SPAN_S": 0.01,
         "observing.POLL_S": 0.01, "observing.OWN_RATE_SPAN_S": 0.01,
@@ -302,18 +302,6 @@ async def test_taking_back_twice_is_refused_at_once(site: Site, nodes: Nodes) ->
     assert back["moves"] == [[2, 2, 1], [1, 2, 1]]
     assert (await site.post(f"{URL}{PLAN_KEY}/rollback/")).status == 409
     assert not experiments().holders
-
-
-async def test_own_transfers_spare_the_accounts_used_by_hand(site: Site, bank: FakeBank) -> None:
-    from bankweb.redistribution.own_load import OwnLoad
-
-    await site.post("/api/transactions/", {"sender": 1, "receiver": 2, "amount": 1})
-    Nodes().record([[3, 40]])  # from a shell
-    load = OwnLoad()
-    load.start()
-    await until(lambda: len(bank.submitted) > 1_000)
-    await load.stop()
-    assert {account for _, legs in bank.submitted[1:] for account in legs[::2]} == {*range(4, 61)} - {40}
 
 
 async def test_click_beside_another_experiment_is_refused_before_any_load(site: Site, nodes: Nodes) -> None:

@@ -151,11 +151,6 @@ test("the map of one cluster does not speak of Redistribute", () => {
   assert.equal(factsOf(content, "traffic", 0), "");
 });
 
-test("no rate is shown while trial transfers fill the window, since bulks do that", () => {
-  const rateOf = (isOwn) => figuresOf({ ...CONTENT, run: { step: "observing", own_traffic: isOwn }, now: nowOf("flowing", 66, { throughput_tps: 20_000 }) }, "traffic", PICTURE.owners).rate;
-  assert.deepEqual([rateOf(true), rateOf(false).values], [null, ["20,000"]]);
-});
-
 const GROUPED = { ...PICTURE, owners: PICTURE.targets, targets: null };
 function atRest(verdict, share, { picture = GROUPED, newer = [], ...more } = {}) {
   const last = { origin: "trial", age_s: 200, cross_shard_pct: share, verdict, newer_ties: newer };
@@ -213,11 +208,6 @@ test("an old plan speaks in the past, and says if accounts have moved since", ()
     assert.doesNotMatch(captions.join(" "), /\b(now|will|would|may|lives?|are|keeps|cross|need|moves|is drained)\b/);
     assert.match(captions.at(-1), /moved since\.$/);
   }
-});
-
-test("a result says beforehand that its undo sends trial transfers", () => {
-  const warns = (isOwn, isMovable) => /Undo moves sends/.test(factsOf({ ...CONTENT, run: { ...RUN, own_traffic: isOwn }, isMovable }, "result", 0));
-  assert.deepEqual([warns(true, true), warns(true, false), warns(false, true)], [true, false, false]);
 });
 
 test("a partial undo says how many of its plan's accounts stayed", () => {

@@ -8,6 +8,8 @@
  * An event has a kind `k` and a node `n`. For a message, `n` is the sender, `m` the type and `mid` the id.
  */
 
+import { isZero } from "../feed/fold/tx.js";
+
 /** What a bar stands for, in the order of the protocol. */
 export const PHASES = {
   order: "put into the log: proposed, accepted by a majority, applied",
@@ -120,7 +122,7 @@ function barsOf(lane, events, elapsedMs) {
     addBar("doubt", lockedAt, notifiedAt ?? appliedAt);
     addBar("decide", notifiedAt, appliedAt);
   }
-  addBar("locks", lockedAt, appliedAt);
+  if (!nodeEvents.some(({ tx }) => isZero(tx))) addBar("locks", lockedAt, appliedAt);
   return bars;
 }
 

@@ -4,6 +4,7 @@
  */
 
 import { VERBS } from "../base/declared.js";
+import { isZero } from "./fold/tx.js";
 
 const PLACEHOLDER = /\{(\w+)\}/g;
 const NODE_ID = /\bn(\d+)\b/g;
@@ -56,6 +57,7 @@ export function withNodeNames(text, view) {
 function templateFields(event) {
   // A ballot `b` is [round, node].
   if (event.k === "paxos.ballot") return { ...event, own: event.b[1] === event.n };
+  if (event.k === "tx.lock" || event.k === "tx.apply") return { ...event, zero: isZero(event.tx) };
   if (event.k === "ctl") return { ...event, target: event.args?.node, scenario: event.args?.scenario };
   return { ...event };
 }

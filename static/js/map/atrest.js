@@ -100,6 +100,6 @@ export function presentCaption(content) {
 export function presentFacts({ picture, now }) {
   if (picture.clusters.length === 1 || now.headline.of === "flowing") return "";
   return now.needs_trial
-    ? "Redistribute first sends trial transfers, which change balances"
+    ? "Redistribute first sends trial transfers of 0"
     : "Redistribute plans for the recent transfers";
 }

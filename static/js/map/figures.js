@@ -51,11 +51,9 @@ const planRateOf = (run, ...rates) => (run?.options?.benchmark ? null : rateOf(.
 
 /** For each subject of the headline of /api/map/now/. */
 const HEADLINES = {
-  flowing({ run, now: { headline, throughput_tps: rate } }, state) {
-    // Trial transfers begin with bulks, whose rate does not compare with the later ones.
-    const isFilling = run?.own_traffic && run.step === "observing";
+  flowing({ now: { headline, throughput_tps: rate } }, state) {
     const figures = withShares([headline.cross_shard_pct], "of transfers cross clusters", { headline });
-    return { ...figures, rate: isFilling || state === "groups" ? null : rateOf(rate) };
+    return { ...figures, rate: state === "groups" ? null : rateOf(rate) };
   },
   last_traffic({ now: { headline, last_traffic: last }, polledAt }) {
     if (headline.expected_pct !== undefined) {

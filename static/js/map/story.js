@@ -90,7 +90,7 @@ function trafficCaption(content, tense) {
   if (!run && now) return presentCaption(content);
   if (picture.clusters.length === 1) return oneClusterCaption(picture);
   if (run?.own_traffic && run.step === "observing") {
-    return "The bank sends trial transfers. That changes balances, except those you have just used.";
+    return "The bank sends trial transfers of 0, so that there is traffic to plan for.";
   }
   if (picture.verdict === "few") {
     const crossed = crossing(picture.ties, picture.owners);
@@ -229,8 +229,7 @@ export function factsOf(content, state, moved) {
     groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `with whole groups, at most ${percent(100 - picture.inside_pct)} would cross`),
     plan: () => planFacts({ ...run, predicted: run.predicted ?? {} }),
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
-    result: () => run.started
-      && `${count(run.progress.moved)} moved${run.own_traffic ? `; trial transfers changed balances${content.isMovable ? ", and Undo moves sends more" : ""}` : ""}`,
+    result: () => run.started && `${count(run.progress.moved)} moved`,
   };
   const isScaleSaid = state === "traffic" && !lastTrafficOf(content) && !(run?.own_traffic && run.step === "observing");
   return [facts[state](), picture.dots.length < picture.accounts && !isScaleSaid && scaleOf(picture)].filter(Boolean).join(" · ");

@@ -4,6 +4,7 @@ import { VERBS } from "../base/declared.js";
 import { count } from "../base/format.js";
 import { CAPTIONS as SHARED, MOVE_STEPS } from "../base/vocabulary.js";
 import { inWords } from "../base/words.js";
+import { isZero } from "../feed/fold/tx.js";
 import { reachesMajority } from "../feed/select.js";
 import { ballotText, filled, isBetweenClusters } from "./notation.js";
 import { clusterOf, list, membersOf, names, rangeText, sent, slotsText, they, valueWords } from "./phrases.js";
@@ -136,6 +137,13 @@ function appliedBulk({ story }, cluster, lock, result) {
   return `${count(result.bulk)} of the ${count(story.request.bulk)} transfers commit. Each has a status of its own.`;
 }
 
+function appliedZero(cluster, lock, result) {
+  if (lock) return `Cluster ${cluster} is prepared. A pays 0, so it locks nothing.`;
+  return result.outcome === "committed"
+    ? `Committed in cluster ${cluster}. A pays 0, so no account changes.`
+    : `Aborted in cluster ${cluster}${because(result.why)}.`;
+}
+
 function appliedLock(cluster, account, lock, { members, request }) {
   if (account?.balance === undefined || account.was === undefined || account.isShared)
     return `Cluster ${cluster} locks account ${list(lock.accounts ?? [])} and keeps an undo record.`;
@@ -177,6 +185,7 @@ function applied(moment) {
   if (step) return filled(step.result, { cluster, accounts: accountsText(story.batch) });
   const [lock, result] = ["tx.lock", "tx.apply"].map((kind) => events.find(({ k, n }) => k === kind && n === head.n));
   if (story.request?.bulk && (lock || result)) return appliedBulk(moment, cluster, lock, result);
+  if (isZero(story.subject.tx) && (lock || result)) return appliedZero(cluster, lock, result);
   if (lock) return appliedLock(cluster, accounts[0], lock, story);
   const wasLocked = [...story.shown].some(
     ({ k, n, ts }) => k === "tx.lock" && clusterOf(moment, n) === cluster && ts <= head.ts,
@@ -416,9 +425,9 @@ const CAPTIONS = {
       ? `The acknowledgement arrives. ${moment.story.batch ? "The migration of this batch" : "Two-phase commit"} is over.`
       : `n${moment.head.to} receives ${messageLabel(moment.head, moment)} from n${moment.head.n}.`,
   step: ({ head, heads }) =>
-    head.k === "tx.lock"
+    head.k === "tx.lock" && !isZero(head.tx)
       ? `${they(heads, "lock")} account ${list(head.accounts ?? [])}.`
-      : `At ${names(heads)}, the transfer is ${head.outcome}${because(head.why)}.`,
+      : `At ${names(heads)}, the transfer is ${head.outcome ?? "prepared"}${because(head.why)}.`,
 };
 
 export function captionOf(moment) {

@@ -1,5 +1,6 @@
 /** The name of the step that a beat belongs to. It takes a moment of beats.js. */
 
+import { isZero } from "../feed/fold/tx.js";
 import { reachesMajority } from "../feed/select.js";
 import { isAborted, moveStepAt, wordAt } from "./captions.js";
 import { clusterOf } from "./phrases.js";
@@ -24,11 +25,18 @@ const PHASES = {
   query: "Confirm",
   confirm: "Confirm",
 };
+/** A zero transfer takes the same steps, but no lock. */
+const WITHOUT_LOCKS = { Lock: "Record", "Late lock": "Late record", Unlock: "Apply" };
 const ELECTION = new Set(["silence", "timeout", "stand", "promise", "elected", "newview"]);
 const ROUND = { propose: "Accept", accept: "Accept", chosen: "Known", applied: "Apply" };
 
 /** "" if the beat continues the step before. */
 export function phaseOf(moment, previous) {
+  const phase = phaseOfPayment(moment, previous === WITHOUT_LOCKS["Late lock"] ? "Late lock" : previous);
+  return (isZero(moment.story.subject.tx) && WITHOUT_LOCKS[phase]) || phase;
+}
+
+function phaseOfPayment(moment, previous) {
   const { kind, head, story, world } = moment;
   if (kind === "caught up" && previous === "Snapshot") return "";
   if (story.batch && (kind === "request" || kind === "reply")) return "Transfer";

@@ -3,6 +3,7 @@
  * the same request and faults, and the step of the protocol to play up to (docs/reference/sandbox.md has the notation).
  */
 
+import { isZero } from "../feed/fold/tx.js";
 import { entryOf } from "./storyscene.js";
 
 const [CLUSTERS_MAX, NODES_MAX, ACCOUNTS_MAX] = [5, 5, 4];
@@ -95,7 +96,7 @@ function whatLacks({ state, story }, accounts) {
 function openingOf(moment, lastKnown) {
   const { state, story, world, head } = moment;
   const accounts = accountsOf(story, lastKnown);
-  const lacks = whatLacks(moment, accounts);
+  const lacks = isZero(story.subject.tx) ? "the sandbox takes no transfers of 0" : whatLacks(moment, accounts);
   if (lacks) return { lacks };
   const { request, batch, clusters, subject } = story;
   const leaderOf = (id) => {

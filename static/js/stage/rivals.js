@@ -1,5 +1,7 @@
 /** Finds the transactions that compete with a followed one for a lock. */
 
+import { isZero } from "../feed/fold/tx.js";
+
 const RIVALS_MAX = 3;
 
 const isAbout = (event, tx) => event.tx === tx || Boolean(event.txs?.includes(tx));
@@ -10,7 +12,7 @@ const isAbout = (event, tx) => event.tx === tx || Boolean(event.txs?.includes(tx
  */
 export function rivalsOf(events, { request, accounts, subject, from, to, led }) {
   const own = events.filter((event) => request?.tx && isAbout(event, request.tx));
-  const ids = new Set(subject.tx ? accounts.map(({ id }) => id) : []);
+  const ids = new Set(subject.tx && !isZero(subject.tx) ? accounts.map(({ id }) => id) : []);
   const wantsAccount = (event) =>
     (event.k === "tx.lock" ? event.accounts : event.k === "tx.submit" ? [event.from, event.to] : [])?.some((id) =>
       ids.has(id),
@@ -18,7 +20,8 @@ export function rivalsOf(events, { request, accounts, subject, from, to, led }) 
   const others = new Set(
     events
       .filter((event) => event.ts <= to && led.has(event) && event.tx !== subject.tx && wantsAccount(event))
-      .map(({ tx }) => tx),
+      .map(({ tx }) => tx)
+      .filter((tx) => !isZero(tx)),
   );
   const rivals = [];
   for (const tx of [...others].slice(-8 * RIVALS_MAX)) {

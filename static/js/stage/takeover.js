@@ -33,7 +33,7 @@ function proposeAgain(moment, again) {
 export function proposeView(moment, before, view, hasLock) {
   const { n } = view;
   if (before.length === 0) {
-    const reason = hasLock ? "A's lock is chosen already" : "No promise reports a value to propose again";
+    const reason = hasLock ? "A's prepare record is chosen already" : "No promise reports a value to propose again";
     return `${reason}. n${n} proposes its NEW-VIEW entry for slot ${view.s}.`;
   }
   const reported = moment.world.nodes[n].again ?? [];

@@ -18,6 +18,9 @@ const APPLIED_MAX = 16;
 /** Whether an event's `tx` is the id of an ambient transaction. In `agg` events, `tx` is a map of counts instead. */
 export const isAmbient = (tx) => typeof tx === "string" && tx.startsWith(AMBIENT_HEX);
 
+/** Whether it is the id of a zero transfer, which changes and locks nothing (ZERO_PREFIX). */
+export const isZero = (tx) => typeof tx === "string" && tx.startsWith(`${AMBIENT_HEX}7a65726f`);
+
 /** The session of a convoy ends in the bytes of "convoy". Lists show its members instead. */
 export const isConvoy = (tx) => tx.includes("636f6e766f79-");
 
