@@ -39,7 +39,7 @@ from bankweb.identity.socket_gate import SocketGate
 from bankweb.internals import Handler
 from bankweb.lab.models import records as lab_records
 from bankweb.lab.service import lab
-from bankweb.ledger import bulks, gateway, resolver, steps, undone, unstored
+from bankweb.ledger import bulks, gateway, resolver, scope, steps, undone, unstored
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.visits import Visits
 from bankweb.observatory.consumers import LiveConsumer
@@ -150,6 +150,7 @@ run_at_first_connection(partition_records.fail_unfinished)
 run_at_first_connection(live_feed().record)
 run_at_first_connection(clocks().begin)
 run_at_first_connection(ambient().begin)
+run_at_first_connection(scope.identify_database)
 run_at_first_connection(undone.learn_discarded_banks)
 # Find out the outcomes of transactions that were still unknown when the site last stopped.
 run_at_first_connection(resolver.resolve_inherited)

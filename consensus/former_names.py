@@ -289,16 +289,8 @@ MEMBERS: Final[dict[str, dict[str, str]]] = {
         "keep_steps": "store_steps", "Ended": "Record", "position": "bankweb.former.ledger:position",
         "format_session_position": "bankweb.former.ledger:position",
     },
-    "bankweb.ledger.requests": {
-        "batch": "check_batch", "key": "idempotency_key", "order": "check_transaction",
-        "transfer": "check_transfer", "digest": "bankweb.ledger.keys:digest",
-    },
     "bankweb.ledger.resolver": {"DOUBTS_MAX": "RESOLVING_MAX"},
     "bankweb.ledger.sending": {
-        "batch": "bankweb.ledger.batches:send_batch", "send_batch": "bankweb.ledger.batches:send_batch",
-        "from_form": "send_from_form", "look_up": "bankweb.ledger.history:look_up", "single": "send_single",
-        "owner_of": "bankweb.ledger.keys:owner_of", "STILL_RUNNING_S": "bankweb.ledger.keys:STILL_RUNNING_S",
-        "PER_S": "RATE_PER_S",
     },
     "bankweb.ledger.steps": {
         "Steps": "StepCollector", "TRIES_MAX": "STORE_ATTEMPTS_MAX", "Told": "CollectedSteps",

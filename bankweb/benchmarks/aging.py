@@ -15,8 +15,8 @@ from bankweb.ledger.models import Claim
 
 _COPY_CLAIM: Final = """
     WITH RECURSIVE copies(number) AS (SELECT 1 UNION ALL SELECT number + 1 FROM copies WHERE number < %s)
-    INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, answer, position, created, incarnation)
-    SELECT actor, lower(hex(randomblob(16))), body_hash, tx_ids, answer, position, %s, incarnation
+    INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, answer, created, incarnation)
+    SELECT actor, lower(hex(randomblob(16))), body_hash, tx_ids, answer, %s, incarnation
     FROM copies, (SELECT * FROM ledger_claim LIMIT 1)
 """
 

@@ -2,26 +2,53 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from django.conf import settings
+from django.core.handlers.asgi import ASGIRequest
 from django.http import HttpRequest
 
 from bankweb.identity import action_log
 from bankweb.rest.problems import brief, invalid
 
+HEADER: Final = "Idempotency-Key"
 KEY_BYTES_MAX: Final = 200
+_STRING: Final = r'"(?:[^"\\]|\\["\\])*"'
+_QUOTED: Final = re.compile(rf'({_STRING})(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:{_STRING}|[^ ",;]+))?)*')
+"""The IETF draft's form of the header: a string of RFC 8941, whose parameters mean nothing here."""
 
 
-def idempotency_key(header: str | None) -> str:
-    """Check the Idempotency-Key header and return its value; "" if the header is missing."""
-    if header is None:
+def header_of(request: ASGIRequest) -> str | None:
+    """Django would join a doubled header into another key, and a similar header would protect nothing."""
+    similar = [(name, value) for name, value in request.scope["headers"] if b"idempoten" in name]
+    values: list[bytes] = [value for name, value in similar if name == b"idempotency-key"]
+    if len(values) > 1:
+        raise invalid(HEADER, f"was sent {len(values)} times; send it once")
+    if similar and not values:
+        raise invalid(HEADER, f"is the only header for a key; {similar[0][0].decode()} would protect nothing")
+    return values[0].decode("latin-1") if values else None
+
+
+def idempotency_key(text: str | None) -> str:
+    """The key that ``text`` spells, with or without quotes; "" for None."""
+    if text is None:
         return ""
-    if not 1 <= len(header) <= KEY_BYTES_MAX or not header.isascii() or not header.isprintable():
-        raise invalid(
-            "Idempotency-Key", f"must be 1..{KEY_BYTES_MAX} printable ASCII characters, not {brief(header)}"
-        )
-    return header
+    key = text
+    if text.startswith('"'):
+        if (quoted := _QUOTED.fullmatch(text)) is None:
+            raise invalid(
+                HEADER, f'in quotes, it may escape only " and \\, and must end with a quote: {brief(text)}'
+            )
+        # A key that itself begins with a quote keeps its spelling, since no other key is spelt like that.
+        key = quoted[1] if text.startswith('"\\"') else re.sub(r"\\(.)", r"\1", quoted[1][1:-1])
+    if not is_key(key):
+        raise invalid(HEADER, f"must be 1..{KEY_BYTES_MAX} printable ASCII characters, not {brief(text)}")
+    return key
+
+
+def is_key(text: str) -> bool:
+    return 1 <= len(text) <= KEY_BYTES_MAX and text.isascii() and text.isprintable()
 
 
 def owner_of(request: HttpRequest) -> str:

@@ -16,7 +16,7 @@ from bankweb.ledger import bulk_files, bulk_loads, bulk_statuses, bulks, keys, r
 from bankweb.ledger.bulk_statuses import COMPLETE, DROPPED
 from bankweb.ledger.bulks import Transfers
 from bankweb.ledger.models import UNFINISHED, Bulk
-from bankweb.ledger.transactions import KEY
+from bankweb.ledger.requests import KEY
 from bankweb.ledger.undone import RESTORED
 from bankweb.rest.bodies import Answer, checked
 from bankweb.rest.cursors import CURSOR, LIMIT, next_url
@@ -43,8 +43,8 @@ _REQUIRED_KEY: Final = OpenApiParameter(
     KEY.location,
     required=True,
     description=(
-        "For 24 hours, a repeat with the same key and transfers runs only those that have not run. The same "
-        "key with other transfers returns 422."
+        "A repeat with the same key and transfers runs only those that have not run. From 24 hours after "
+        "the end, it returns 409. The same key with other transfers returns 422."
     ),
 )
 WHERE: Final = Param(

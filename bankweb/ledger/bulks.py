@@ -25,11 +25,12 @@ from django.conf import settings
 from django.db import Error as DatabaseError
 from django.db.models import F, Q, QuerySet, Value
 from django.db.models.functions import Concat
+from django.utils.timezone import now
 
 from bankweb import store
 from bankweb.decisions import carry_out_decision, write_and_confirm, write_until_stored
 from bankweb.identity import action_log
-from bankweb.ledger import bulk_statuses, change_sources, keys, resolver, schemas, undone
+from bankweb.ledger import bulk_statuses, change_sources, keys, resolver, schemas, scope, spent_keys, undone
 from bankweb.ledger.bulk_statuses import (
     INTERRUPTED,
     OUTLIVED,
@@ -39,10 +40,8 @@ from bankweb.ledger.bulk_statuses import (
     saved_codes,
 )
 from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway, identity
-from bankweb.ledger.key_clock import cutoff, now
 from bankweb.ledger.keys import Key
 from bankweb.ledger.models import UNFINISHED, Bulk, BulkChanges, BulkPart, BulkTransfers
-from bankweb.ledger.records import delete_first
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
@@ -102,7 +101,7 @@ async def draft(actor: str, owner: str, key: str, transfers: Transfers, name: st
     """Store a request that :func:`send_rest` will start. If the key is in use, returns that request."""
     request = _request_of(actor, owner, key, transfers, name, file)
     request.row.is_draft, request.row.ended = True, now()
-    return await store.writer().write(_claim, (request, "", actor))
+    return await _claimed(request, "", actor)
 
 
 async def send(
@@ -127,7 +126,7 @@ async def send(
     """
     request = _request_of(actor, owner, key, transfers, name, file)
     request.row.id, request.row.incarnation = bulk_id or request.row.id, only_in or None
-    own_key = Key(owner, f"bulk\n{key}", request.row.body_hash)  # no transaction's key has a line break
+    own_key = Key(*spent_keys.of_bulk(owner, key), request.row.body_hash)
     row = await keys.run_once(own_key, _begin(request, actor, transfers))
     if row.id not in _running:
         return row
@@ -149,13 +148,23 @@ async def _begin(request: _Request, actor: str, transfers: Transfers) -> Bulk:
     if row is None:
         token = secrets.token_hex(8)
         try:
-            row = await store.writer().write(_claim, (request, token, actor))
+            row = await _claimed(request, token, actor)
         except store.StoreError as error:
             raise Problem("unavailable", f"{error}; send it again under its Idempotency-Key") from error
         if row.runner == token:
             _start(row, transfers)
     if row.body_hash != request.row.body_hash:
         raise keys.reused_problem()
+    return row
+
+
+async def _claimed(request: _Request, token: str, actor: str) -> Bulk:
+    refusal = await scope.refusal_of_new_keys()
+    if refusal and not await id_under_key(request.row.owner, request.row.key):
+        raise refusal
+    row = await store.writer().write(_claim, (request, token, actor))
+    if row is None:
+        raise spent_keys.problem()
     return row
 
 
@@ -380,14 +389,19 @@ async def describe(row: Bulk) -> schemas.BulkResult:
 # --- handlers of the database writer -------------------------------------------------------------
 
 
-def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk]:
-    """The row under each key, inserted if it is new. If it has work left, ``token`` becomes its runner."""
+def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | None]:
+    """The row under each key, inserted if it is new. If it has work left, ``token`` becomes its runner.
+
+    A spent key has None.
+    """
     expired = _expired().exclude(id__in=[request.row.id for request, _, _ in attempts])
-    delete_first(EXPIRED_PER_REQUEST * len(attempts), expired.order_by("updated"))
-    rows = []
+    _spend(expired.order_by("updated")[: EXPIRED_PER_REQUEST * len(attempts)])
+    rows: list[Bulk | None] = []
     for (wanted, columns, file), token, actor in attempts:
-        delete_first(1, expired.filter(owner=wanted.owner, key=wanted.key))
         row = Bulk.objects.select_for_update().filter(owner=wanted.owner, key=wanted.key).first()
+        if row is None and spent_keys.among([spent_keys.of_bulk(wanted.owner, wanted.key)]):
+            rows.append(None)
+            continue
         if row is None:
             row = wanted
             row.runner, row.updated = token, now()
@@ -409,9 +423,15 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk]:
     return rows
 
 
+def _spend(expired: QuerySet[Bulk]) -> None:
+    if rows := list(expired.select_for_update().only("owner", "key", "is_draft")):
+        spent_keys.add(spent_keys.of_bulk(row.owner, row.key) for row in rows if not row.is_draft)
+        Bulk.objects.filter(pk__in=[row.pk for row in rows]).only("pk").delete()
+
+
 def _expired() -> QuerySet[Bulk]:
-    old = Bulk.objects.filter(updated__lt=cutoff(now(), datetime.timedelta(hours=settings.KEY_HOURS)))
-    uploads_from = cutoff(now(), datetime.timedelta(UPLOAD_DAYS))
+    old = Bulk.objects.filter(updated__lt=now() - datetime.timedelta(hours=settings.KEY_HOURS))
+    uploads_from = now() - datetime.timedelta(UPLOAD_DAYS)
     is_recent_upload = ~Q(name="") & Q(is_draft=False, updated__gte=uploads_from)
     return old.exclude(UNFINISHED | is_recent_upload)
 

@@ -12,7 +12,7 @@ import datetime
 import logging
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
-from typing import Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 from django.conf import settings
@@ -30,7 +30,7 @@ from consensus.client.errors import (
     ReadError,
     UnknownAccountError,
 )
-from consensus.client.results import COMMITTED, REFUSED, UNKNOWN, ReadValues, TxResult
+from consensus.client.results import COMMITTED, REFUSED, ReadValues, TxResult
 from consensus.client.statement import Request, Statement
 from consensus.core.bank.origin import Origin
 from consensus.protocol.messages.client import Level
@@ -38,6 +38,7 @@ from consensus.protocol.types import AccountId, ClusterId, TxId, payer_of
 
 _log = logging.getLogger(__name__)
 
+T = TypeVar("T")
 Legs = tuple[int, ...]
 
 BATCH_OUTSTANDING_MAX: Final = 1_000
@@ -73,10 +74,10 @@ class Reservation:
     has stored an outcome, the next site process can therefore still request that outcome.
     """
 
-    def __init__(self, client: BankClient, guard: TxId, tx_ids: list[TxId]) -> None:
+    def __init__(self, client: BankClient, guard: TxId | None, tx_ids: list[TxId]) -> None:
         self.tx_ids = tx_ids
         self._client = client
-        self._guard: TxId | None = guard
+        self._guard = guard
 
     def release(self) -> None:
         """Let the bank delete the outcomes; call this once the site has stored them."""
@@ -136,6 +137,8 @@ class Gateway:
     async def reserve(self, count: int, *, keep: bool = False) -> Reservation:
         """Reserve ids, so that they can be stored before their transactions are submitted."""
         client = await self.client()
+        if not count:
+            return Reservation(client, None, [])
         with _client_errors_as_problems():
             while True:
                 guard = client.new_tx_id(keep=keep)
@@ -173,7 +176,7 @@ class Gateway:
         with _client_errors_as_problems():
             return await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
 
-    async def submit_all(self, batch: Sequence[Legs], tx_ids: Sequence[TxId] | None = None) -> list[TxResult]:
+    async def submit_all(self, batch: Sequence[Legs], tx_ids: Sequence[TxId]) -> list[TxResult]:
         """Run independent transactions and return their results in order.
 
         If the client cannot submit a transaction, for example because too many are pending, the result is
@@ -194,7 +197,7 @@ class Gateway:
 
         for index, legs in enumerate(batch):
             await self._batch_slots.acquire()
-            tx_id = tx_ids[index] if tx_ids is not None else None
+            tx_id = tx_ids[index] if tx_ids else None
             try:
                 if began_in and client.incarnation != began_in:  # a batch is stored under one incarnation
                     raise ClientError("the bank was reset or restored")
@@ -222,27 +225,15 @@ class Gateway:
     ) -> TxResult:
         """Get the final outcome of a transaction (see :meth:`BankClient.resolve`).
 
-        The result is still ``unknown`` if the bank cannot provide the outcome.
-
-        The request names the paying account, so that only the cluster that now owns that account answers.
-        Any other cluster would find no outcome and would store an abort, although the transaction may have
-        committed.
-
-        Without ``legs`` or ``payer``, the request is sent to the first of ``clusters``, which come
-        from the transaction's first answer.
+        The result is still ``unknown`` if the bank cannot provide the outcome. Without ``legs`` or ``payer``,
+        the request goes to the first of ``clusters``, which come from the transaction's first answer.
         """
         client = await self.client()
         with _client_errors_as_problems():
             if legs or payer:
                 result = await client.resolve(tx_id, payer=payer or payer_of(legs), deadline_s=deadline_s)
-            elif has_any_account_moved() or not _has_reported(clusters[0]):
-                # The payer may now be in another cluster, so it is not safe to ask ``clusters[0]``.
-                reason = "wrong_owner" if has_any_account_moved() else "no_answer"
-                return TxResult(tx_id, UNKNOWN, reason, clusters, legs, stored=None, epoch=0, latency_ms=0.0)
             else:
                 result = await client.resolve(tx_id, cluster=clusters[0], deadline_s=deadline_s)
-                if result.epoch and result.outcome != COMMITTED:  # the reports were older than a move
-                    return TxResult(tx_id, UNKNOWN, "wrong_owner", clusters, legs, None, 0, latency_ms=0.0)
         involved_clusters = result.clusters
         if result.outcome != COMMITTED:
             # Only a commit lists its clusters. For other outcomes, use the current owners of the accounts.
@@ -279,6 +270,15 @@ class Gateway:
             return await client.statement_for(request._replace(whole_bulks=whole_bulks))
 
 
+async def mapped(function: Callable[..., T], *columns: Sequence[Any]) -> list[T]:
+    """Like ``map``, but lets other tasks run in between, which the 10,000 items of a batch would stall."""
+    results = list(map(function, *(column[:YIELD_EVERY] for column in columns)))
+    for start in range(YIELD_EVERY, len(columns[0]), YIELD_EVERY):
+        await asyncio.sleep(0)
+        results += map(function, *(column[start : start + YIELD_EVERY] for column in columns))
+    return results
+
+
 @contextlib.contextmanager
 def _client_errors_as_problems() -> Iterator[None]:
     try:
@@ -298,10 +298,6 @@ def _client_errors_as_problems() -> Iterator[None]:
 
 def has_any_account_moved() -> bool:
     return any(view.status.get("epoch") for view in connections().nodes.values())
-
-
-def _has_reported(cluster: ClusterId) -> bool:
-    return any(view.status.get("cluster") == cluster for view in connections().nodes.values())
 
 
 def incarnation() -> int:

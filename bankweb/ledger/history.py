@@ -1,4 +1,4 @@
-"""Finds and lists the transactions that this site has stored, or that still wait for its database."""
+"""Looks up, lists and describes the transactions that this site has sent."""
 
 from __future__ import annotations
 
@@ -6,25 +6,27 @@ import datetime
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-import msgspec
 from django.conf import settings
 from django.urls import reverse
 
-from bankweb.ledger import account_order, answers, keys, records, references, undone
+from bankweb.ledger import account_order, keys, outcomes, records, references, stored, undone
 from bankweb.ledger.account_order import Entry, Gap
-from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway, incarnation
-from bankweb.ledger.models import Claim, Kept, RecordRow
-from bankweb.ledger.records import Record, StoredBatch, TimedRecord, decode_result, tx_ids_of
+from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, incarnation
+from bankweb.ledger.models import Kept, RecordRow
+from bankweb.ledger.outcomes import Told
+from bankweb.ledger.records import Record, TimedRecord, decode_result
 from bankweb.ledger.schemas import KeptTransaction, Side, StoredResult, Transfer
+from bankweb.ledger.stored import timed
 from bankweb.ledger.unstored import unstored
 from bankweb.rest.fields import INT64_MAX
-from bankweb.rest.problems import Problem
+from bankweb.rest.retry import NO, Retry
 from bankweb.store import read
 from consensus.client.results import ABORTED, COMMITTED, REFUSED, UNKNOWN
-from consensus.protocol.types import TxId, parse_tx_id
+from consensus.protocol.types import parse_tx_id
 from consensus.trace.words import in_words
 
 PAGE_SIZE: Final = 50
+EMPTY_PAGES_SKIPPED: Final = 20
 
 
 class Page(NamedTuple):
@@ -50,53 +52,14 @@ def kept_max() -> int:
     return int(settings.KEPT_TRANSACTIONS_MAX)
 
 
-async def _find(tx: str) -> TimedRecord | None:
-    """A pending record is newer than a stored one."""
-    if (pending := unstored().find(tx)) is not None:
-        return pending
-    row = await read(records.find, tx) if tx else None
-    return None if row is None else _timed(row)
-
-
 async def find(tx: str) -> KeptTransaction | None:
-    found = await _find(tx)
+    found = await stored.find(tx)
     return None if found is None else describe(*found)
 
 
 async def find_as_of_now(txs: Sequence[str]) -> list[KeptTransaction]:
     """Those of ``txs`` that are stored. Unlike :func:`find`, it tells whether a reset has undone them."""
-    return await describe_as_of_now([found for tx in txs if (found := await _find(tx)) is not None])
-
-
-async def find_record(tx: str) -> Record | None:
-    found = await _find(tx)
-    return None if found is None else found[0]
-
-
-async def find_batch(tx_id: TxId) -> StoredBatch | None:
-    return unstored().find_batch(tx_id) or await read(records.find_batch, tx_id)
-
-
-async def find_anywhere(tx_id: TxId) -> TimedRecord | None:
-    """Also finds the items of batches, and whatever has a reference. The newest record comes first."""
-    if found := await _find(str(tx_id)):
-        return found
-    if batch := unstored().find_batch(tx_id):
-        return batch.item_found()
-    if row := await read(references.find, str(tx_id)):
-        return _timed(row)
-    batch = await read(records.find_batch, tx_id)
-    return None if batch is None else batch.item_found()
-
-
-async def settled(record: Record, created: datetime.datetime) -> Record:
-    """Ask the bank for an unknown outcome, unless the transaction may still be on its way there."""
-    if record.result.outcome != UNKNOWN:
-        return record
-    is_only_announced = bool(record.reference) and await find_record(record.tx) is None
-    if is_only_announced and keys.is_recent(created):
-        return record
-    return await _resolved(parse_tx_id(record.tx), record)
+    return await describe_as_of_now([found for tx in txs if (found := await stored.find(tx)) is not None])
 
 
 async def look_up(text: str) -> KeptTransaction | None:
@@ -105,61 +68,22 @@ async def look_up(text: str) -> KeptTransaction | None:
         tx_id = parse_tx_id(text)
     except ValueError:
         return None
-    found = await find_anywhere(tx_id)
+    found = await stored.find_anywhere(tx_id)
     if found is None:
         return None
     record, created = found
-    if record.result.outcome == UNKNOWN:
-        return describe(await settled(record, created), created)
-    await undone.hear_of(record.incarnation)
-    [transaction] = await describe_as_of_now([found])
-    return transaction
+    may_be_under_way = False
+    if not record.is_open:
+        await undone.hear_of(record.incarnation)
+    elif record.reference and keys.is_recent(created):
+        may_be_under_way = await stored.find(record.tx) is None  # it is only announced
+    [(record, now)] = await outcomes.tell([record], may_resolve=not may_be_under_way, is_brief=True)
+    return describe(record, created, now)
 
 
-async def look_up_by_key(owner: str, key: str) -> KeptTransaction | None:
-    """Like :func:`look_up`, for the id that the client library has sent as its Idempotency-Key."""
-    try:
-        key = str(parse_tx_id(key))
-    except ValueError:
-        return None
-    spans = await read(Claim.objects.filter(actor=owner, key=key).values_list("tx_ids", flat=True).first)
-    tx_ids = [] if spans is None else tx_ids_of(msgspec.json.decode(spans))
-    if len(tx_ids) != 1:
-        return None
-    transaction = await look_up(str(tx_ids[0]))
-    if transaction is None:
-        detail = "the request with this key has arrived, but its answer is not stored; send it again under it"
-        raise Problem("unavailable", detail)
-    return transaction
-
-
-async def _resolved(tx_id: TxId, record: Record) -> Record:
-    """Ask the bank for an unknown outcome, and store it if it is final."""
-    if await undone.is_unrelated(record.bank):
-        return record
-    payer = 0 if record.legs else await read(records.payer_in_batch, tx_id)
-    result = await gateway().resolve(tx_id, record.legs, tuple(record.result.clusters), payer=payer)
-    record = record.resolved(result)
-    if result.final:
-        await unstored().store(record)
-    elif result.reason in OUTCOME_DELETED_REASONS:
-        # The bank may have deleted the outcome because another request has already fetched and stored it.
-        stored = await find_record(str(tx_id))
-        if stored is not None and stored.result.outcome != UNKNOWN:
-            return stored
-    return record
-
-
-async def final_bodies(txs: list[str]) -> dict[str, bytes]:
-    """The REST bodies, by id, of those transactions in ``txs`` whose outcome is no longer ``unknown``."""
-    bodies = await read(records.final_bodies, txs)
-    for tx in txs:
-        pending = unstored().find(tx)
-        if pending is not None:
-            record, _ = pending
-            if record.is_final:
-                bodies[tx] = record.body
-    return bodies
+def has_outcome(answered: StoredResult, now: StoredResult, outcome: str | None) -> bool:
+    """Whether a search for ``outcome`` finds it. A commit that is undone is no longer committed."""
+    return not outcome or outcome == (answered if now.outcome == UNKNOWN else now).outcome
 
 
 async def page(filters: dict[str, Any], cursor: str, limit: int = PAGE_SIZE) -> Page:
@@ -168,6 +92,15 @@ async def page(filters: dict[str, Any], cursor: str, limit: int = PAGE_SIZE) -> 
     The first page begins with transactions that are not in the database yet. With ``account``, newest
     means the highest version of that account.
     """
+    found = await _page(filters, cursor, limit)
+    for _ in range(EMPTY_PAGES_SKIPPED):  # a reset may have undone all that was stored as committed
+        if found.rows or not found.next:
+            break
+        found = await _page(filters, found.next, limit)
+    return found
+
+
+async def _page(filters: dict[str, Any], cursor: str, limit: int) -> Page:
     # A cursor is the primary key of the previous page's last row. The length check keeps it within 64 bits.
     has_cursor = cursor.isascii() and cursor.isdecimal() and len(cursor) < len(str(INT64_MAX))
     before_pk = int(cursor) if has_cursor else INT64_MAX
@@ -184,20 +117,17 @@ async def page(filters: dict[str, Any], cursor: str, limit: int = PAGE_SIZE) -> 
     rows = await read(records.page, before_pk, room_left + 1, outcome)
     next_cursor = str(rows[room_left - 1].pk) if len(rows) > room_left else ""
     # If a transaction is both stored and pending, the pending record is the newer one.
-    stored = [_timed(row) for row in rows[:room_left] if unstored().find(row.tx) is None]
-    return Page(await describe_as_of_now(pending + stored), next_cursor)
-
-
-def _timed(row: RecordRow) -> TimedRecord:
-    return records.record_from_row(row), row.created
+    written = [timed(row) for row in rows[:room_left] if unstored().find(row.tx) is None]
+    return Page(await describe_as_of_now(pending + written, outcome), next_cursor)
 
 
 async def _page_of_reference(reference: str, outcome: str, account: int, before_pk: int, limit: int) -> Page:
     """Every such transaction has a row, but its outcome may still wait for the database."""
     rows = await read(references.page, reference, outcome, account, before_pk, limit + 1)
-    found = [_pending(row) or _timed(row) for row in rows[:limit]]
-    found = [(record, at) for record, at in found if outcome in ("", record.result.outcome)]
-    return Page(await describe_as_of_now(found), str(rows[limit - 1].pk) if len(rows) > limit else "")
+    found = [_pending(row) or timed(row) for row in rows[:limit]]
+    return Page(
+        await describe_as_of_now(found, outcome), str(rows[limit - 1].pk) if len(rows) > limit else ""
+    )
 
 
 def _pending(row: RecordRow) -> TimedRecord | None:
@@ -210,7 +140,7 @@ def _pending(row: RecordRow) -> TimedRecord | None:
 async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int) -> Page:
     """The page that follows the row ``after_pk`` in the order of the account's versions."""
     pending = {record.tx: (record, at) for record, at in unstored().newest() if account in record.legs[::2]}
-    stored = await read(account_order.stored_entries, account)
+    written = await read(account_order.stored_entries, account)
     entries = [
         account_order.entry_of(
             account, tx, 0, record.result.outcome, record.incarnation or None, record.bank, record.body,
@@ -218,7 +148,7 @@ async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int
         )
         for tx, (record, _) in pending.items()
     ]  # fmt: skip
-    ordered = account_order.by_version(entries + [entry for entry in stored if entry.tx not in pending])
+    ordered = account_order.by_version(entries + [entry for entry in written if entry.tx not in pending])
     gone = await _gone(ordered)
     gaps = account_order.gaps_before(ordered, gone)
     start = next((i + 1 for i, entry in enumerate(ordered) if entry.pk == after_pk), None)
@@ -234,11 +164,11 @@ async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int
         next_cursor = str(shown[-1].pk or "") if shown else ""
     kept = await read(Kept.objects.defer("steps").in_bulk, [entry.pk for entry in shown])
     found = [
-        _timed(kept[entry.pk]) if entry.pk else pending[entry.tx]
+        timed(kept[entry.pk]) if entry.pk else pending[entry.tx]
         for entry in shown
         if entry.pk in kept or not entry.pk  # it may have been deleted meanwhile
     ]
-    rows = await describe_as_of_now(found)
+    rows = await describe_as_of_now(found, outcome)
     return Page(rows, next_cursor, account_order.newest_version(ordered, gone), gaps)
 
 
@@ -262,9 +192,15 @@ async def _gone(entries: list[Entry]) -> set[str]:
 # --- describing ----------------------------------------------------------------------------------
 
 
-async def describe_as_of_now(found: Sequence[TimedRecord]) -> list[KeptTransaction]:
-    results = await undone.results_now([record for record, _ in found])
-    return [describe(record, created, now) for (record, created), now in zip(found, results, strict=True)]
+async def describe_as_of_now(
+    found: Sequence[TimedRecord], outcome: str | None = None
+) -> list[KeptTransaction]:
+    told = await outcomes.tell([record for record, _ in found], may_resolve=False, is_brief=True)
+    return [
+        describe(record, created, now)
+        for (record, now), (_, created) in zip(told, found, strict=True)
+        if has_outcome(record.result, now, outcome)
+    ]
 
 
 def describe(record: Record, created: datetime.datetime, now: StoredResult | None = None) -> KeptTransaction:
@@ -302,7 +238,7 @@ def describe(record: Record, created: datetime.datetime, now: StoredResult | Non
         latency_ms=result.latency_ms,
         resolved_in=answered.resolved_in,
         reference=record.reference or None,
-        retry=answers.retry_of_stored(record, created, now),
+        retry=_retry_without_key(Told(record, now)),
         legs=legs,
         sender=transfer.sender if transfer else None,
         receiver=transfer.receiver if transfer else None,
@@ -316,6 +252,14 @@ def describe(record: Record, created: datetime.datetime, now: StoredResult | Non
         text=text,
         sides=_sides(result, transfer),
     )
+
+
+def _retry_without_key(told: Told) -> Retry:
+    """For a lookup or a list. After a reset, the site may have been told to forget the key."""
+    record = told.record
+    if record.result.outcome == COMMITTED or told.may_be_outdated():
+        return NO
+    return told.retry(has_key=record.is_keyed and not undone.is_past(record.incarnation, record.bank))
 
 
 def _sides(result: StoredResult, transfer: Transfer | None) -> list[Side]:

@@ -3,7 +3,7 @@
 The request first *claims* its key: it stores the key together with the ids that are reserved for its
 transactions. Only then does it submit them. The bank holds their outcomes until the site has stored the
 answer. If the process exits before that, a repeated request finds the ids under the key and gets the
-outcomes from the bank.
+outcomes from the bank. A request that does nothing leaves its key *vacant*, for the same request only.
 
 References are stored with the claim. A request that has references but no key stores them at the same point.
 """
@@ -22,8 +22,8 @@ from django.db import Error as DatabaseError
 from msgspec import structs
 
 from bankweb.identity.request_keys import owner_of as owner_of
-from bankweb.ledger import records, undone
-from bankweb.ledger.gateway import YIELD_EVERY, Legs, Reservation, gateway, identity
+from bankweb.ledger import records, scope, spent_keys, undone
+from bankweb.ledger.gateway import Reservation, gateway, identity, mapped
 from bankweb.ledger.records import BatchEnded, Claiming, Record, StoredClaim, spans_of
 from bankweb.ledger.unstored import unstored
 from bankweb.orchestration.bank import topology
@@ -55,8 +55,10 @@ class Key(NamedTuple):
     digest: str
 
     @classmethod
-    def of(cls, owner: str, text: str, kind: str, content: Any) -> Key | None:
-        return cls(owner, text, digest(kind, content)) if text else None
+    def of(cls, owner: str, text: str, items: Sequence[Record]) -> Key:
+        if items[0].is_item:
+            return cls(owner, text, digest("batch", [item.content for item in items]))
+        return cls(owner, text, digest("single", items[0].content))
 
 
 _NO_KEY: Final = Key("", "", "")
@@ -85,56 +87,66 @@ def reused_problem() -> Problem:
     return Problem("key_reused", detail, "Idempotency-Key")
 
 
-async def claim(key: Key, reservation: Reservation, items: Sequence[Record]) -> StoredClaim:
-    """Claim ``key`` for the reserved ids of ``items``. If an earlier request has claimed it, drop the ids.
+async def claim(key: Key, items: Sequence[Record], *, keep: bool) -> tuple[StoredClaim, Reservation]:
+    """Reserve ids for ``items``, and claim ``key`` for them. If the claim is not new, the ids are dropped.
 
     Raises:
-        Problem: the key belongs to another request or bank, or could not be claimed; nothing was done.
+        Problem: the key belongs to another request, is spent, or could not be claimed; nothing was done.
     """
-    found = await _find_or_wait_until_resolvable(key, reservation, [item.legs for item in items])
+    refusal = None
+    try:
+        reservation, found = await _reserve_or_find(key, items, keep)
+    except Problem as problem:  # the key is stored all the same, vacant, unless an earlier request has it
+        refusal, reservation, found = problem, await gateway().reserve(0), _find_claim_in_memory(key)
     if found is None:
         attempt = await _attempt(key, reservation, items)
-        try:
+        with _withdrawn_on_failure(attempt, reservation):
             found = await _write_claim(key, attempt)
-        except StoreError as error:
-            # The claim may have been stored despite the error. The ids stay reserved until it is deleted.
-            start(unstored().store(attempt, reservation.drop))
-            detail = f"{error}; nothing was sent, and under its Idempotency-Key it is safe to send again"
-            raise Problem("unavailable", detail) from error
-    if not found.is_new:
-        reservation.drop()
-        if found.body_hash != key.digest:
-            raise reused_problem()
-        if _is_being_released(key):
-            detail = "the first request with this Idempotency-Key did nothing; send it again in a second"
-            raise Problem("unavailable", detail)
-        await refuse_if_of_unrelated_bank(found)
-    return found
+    if found is not None and found.is_new:
+        if refusal is not None:
+            raise refusal
+        return found, reservation
+    reservation.drop()
+    if found is None:
+        raise spent_keys.problem()
+    if found.body_hash != key.digest:
+        raise reused_problem()
+    if _is_being_released(key):
+        detail = "the first request with this Idempotency-Key did nothing; send it again in a second"
+        raise Problem("unavailable", detail)
+    return found, reservation
 
 
-async def _attempt(key: Key, reservation: Reservation, items: Sequence[Record]) -> Claiming:
-    ran_in, bank, announced = gateway().incarnation, identity(), []
-    for item, tx_id in zip(items, reservation.tx_ids, strict=True):
-        if item.reference:
-            announced.append(item.announced_as(tx_id))
-            if len(announced) % YIELD_EVERY == 0:
-                await asyncio.sleep(0)
-    return Claiming(*key, spans_of(reservation.tx_ids), ran_in, bank, announced)
-
-
-async def announce(reservation: Reservation, items: Sequence[Record]) -> None:
+async def announce(items: Sequence[Record], *, keep: bool) -> Reservation:
     """What is left of :func:`claim` for a request without a key: store its references, if it has any.
 
     Raises:
         Problem: they could not be stored; nothing was done.
     """
-    if any(item.reference for item in items):
-        attempt = await _attempt(_NO_KEY, reservation, items)
-        try:
-            await writer().write(records.announce, attempt)
-        except StoreError as error:
+    if not any(item.reference for item in items):
+        return await gateway().reserve(0 if items[0].is_item else 1, keep=keep)
+    reservation = await gateway().reserve(len(items), keep=keep)
+    attempt = await _attempt(_NO_KEY, reservation, items)
+    with _withdrawn_on_failure(attempt, reservation):
+        await writer().write(records.announce, attempt)
+    return reservation
+
+
+async def _attempt(key: Key, reservation: Reservation, items: Sequence[Record]) -> Claiming:
+    ran_in, bank = gateway().incarnation, identity()
+    referenced = [pair for pair in zip(items, reservation.tx_ids, strict=False) if pair[0].reference]
+    announced = await mapped(lambda pair: Record.announced_as(*pair), referenced)
+    return Claiming(*key, spans_of(reservation.tx_ids), ran_in, bank, announced)
+
+
+@contextlib.contextmanager
+def _withdrawn_on_failure(attempt: Claiming, reservation: Reservation) -> Iterator[None]:
+    try:
+        yield
+    except StoreError as error:
+        if attempt.tx_ids:  # it may be stored despite the error, so its ids stay reserved until it is gone
             start(unstored().store(attempt, reservation.drop))
-            raise Problem("unavailable", f"{error}; nothing was sent, send it again") from error
+        raise Problem("unavailable", f"{error}; nothing was sent now, send it again unchanged") from error
 
 
 @contextlib.contextmanager
@@ -150,10 +162,16 @@ def after_submitting(key: Key | None, tx_id: TxId) -> Iterator[None]:
 
 
 async def find(owner: str, text: str) -> StoredClaim | None:
+    """None also for a key that is vacant or spent."""
     key = Key(owner, text, "")
     if _is_being_released(key):
         return None
     return _find_claim_in_memory(key) or await read(records.find_claim, owner, text)
+
+
+async def refuse_if_spent(key: spent_keys.OwnedKey) -> None:
+    if await read(spent_keys.among, [key]):
+        raise spent_keys.problem()
 
 
 def is_running(owner: str, text: str) -> bool:
@@ -174,20 +192,15 @@ async def refuse_if_of_unrelated_bank(claim: StoredClaim) -> None:
         raise Problem("conflict", detail, "Idempotency-Key", extra={"reason": OTHER_BANK, "retry": NO})
 
 
-async def release(
-    claim: StoredClaim | None, reservation: Reservation | None = None, items: Sequence[Record] = ()
-) -> None:
+async def release(claim: StoredClaim | None, reservation: Reservation, items: Sequence[Record] = ()) -> None:
     """Free the key, the ids and the references of a request that had no effect."""
-    drop = None if reservation is None else reservation.drop
     if claim is not None:
-        attempt = Claiming(
-            claim.actor, claim.key, claim.body_hash, claim.tx_ids, claim.incarnation, claim.bank
-        )
-        await unstored().store(attempt, drop)
-    elif reservation is not None and any(item.reference for item in items):
-        await unstored().store(Claiming(*_NO_KEY, spans_of(reservation.tx_ids)), drop)
-    elif drop is not None:
-        drop()
+        attempt = Claiming(claim.actor, claim.key, claim.body_hash, claim.tx_ids)
+        await unstored().store(attempt, reservation.drop)
+    elif any(item.reference for item in items):
+        await unstored().store(Claiming(*_NO_KEY, spans_of(reservation.tx_ids)), reservation.drop)
+    else:
+        reservation.drop()
 
 
 def working_time_s() -> float:
@@ -200,34 +213,32 @@ def is_recent(created: datetime.datetime) -> bool:
     return age_s < working_time_s()
 
 
-def refuse_if_recent(claim: StoredClaim) -> None:
-    if is_recent(claim.created):
-        raise still_at_work_problem()
-
-
 def still_at_work_problem() -> Problem:
     """The only 4xx that is worth a repeat."""
     detail = "the first request with this Idempotency-Key is still at work; ask again in a second"
     return Problem("conflict", detail, "Idempotency-Key", {"Retry-After": "1"}, {"retry": SAME_KEY})
 
 
-async def _find_or_wait_until_resolvable(
-    key: Key, reservation: Reservation, items: Sequence[Legs]
-) -> StoredClaim | None:
-    """An earlier claim of ``key``, which needs no new ids; or None once a new claim may be written.
+async def _reserve_or_find(
+    key: Key, items: Sequence[Record], keep: bool
+) -> tuple[Reservation, StoredClaim | None]:
+    """Ids that may be stored under a new claim; or an earlier claim of ``key``, which does not need them.
 
     Another process must be able to request the outcomes of the reserved ids if this one is killed. The client
     has then also heard of the incarnation, without which a restore could not correct the key's answer.
     """
-    if not await gateway().wait_safe_to_store(reservation, items, wait_s=0.0):
+    if refusal := await scope.refusal_of_new_keys():
+        raise refusal
+    reservation, legs = await gateway().reserve(len(items), keep=keep), [item.legs for item in items]
+    if not await gateway().wait_safe_to_store(reservation, legs, wait_s=0.0):
         if found := _find_claim_in_memory(key) or await _read_claim(key):
-            return found
+            return reservation, found
         deadline_s = topology().timings.client_deadline_ms / 1e3
-        if not await gateway().wait_safe_to_store(reservation, items, deadline_s):
+        if not await gateway().wait_safe_to_store(reservation, legs, deadline_s):
             reservation.drop()
             detail = "the cluster of a paying account does not answer; nothing was done, send it again"
             raise Problem("unavailable", detail, extra={"reason": "unavailable"})
-    return _find_claim_in_memory(key)
+    return reservation, _find_claim_in_memory(key)
 
 
 async def _read_claim(key: Key) -> StoredClaim | None:
@@ -237,15 +248,15 @@ async def _read_claim(key: Key) -> StoredClaim | None:
     return None
 
 
-async def _write_claim(key: Key, attempt: Claiming) -> StoredClaim:
-    """Store a claim, and return the claim that holds the key."""
+async def _write_claim(key: Key, attempt: Claiming) -> StoredClaim | None:
+    """Store a claim. Returns the claim that holds the key, or None if the key is spent."""
     was_being_released = _is_being_released(key)
     if was_being_released:
-        unstored().retry()  # queues the deletion of the old claim now
+        unstored().retry()  # queues the release of the old claim now
     claim = await writer().write(records.claim, attempt)
-    if was_being_released and not claim.is_new and not _is_being_released(key):
+    if was_being_released and claim and not claim.is_new and not _is_being_released(key):
         # The writer may reorder writes within one commit, because it groups them by handler. The old claim
-        # that was just found may therefore have been deleted right afterwards. That deletion is committed by
+        # that was just found may therefore have been released right afterwards. That release is committed by
         # now, so a second attempt sees the true state of the key.
         claim = await writer().write(records.claim, attempt)
     return claim

@@ -126,11 +126,12 @@ class Claim(models.Model):
     key = models.CharField(max_length=200)
     body_hash = models.CharField(max_length=64)
     tx_ids = models.TextField()
-    """The transaction ids in the order of the request, as JSON ranges: ``[[session, first, last], …]``."""
+    """The transaction ids in the order of the request, as JSON ranges: ``[[session, first, last], …]``.
+
+    There are none while the key is *vacant*: its request did nothing, and the same request may run again.
+    """
     answer = models.BinaryField(null=True)
     """The body of the final response (status 200). Null until there is one, or if ``batch`` holds it."""
-    position = models.CharField(max_length=2_000, default="")
-    """The Session-Position header of the response. Only releases up to 0.6 read it."""
     batch = models.ForeignKey(Batch, models.CASCADE, null=True)
     created = models.DateTimeField(db_index=True)
     incarnation = models.BigIntegerField(null=True)
@@ -141,6 +142,20 @@ class Claim(models.Model):
 
     def __str__(self) -> str:
         return f"{self.actor} {self.key}"
+
+
+class SpentKey(models.Model):
+    """What is left of a key after its answer (:mod:`bankweb.ledger.spent_keys`)."""
+
+    hash = models.BinaryField(unique=True)
+
+
+class Database(models.Model):
+    """The one row that identifies this database (:mod:`bankweb.ledger.scope`)."""
+
+    random_id = models.CharField(max_length=32)
+    first_site = models.TextField(default="")
+    """The URL of the bank's first site, if that site uses this database."""
 
 
 class Switch(models.Model):

@@ -32,7 +32,11 @@ OF_OPEN_OUTCOMES: Final = {
     "never_arrived": "the bank has not run it, but cannot rule out a late try",
     "too_far_ahead": "the bank can neither tell its outcome nor abort it",
     "restored": "the bank was reset or restored since, and does not tell whether it has the transaction",
+    "no_payer": "the payer is not known, and only its cluster could tell",
     "other_bank": "the key was used in another bank",
+    "other_scope": "the id or progress is of another user, or of a site with another database",
+    "other_site": "this site does not share the database of the bank's first site",
+    "answer_expired": "the key was used over a day ago, and its answer is gone",
 }
 OF_BULKS: Final = {
     "interrupted": "the site stopped while it sent the transfers",

@@ -15,10 +15,11 @@ import msgspec
 from django.conf import settings
 from django.db import connection
 from django.db.models import QuerySet
+from django.utils import timezone
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from bankweb.ledger import key_clock, references
+from bankweb.ledger import references, spent_keys
 from bankweb.ledger.gateway import Legs, gateway, identity, incarnation
 from bankweb.ledger.models import Batch, Claim, Kept, KeptLeg, RecordRow, Span
 from bankweb.ledger.references import IDS_PER_QUERY_MAX, Announcement
@@ -29,6 +30,8 @@ from consensus.protocol.types import TxId
 PRUNE_EVERY: Final = 250
 BATCHES_PER_PRUNE: Final = 10
 UNKNOWN_OUTCOME_JSON: Final = b'"outcome":"unknown"'
+BATCH_JSON: Final = b'{"results":['
+_VACANT: Final = "[]"
 _REFERENCE_JSON: Final = b'"reference":'
 
 Spans = list[list[Any]]
@@ -102,8 +105,13 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
         """What must be the same in a repeat. Its hash is stored, so a request must keep its encoding."""
         return (self.legs, self.reference) if self.reference else self.legs
 
+    @property
+    def is_item(self) -> bool:
+        return self.source == "batch"
+
     def sent_in(self, incarnation: int, bank: str, claim: StoredClaim | None = None) -> Record:
-        return replace(self, incarnation=incarnation, bank=bank, claim=claim)
+        """The claim of a batch is stored with the whole, and not with an item."""
+        return replace(self, incarnation=incarnation, bank=bank, claim=None if self.is_item else claim)
 
     def resolved(self, result: TxResult) -> Record:
         """With the bank's answer, even if its outcome is still ``unknown``."""
@@ -111,12 +119,17 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
         transaction = transaction_of(result, self.reference)
         if result.final and result.resolved_in > sent_in:  # its slot may exist only in that incarnation
             transaction.resolved_in = result.resolved_in
-        return replace(self, body=encode(transaction), incarnation=sent_in, bank=self.bank or identity())
+        record = replace(self, body=encode(transaction), incarnation=sent_in, bank=self.bank or identity())
+        vars(record)["result"] = transaction  # spares decoding it
+        return record
+
+    def unanswered(self, tx_id: TxId) -> Record:
+        clusters = gateway().clusters_of(self.legs)
+        result = TxResult(tx_id, UNKNOWN, "no_answer", clusters, self.legs, None, 0, 0.0)
+        return replace(self, body=encode(transaction_of(result, self.reference)))
 
     def announced_as(self, tx_id: TxId) -> Announcement:
-        clusters = gateway().clusters_of(self.legs)
-        unanswered = TxResult(tx_id, UNKNOWN, "no_answer", clusters, self.legs, None, 0, 0.0)
-        body, legs = encode(transaction_of(unanswered, self.reference)), encode(self.leg_pairs).decode()
+        body, legs = self.unanswered(tx_id).body, encode(self.leg_pairs).decode()
         return Announcement(str(tx_id), self.reference, body, legs, self.source, self.actor, self.is_keyed)
 
     @cached_property
@@ -133,14 +146,13 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
         return self.result.outcome in (COMMITTED, ABORTED)
 
     @property
+    def is_open(self) -> bool:
+        return self.result.outcome == UNKNOWN
+
+    @property
     def leg_pairs(self) -> list[list[int]]:
         """``[account, delta]`` for each leg. Releases up to 0.9 stored none for the items of a batch."""
         return [list(leg) for leg in zip(self.legs[::2], self.legs[1::2], strict=True)]
-
-    @property
-    def session_position(self) -> str:
-        """The header Session-Position, which has the version of each account after the transaction."""
-        return ",".join(f"{account}={after.version}" for account, after in self.result.accounts.items())
 
 
 TimedRecord = tuple[Record, datetime.datetime]
@@ -236,9 +248,12 @@ def transaction_of(result: TxResult, reference: str = "") -> StoredResult:
 
 # Raw SQL: these statements run for every transaction, and the ORM would take longer than the query itself.
 _INSERT_CLAIM: Final = """
-    INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, position, created, incarnation, bank)
-    VALUES (%s, %s, %s, %s, '', %s, %s, %s)
-    ON CONFLICT (actor, key) DO NOTHING
+    INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, created, incarnation, bank)
+    VALUES (%s, %s, %s, %s, %s, %s, %s)
+    ON CONFLICT (actor, key) DO UPDATE SET
+        tx_ids = excluded.tx_ids, created = excluded.created, incarnation = excluded.incarnation,
+        bank = excluded.bank
+    WHERE ledger_claim.tx_ids = '[]' AND ledger_claim.body_hash = excluded.body_hash
 """
 _INSERT_KEPT: Final = """
     INSERT INTO ledger_kept (tx, outcome, body, legs, source, actor, created, incarnation, bank, is_keyed)
@@ -251,45 +266,57 @@ _INSERT_LEG: Final = """
     INSERT INTO ledger_keptleg (account, kept_id) SELECT %s, id FROM ledger_kept WHERE tx = %s
     ON CONFLICT (account, kept_id) DO NOTHING
 """
-_ANSWER_CLAIM: Final = """
-    UPDATE ledger_claim SET answer = %s, position = %s WHERE id = %s AND key = %s AND answer IS NULL
-"""
+_ANSWER_CLAIM: Final = "UPDATE ledger_claim SET answer = %s WHERE id = %s AND tx_ids = %s AND answer IS NULL"
 
 
 # --- keys ----------------------------------------------------------------------------------------
 
 
-def claim(attempts: list[Claiming]) -> list[StoredClaim]:
-    """Claim each key unless it is already claimed, and return the claim that now holds it."""
-    now = connection.ops.adapt_datetimefield_value(key_clock.now())
-    encoded_tx_ids = [encode(attempt.tx_ids).decode() for attempt in attempts]
+def claim(attempts: list[Claiming]) -> list[StoredClaim | None]:
+    """Claim each key that is new or vacant. Returns the claim that now holds it, or None if it is spent."""
+    now = timezone.now()
+    created = connection.ops.adapt_datetimefield_value(now)
     rows = [
         (
-            attempt.actor,
-            attempt.key,
-            attempt.body_hash,
-            tx_ids,
-            now,
-            attempt.incarnation or None,
-            attempt.bank,
+            each.actor,
+            each.key,
+            each.body_hash,
+            _text_of(each.tx_ids),
+            created,
+            each.incarnation or None,
+            each.bank,
         )
-        for attempt, tx_ids in zip(attempts, encoded_tx_ids, strict=True)
+        for each in attempts
     ]
     actors, keys = {attempt.actor for attempt in attempts}, {attempt.key for attempt in attempts}
     # The index begins with the actor. Without that condition, the database would read every key.
     which = f"actor IN ({', '.join(['%s'] * len(actors))}) AND key IN ({', '.join(['%s'] * len(keys))})"
     with connection.cursor() as cursor:
         cursor.executemany(_INSERT_CLAIM, rows)
-        cursor.execute(f"SELECT id, actor, key, tx_ids FROM ledger_claim WHERE {which}", [*actors, *keys])
-        row_by_actor_and_key = {
-            (actor, key): (row_id, tx_ids) for row_id, actor, key, tx_ids in cursor.fetchall()
-        }
-    claims = []
-    for attempt, attempted_tx_ids in zip(attempts, encoded_tx_ids, strict=True):
-        row_id, stored_tx_ids = row_by_actor_and_key[attempt.actor, attempt.key]
-        claims.append(_claim_holding_key(attempt, row_id, stored_tx_ids, attempted_tx_ids))
-    announce([attempt for attempt, held in zip(attempts, claims, strict=True) if held.is_new])
+        cursor.execute(
+            f"SELECT id, actor, key, body_hash, tx_ids FROM ledger_claim WHERE {which}", [*actors, *keys]
+        )
+        id_by_content = {held[1:]: held[0] for held in cursor.fetchall()}
+    spent = spent_keys.among(row[:2] for row in rows)
+    claims: list[StoredClaim | None] = []
+    for attempt, row in zip(attempts, rows, strict=True):
+        if row[:2] in spent:
+            Claim.objects.filter(actor=attempt.actor, key=attempt.key).delete()
+            claims.append(None)
+        elif (row_id := id_by_content.get(row[:4])) is not None:
+            claims.append(
+                StoredClaim(
+                    row_id, True, *row[:3], attempt.tx_ids, None, now, attempt.incarnation, attempt.bank
+                )
+            )
+        else:
+            claims.append(_earlier_claim(Claim.objects.get(actor=attempt.actor, key=attempt.key)))
+    announce([attempt for attempt, held in zip(attempts, claims, strict=True) if held and held.is_new])
     return claims
+
+
+def _text_of(spans: Spans) -> str:
+    return encode(spans).decode()
 
 
 def announce(attempts: list[Claiming]) -> list[None]:
@@ -300,32 +327,8 @@ def announce(attempts: list[Claiming]) -> list[None]:
     return [None] * len(attempts)
 
 
-def is_claimed(actor: str, key: str) -> bool:
-    return Claim.objects.filter(actor=actor, key=key).exists()
-
-
-def _claim_holding_key(
-    attempt: Claiming, row_id: int, stored_tx_ids: str, attempted_tx_ids: str
-) -> StoredClaim:
-    """The claim that holds the attempt's key. It is the attempt's own claim if it has the same ids."""
-    if stored_tx_ids == attempted_tx_ids:
-        return StoredClaim(
-            id=row_id,
-            is_new=True,
-            actor=attempt.actor,
-            key=attempt.key,
-            body_hash=attempt.body_hash,
-            tx_ids=attempt.tx_ids,
-            answer=None,
-            created=key_clock.now(),
-            incarnation=attempt.incarnation,
-            bank=attempt.bank,
-        )
-    return _earlier_claim(Claim.objects.select_related("batch").get(pk=row_id))
-
-
 def find_claim(actor: str, key: str) -> StoredClaim | None:
-    row = Claim.objects.select_related("batch").filter(actor=actor, key=key).first()
+    row = Claim.objects.select_related("batch").filter(actor=actor, key=key).exclude(tx_ids=_VACANT).first()
     return None if row is None else _earlier_claim(row)
 
 
@@ -348,11 +351,10 @@ def _earlier_claim(row: Claim) -> StoredClaim:
 
 
 def release(attempts: list[Claiming]) -> list[None]:
-    """Delete the claims of requests that had no effect, unless an answer has been stored for them since."""
+    """Vacate the keys of requests that had no effect, unless an answer has been stored for them since."""
     for attempt in attempts:
-        encoded_tx_ids = encode(attempt.tx_ids).decode()
-        unanswered_claims = Claim.objects.filter(answer__isnull=True, batch__isnull=True)
-        unanswered_claims.filter(actor=attempt.actor, key=attempt.key, tx_ids=encoded_tx_ids).delete()
+        own = Claim.objects.filter(actor=attempt.actor, key=attempt.key, tx_ids=_text_of(attempt.tx_ids))
+        own.filter(answer__isnull=True, batch__isnull=True).update(tx_ids=_VACANT)
         references.withdraw([str(tx_id) for tx_id in tx_ids_of(attempt.tx_ids)])
     return [None] * len(attempts)
 
@@ -362,7 +364,7 @@ def release(attempts: list[Claiming]) -> list[None]:
 
 def store_transactions(ended: list[Record]) -> list[None]:
     """Store transactions with their answers. A final outcome is never replaced, even by a late write."""
-    now = connection.ops.adapt_datetimefield_value(key_clock.now())
+    now = connection.ops.adapt_datetimefield_value(timezone.now())
     rows = [
         (
             record.tx,
@@ -379,10 +381,9 @@ def store_transactions(ended: list[Record]) -> list[None]:
         for record in ended
     ]
     leg_rows = [(account, record.tx) for record in ended for account in record.legs[::2]]
-    # _ANSWER_CLAIM matches a claim by its key as well as its row id. If the database was restored from a
-    # backup, the row id may belong to another key.
+    # The row may be another request's by now: its key was vacated, or the database restored from a backup.
     claim_answers = [
-        (record.body, record.session_position, record.claim.id, record.claim.key)
+        (record.body, record.claim.id, _text_of(record.claim.tx_ids))
         for record in ended
         if record.claim and record.is_final
     ]
@@ -431,7 +432,7 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
                 payers=msgspec.msgpack.encode(batch.payers) if batch.payers else None,
                 legs=msgspec.msgpack.encode(batch.legs) if batch.legs else None,
                 is_keyed=batch.claim is not None,
-                created=key_clock.now(),
+                created=timezone.now(),
                 incarnation=batch.incarnation or None,
                 bank=batch.bank,
             ).pk
@@ -440,7 +441,9 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
                 for session, first, last, offset in batch.spans
             )
         if batch.claim is not None:
-            Claim.objects.filter(pk=batch.claim.id, key=batch.claim.key).update(batch=batch_id)
+            Claim.objects.filter(pk=batch.claim.id, tx_ids=_text_of(batch.claim.tx_ids)).update(
+                batch=batch_id
+            )
         _conclude_references(batch)
     _prune_if_due(PRUNE_EVERY, len(ended))
     return [None] * len(ended)
@@ -503,15 +506,24 @@ def _prune_if_due(written_row_count: int, written_batch_count: int = 0) -> None:
         return
     row_portion, batch_portion = 2 * _rows_since_prune, BATCHES_PER_PRUNE + written_batch_count
     _rows_since_prune = 0
-    # Idempotency-Keys and their batches expire by age. Other batches and transactions are limited in number.
-    cutoff = key_clock.cutoff(key_clock.now(), datetime.timedelta(hours=settings.KEY_HOURS))
-    expired_claims = Claim.objects.filter(created__lt=cutoff).order_by("created")
-    delete_first(row_portion, expired_claims)
+    # The answers under keys expire by age. Other batches and transactions are limited in number.
+    cutoff = timezone.now() - datetime.timedelta(hours=settings.KEY_HOURS)
     expired_batches = Batch.objects.filter(is_keyed=True, created__lt=cutoff).order_by("created")
-    surplus_batches = Batch.objects.filter(is_keyed=False).order_by("-pk")[settings.KEPT_BATCHES_MAX :]
-    delete_first(batch_portion, expired_batches)
-    delete_first(batch_portion, surplus_batches)
+    batch_pks = list(expired_batches.values_list("pk", flat=True)[:batch_portion])
+    _spend(Claim.objects.filter(created__lt=cutoff).order_by("created")[:row_portion])
+    if batch_pks:
+        _spend(Claim.objects.filter(batch__in=batch_pks))
+        delete_first(batch_portion, Batch.objects.filter(pk__in=batch_pks))
+    delete_first(
+        batch_portion, Batch.objects.filter(is_keyed=False).order_by("-pk")[settings.KEPT_BATCHES_MAX :]
+    )
     _delete_surplus_transactions(row_portion)
+
+
+def _spend(claims: QuerySet[Claim]) -> None:
+    if rows := list(claims.values_list("pk", "actor", "key")):
+        spent_keys.add(row[1:] for row in rows)
+        Claim.objects.filter(pk__in=[row[0] for row in rows]).delete()
 
 
 def _delete_surplus_transactions(portion: int) -> None:
@@ -532,7 +544,7 @@ def find(tx: str) -> Kept | None:
     return Kept.objects.filter(tx=tx).defer("steps").first()
 
 
-def _reference_in(body: bytes) -> str:
+def reference_in(body: bytes) -> str:
     return (_REFERENCE_JSON in body and decode_result(body).reference) or ""
 
 
@@ -545,7 +557,7 @@ def record_from_row(row: RecordRow) -> Record:
         incarnation=row.incarnation or 0,
         bank=row.bank or "",
         body=bytes(row.body),
-        reference=_reference_in(bytes(row.body)),
+        reference=reference_in(bytes(row.body)),
         is_keyed=bool(row.is_keyed),
     )
 
@@ -605,7 +617,7 @@ class StoredBatch(NamedTuple):
         legs = self.legs or [()] * len(bodies)
         return [
             Record(
-                each, "batch", "", None, self.incarnation, self.bank, body, _reference_in(body), self.is_keyed
+                each, "batch", "", None, self.incarnation, self.bank, body, reference_in(body), self.is_keyed
             )
             for each, body in zip(legs[which], bodies[which], strict=True)
         ]
@@ -637,4 +649,4 @@ def split_batch_results(body: bytes) -> list[bytes]:
 
 
 def join_batch_results(results: Sequence[bytes]) -> bytes:
-    return b'{"results":[' + b",".join(results) + b"]}"
+    return BATCH_JSON + b",".join(results) + b"]}"

@@ -14,10 +14,10 @@ from typing import Final, NamedTuple
 import msgspec
 from django.conf import settings
 from django.db import connection
+from django.utils import timezone
 
-from bankweb.ledger import key_clock
 from bankweb.ledger.models import BulkPart, Referenced
-from consensus.client.results import UNKNOWN
+from consensus.client.results import ABORTED, COMMITTED, UNKNOWN
 
 IDS_PER_QUERY_MAX: Final = 500
 """Maximum number of ids in one query, since databases limit the number of parameters."""
@@ -59,7 +59,7 @@ def insert(announced: Sequence[tuple[Announcement, int, str]]) -> None:
     """Each comes with its incarnation and its bank. As many old rows as exceed the bound are deleted."""
     if not announced:
         return
-    now = connection.ops.adapt_datetimefield_value(key_clock.now())
+    now = connection.ops.adapt_datetimefield_value(timezone.now())
     with connection.cursor() as cursor:
         cursor.executemany(_INSERT, [(*each, ran_in or None, bank, now) for each, ran_in, bank in announced])
         cursor.execute("SELECT max(id) FROM ledger_referenced")
@@ -84,10 +84,10 @@ def find(tx: str) -> Referenced | None:
 
 
 def page(reference: str, outcome: str, account: int, before_pk: int, limit: int) -> list[Referenced]:
-    """With ``outcome``, it also has the unknown ones, whose outcome may be waiting for the database."""
+    """With ``outcome``, it also has those that may have it by now, after a pending write or a restore."""
     rows = Referenced.objects.filter(reference=reference, pk__lt=before_pk)
     if outcome:
-        rows = rows.filter(outcome__in=(outcome, UNKNOWN))
+        rows = rows.filter(outcome__in=(outcome, UNKNOWN, ABORTED if outcome == COMMITTED else outcome))
     if account:
         rows = rows.filter(legs__contains=f"[{account},")
     return list(rows.order_by("-pk")[:limit])

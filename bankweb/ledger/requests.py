@@ -6,18 +6,15 @@ first gives an error that names the field, and does not use up a log slot.
 
 from __future__ import annotations
 
-import asyncio
-import re
-from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from django.http import HttpRequest
+from drf_spectacular.utils import OpenApiParameter
 
-from bankweb.identity.request_keys import KEY_BYTES_MAX as KEY_BYTES_MAX
-from bankweb.identity.request_keys import idempotency_key as idempotency_key
-from bankweb.ledger import keys, records, schemas
-from bankweb.ledger.gateway import YIELD_EVERY, Legs
-from bankweb.ledger.models import Bulk
+from bankweb.identity.request_keys import HEADER, KEY_BYTES_MAX, header_of, idempotency_key, is_key
+from bankweb.ledger import keys, schemas, scope, spent_keys
+from bankweb.ledger.gateway import Legs, mapped
+from bankweb.ledger.models import Bulk, Claim
 from bankweb.ledger.records import Record
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import checked
@@ -25,6 +22,17 @@ from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.store import read
 from consensus.client.arguments import check_reference
 from consensus.protocol.types import TransferError, transfer_legs
+
+KEY: Final = OpenApiParameter(
+    HEADER,
+    {"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX, "pattern": r"^[ -~]+$"},
+    OpenApiParameter.HEADER,
+    description=(
+        "Makes the request safe to repeat: a key never pays twice. For 24 hours, the same key and body "
+        "return the same answer, and later 409. If a reset or a restore has undone a commit since, the "
+        "answer is `aborted` with the reason `undone`. The same key with a different body returns 422."
+    ),
+)
 
 
 def check_transfer(sender: Any, receiver: Any, amount: Any, where: str = "") -> Legs:
@@ -70,11 +78,6 @@ def _check_and_flatten_legs(pairs: list[list[int]], field_path: str) -> Legs:
     return tuple(number for pair in pairs for number in pair)
 
 
-def check_batch(body: Any) -> list[Legs]:
-    """Check a batch and return the legs of each transaction. ``body`` is ``[…]`` or ``{"items": […]}``."""
-    return [_check_item(item, index) for index, item in enumerate(_items_of(body))]
-
-
 def _items_of(body: Any) -> list[Any]:
     items = checked(body, schemas.Batch).items if type(body) is dict else body
     if type(items) is not list or not 1 <= len(items) <= schemas.BATCH_MAX:
@@ -96,32 +99,36 @@ def single_record(body: Any, actor: str, key: str) -> Record:
 
 
 async def batch_records(body: Any, actor: str, key: str) -> list[Record]:
-    """Checks like :func:`check_batch`, but lets other tasks run in between."""
-    items = []
-    for index, item in enumerate(_items_of(body)):
+    """``body`` is ``[…]`` or ``{"items": […]}``."""
+
+    def record_of(index: int, item: Any) -> Record:
         legs = _check_item(item, index)
-        items.append(Record(legs, "batch", actor, reference=item.get("reference") or "", is_keyed=bool(key)))
-        if len(items) % YIELD_EVERY == 0:
-            await asyncio.sleep(0)
-    return items
+        return Record(legs, "batch", actor, reference=item.get("reference") or "", is_keyed=bool(key))
+
+    items = _items_of(body)
+    return await mapped(record_of, range(len(items)), items)
 
 
 async def key_of(request: HttpRequest, *, is_bulk: bool = False) -> str:
     """The request's Idempotency-Key; empty if it has none."""
-    key = idempotency_key(request.META.get("HTTP_IDEMPOTENCY_KEY"))
-    return await stored_key(keys.owner_of(request), key, is_bulk=is_bulk)
+    header = header_of(request)
+    return "" if header is None else await stored_key(keys.owner_of(request), header, is_bulk=is_bulk)
 
 
-async def stored_key(owner: str, key: str, *, is_bulk: bool = False) -> str:
-    """The text under which a key is stored. The IETF draft writes the key ``k`` as ``"k"``.
+async def stored_key(owner: str, text: str, *, is_bulk: bool = False) -> str:
+    """The text under which the key that ``text`` spells is stored.
 
-    Up to release 0.3 these were two keys. Where a user had used both, the quoted one is still stored so.
+    Raises:
+        Problem: it is malformed, or belongs to another scope.
     """
-    if not re.fullmatch(r'"[^"\\]+"', key):
-        return key
-    is_stored = (
-        Bulk.objects.filter(owner=owner, key=key).exists
-        if is_bulk
-        else partial(records.is_claimed, owner, key)
-    )
-    return key if await read(is_stored) else key[1:-1]
+    if text.startswith('"') and is_key(text) and await read(_is_stored, owner, text, is_bulk):
+        return text  # earlier releases stored some keys with their quotes
+    key = idempotency_key(text)
+    await scope.refuse_if_foreign(owner, key)
+    return key
+
+
+def _is_stored(owner: str, text: str, is_bulk: bool) -> bool:
+    rows = Bulk.objects.filter(owner=owner) if is_bulk else Claim.objects.filter(actor=owner)
+    owned_key = spent_keys.of_bulk(owner, text) if is_bulk else (owner, text)
+    return rows.filter(key=text).exists() or bool(spent_keys.among([owned_key]))

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from django.db import Error as DatabaseError
-from django.db.models import Q
+from django.db.models import Q, QuerySet
 from django.http import HttpRequest
 from msgspec import UNSET
 
@@ -13,7 +13,7 @@ from bankweb.identity.action_log import actor_of
 from bankweb.identity.roles import is_admin
 from bankweb.ledger import bulks
 from bankweb.ledger.gateway import gateway, identity
-from bankweb.ledger.models import Claim
+from bankweb.ledger.models import Claim, SpentKey
 from bankweb.ledger.unstored import unstored
 from bankweb.orchestration import actions, schemas
 from bankweb.orchestration.node_connections import connections
@@ -26,7 +26,7 @@ from bankweb.rest.views import BankView
 from bankweb.store import StoreError, writer
 
 KEYS_PER_WRITE: Final = 500
-"""Payments wait for each write, and a day's keys can be millions."""
+"""Payments wait for each write, and the keys can be millions."""
 
 
 class Reset(BankView):
@@ -86,9 +86,11 @@ async def _forget_keys(incarnation: int) -> None:
     try:
         await unstored().flush()
         await bulks.forget_keys(since_reset)
-        after_pk: int | None = 0
-        while after_pk is not None:
-            after_pk = await writer().write(_delete_claims, (since_reset, after_pk))
+        # The hashes come last, since a key that expires meanwhile leaves one.
+        for earlier in (Claim.objects.exclude(since_reset), SpentKey.objects.all()):
+            after_pk: int | None = 0
+            while after_pk is not None:
+                after_pk = await writer().write(_delete_portions, (earlier, after_pk))
     except (StoreError, DatabaseError) as error:
         detail = (
             "the bank was reset, but the site's database failed before all keys were forgotten; ask again"
@@ -96,12 +98,11 @@ async def _forget_keys(incarnation: int) -> None:
         raise Problem("unconfirmed", detail) from error
 
 
-def _delete_claims(portions: list[tuple[Q, int]]) -> list[int | None]:
+def _delete_portions(portions: list[tuple[QuerySet[Any], int]]) -> list[int | None]:
     """Returns the last row of each portion, or None if there was none."""
     last_pks = []
-    for spared, after_pk in portions:
-        earlier = Claim.objects.filter(pk__gt=after_pk).exclude(spared).order_by("pk")
-        pks = list(earlier.values_list("pk", flat=True)[:KEYS_PER_WRITE])
-        Claim.objects.filter(pk__in=pks).delete()
+    for rows, after_pk in portions:
+        pks = list(rows.filter(pk__gt=after_pk).order_by("pk").values_list("pk", flat=True)[:KEYS_PER_WRITE])
+        rows.model.objects.filter(pk__in=pks).delete()
         last_pks.append(pks[-1] if pks else None)
     return last_pks

@@ -17,14 +17,12 @@ from typing import Final
 
 import msgspec
 
-from bankweb.ledger import keys, records, references, undone
-from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway
+from bankweb.ledger import keys, outcomes, records, references, undone
 from bankweb.ledger.records import Record
 from bankweb.ledger.unstored import unstored
 from bankweb.runs.jobs import Jobs
 from bankweb.store import read
-from consensus.client.results import OUT_OF_REACH, UNKNOWN
-from consensus.protocol.types import parse_tx_id
+from consensus.client.results import NEVER_LEARNED
 
 _log = logging.getLogger(__name__)
 
@@ -85,14 +83,8 @@ class Resolver:
                     _log.error("a transaction stays in doubt", exc_info=error)
 
     async def _request_outcome(self, record: Record) -> None:
-        if await undone.is_unrelated(record.bank):
-            del self._unresolved[record.tx]
-            return
-        result = await gateway().resolve(parse_tx_id(record.tx), record.legs, deadline_s=DEADLINE_S)
-        if result.final:
-            await unstored().store(record.resolved(result))
-        # If the bank has deleted the outcome, or does not take the number, further requests are useless.
-        if result.final or result.reason in (*OUTCOME_DELETED_REASONS, *OUT_OF_REACH):
+        [record] = await outcomes.resolve([record], deadline_s=DEADLINE_S)
+        if record.is_final or record.result.reason in NEVER_LEARNED or await undone.is_unrelated(record.bank):
             del self._unresolved[record.tx]
 
 
@@ -103,7 +95,7 @@ def outcome_resolver() -> Resolver:
 
 async def resolve_inherited() -> None:
     """Start to resolve the transactions that earlier site processes left with the outcome ``unknown``."""
-    outcome_resolver().add(record for record, _ in unstored().newest() if record.result.outcome == UNKNOWN)
+    outcome_resolver().add(record for record, _ in unstored().newest() if record.is_open)
     rows = await read(records.unresolved_rows, INHERITED_MAX)
     outcome_resolver().add(records.record_from_row(row) for row in rows)
     # These have no answer at all. Another site may still be sending one, which a resolve could abort.

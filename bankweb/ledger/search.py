@@ -7,10 +7,11 @@ from typing import Any, NamedTuple
 
 from django.db.models import Q
 
-from bankweb.ledger import bulks, by_key, history, keys, references, requests
-from bankweb.ledger.records import TimedRecord
+from bankweb.ledger import bulks, history, keys, outcomes, references, requests, stored
+from bankweb.ledger.records import TimedRecord, tx_ids_of
 from bankweb.ledger.schemas import KeptTransaction
 from bankweb.orchestration.bank import topology
+from bankweb.rest.problems import Problem
 from bankweb.store import read
 from consensus.protocol.types import parse_tx_id
 
@@ -18,8 +19,8 @@ from consensus.protocol.types import parse_tx_id
 class Found(NamedTuple):
     """``next`` is the cursor of the following page, or "". ``bulk`` is the id of a request that matches.
 
-    ``batch_size`` is that of a batch of which only the first items are shown. ``has_more_references`` says
-    that the pages follow an account, and leave out some transactions with its number as their reference.
+    ``batch_size`` counts the matching items of a batch, if only the first are shown. ``has_more_references``
+    says that the pages follow an account, and leave out some transactions with its number as a reference.
     ``account`` is the one that was searched for, if the bank has it.
     """
 
@@ -44,11 +45,18 @@ async def find(filters: dict[str, Any], cursor: str, owner: str) -> Found:
     if cursor:
         return Found(page.rows, page.next, account=account)
     (with_id, bulk_with_id), (keyed, keyed_bulk) = await _with_id(text), await _under_key(owner, text)
-    exact = await history.describe_as_of_now(with_id + keyed[: history.PAGE_SIZE])
+    outcome = filters.get("outcome")
+    told = await outcomes.tell([record for record, _ in keyed], may_resolve=False, is_brief=True)
+    keyed = [
+        each
+        for each, (record, now) in zip(keyed, told, strict=True)
+        if history.has_outcome(record.result, now, outcome)
+    ]
+    exact = await history.describe_as_of_now(with_id + keyed[: history.PAGE_SIZE], outcome)
     referenced = await history.page(filters | {"reference": text}, "") if account else history.Page([], "")
     rows = {row.id: row for row in (*exact, *referenced.rows, *page.rows)}
     return Found(
-        [row for row in rows.values() if filters.get("outcome", row.outcome) == row.outcome],
+        list(rows.values()),
         page.next,
         bulk_with_id or keyed_bulk,
         len(keyed) if len(keyed) > history.PAGE_SIZE else 0,
@@ -74,16 +82,19 @@ async def _with_id(text: str) -> tuple[list[TimedRecord], str | None]:
         tx_id = parse_tx_id(text)
     except ValueError:
         return [], text if await bulks.newest(Q(id=text), 1) else None
-    found = await history.find_anywhere(tx_id)
+    found = await stored.find_anywhere(tx_id)
     return [found] if found else [], await read(references.bulk_of, str(tx_id))
 
 
 async def _under_key(owner: str, text: str) -> tuple[list[TimedRecord], str | None]:
-    if not by_key.is_key(text):
+    try:
+        key, bulk_key = [await requests.stored_key(owner, text, is_bulk=each) for each in (False, True)]
+    except Problem:  # the text is none of this user's keys
         return [], None
-    bulk = await by_key.bulk_under(owner, text)
-    claim = await keys.find(owner, await requests.stored_key(owner, text))
-    if claim is None:
+    bulk = await bulks.id_under_key(owner, bulk_key)
+    if (claim := await keys.find(owner, key)) is None:
         return [], bulk
-    records, created = await by_key.records_of(claim)
-    return [(record, created) for record in records], bulk
+    if records := await stored.under_key(claim):
+        return [(record, claim.created) for record in records], bulk
+    announced = await stored.find_anywhere(tx_ids_of(claim.tx_ids)[0])
+    return [announced] if announced and not announced[0].is_item else [], bulk

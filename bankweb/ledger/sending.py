@@ -1,32 +1,30 @@
-"""Sends a single transaction to the bank: reserve an id, claim the key, submit, store the outcome, answer.
+"""Sends transactions to the bank: reserve ids, claim the key, submit, store the outcomes, answer.
 
-The outcome travels one way. The bank holds it until the site's database has it (:class:`.Reservation`). The
-site writes it only through :mod:`.unstored`, which bridges a failure of the database, and reads it through
-:mod:`.history`. A request with an Idempotency-Key also stores its answer under that key (:mod:`.keys`),
-because a key must outlive the history, which is limited in number.
+A single transaction is a batch of one. The outcome travels one way. The bank holds it until the site's
+database has it (:class:`.Reservation`). The site writes it only through :mod:`.unstored`, which bridges a
+failure of the database, and tells it only through :mod:`.outcomes`.
 """
 
 from __future__ import annotations
 
-import contextlib
-import datetime
 import time
 from collections.abc import Callable
 from typing import Final
 
-from django.db import Error as DatabaseError
+from django.utils import timezone
 from msgspec.structs import replace
 
-from bankweb.ledger import history, keys, undone
-from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway, identity
+from bankweb.identity import action_log
+from bankweb.ledger import history, keys, outcomes
+from bankweb.ledger.gateway import gateway, identity, mapped
 from bankweb.ledger.keys import Key
-from bankweb.ledger.records import Record, StoredClaim, encode, tx_ids_of
+from bankweb.ledger.outcomes import Told
+from bankweb.ledger.records import Record, StoredClaim, encode
 from bankweb.ledger.resolver import outcome_resolver
 from bankweb.ledger.schemas import KeptTransaction
 from bankweb.ledger.unstored import unstored
 from bankweb.rest.problems import Extra, Problem
-from bankweb.rest.retry import NO
-from consensus.client.results import NO_MAJORITY, REFUSED, UNKNOWN, TxResult
+from consensus.client.results import COMMITTED, NO_MAJORITY, REFUSED, TxResult
 from consensus.trace.words import in_words
 
 RESOLVE_ROUNDS_MAX: Final = 5
@@ -62,48 +60,64 @@ class Allowance:
 _allowance = Allowance()
 
 
-async def send_single(record: Record, key: str, owner: str) -> Record:
-    """Returns ``record`` with its result. ``key`` is an Idempotency-Key of ``owner``, or empty."""
-    full_key = Key.of(owner, key, "single", record.content)
-    return await keys.run_once(full_key, _send(record, full_key))
+async def send(items: list[Record], key: str, owner: str) -> list[Told]:
+    """Run independent transactions, and tell their outcomes. ``key`` is one of ``owner``'s, or empty."""
+    full_key = Key.of(owner, key, items) if key else None
+    return await keys.run_once(full_key, _send(items, full_key))
 
 
-async def _send(record: Record, key: Key | None) -> Record:
-    keep = _allowance.should_trace(record.source)
-    reservation = await gateway().reserve(1, keep=keep)
-    claim = None if key is None else await keys.claim(key, reservation, (record,))
-    if claim is None:
-        await keys.announce(reservation, (record,))
-    elif not claim.is_new:
-        return await as_of_now(await _repeated(record.sent_in(claim.incarnation, claim.bank, claim), claim))
-    record = record.sent_in(gateway().incarnation, identity(), claim)
+async def _send(items: list[Record], key: Key | None) -> list[Told]:
+    is_batch = items[0].is_item
+    keep = not is_batch and _allowance.should_trace(items[0].source)
+    if key is None:
+        claim, reservation = None, await keys.announce(items, keep=keep)
+    else:
+        claim, reservation = await keys.claim(key, items, keep=keep)
+    if claim is not None and not claim.is_new:
+        told = await outcomes.under_key(claim, items)
+        outcome_resolver().add(each.record for each in told if each.record.is_open)
+        if not is_batch and told[0].now.outcome == REFUSED:  # its site died before it freed the key
+            await keys.release(claim, reservation)
+            raise Problem("refused", "the first request with this Idempotency-Key was refused; send it again")
+        return told
+    ran_in, bank = gateway().incarnation, identity()
     try:
         unstored().require_room()
-        result = await gateway().submit(record.legs, reservation.tx_ids[0], keep=keep)
+        if is_batch:
+            results = await gateway().submit_all([item.legs for item in items], reservation.tx_ids)
+        else:
+            results = [await gateway().submit(items[0].legs, reservation.tx_ids[0], keep=keep)]
     except Problem:
-        await keys.release(claim, reservation, (record,))
+        await keys.release(claim, reservation, items)
         raise
-    with keys.after_submitting(key, result.id):
-        record = await _conclude(record, result, reservation.release)
-    if result.outcome == REFUSED:
+    if is_batch:
+        summary = f"{sum(result.outcome == COMMITTED for result in results)} committed"
+        await action_log.record(items[0].actor, "batch", {"transactions": len(items)}, summary)
+    with keys.after_submitting(key, results[0].id):
+        items = await mapped(lambda item: item.sent_in(ran_in, bank, claim), items)
+        records = await _conclude(items, results, claim, reservation.release)
+        told = await outcomes.tell(records, may_resolve=False)
+    if not is_batch and results[0].outcome == REFUSED:
         await keys.release(claim, reservation)
-        raise _refusal_problem(result)
-    return record
+        raise _refusal_problem(results[0])
+    return told
 
 
-async def _conclude(record: Record, result: TxResult, on_stored: Callable[[], None] | None = None) -> Record:
-    record = record.resolved(result)
-    is_durable = await unstored().store(record, on_stored)
+async def _conclude(
+    items: list[Record], results: list[TxResult], claim: StoredClaim | None, on_stored: Callable[[], None]
+) -> list[Record]:
+    records = await mapped(Record.resolved, items, results)
+    unknown = [record for record in records if record.is_open]
+    is_durable = await outcomes.store(records, [result.id for result in results], claim, unknown, on_stored)
     for _ in range(RESOLVE_ROUNDS_MAX):
-        if record.result.outcome != UNKNOWN or is_durable:
+        if is_durable or not unknown:
             break
-        # The record is only in memory. After a crash, no process would know that it has to ask the bank for
-        # this outcome, so ask now.
-        record = record.resolved(await gateway().resolve(result.id, record.legs))
-        is_durable = await unstored().store(record)
-    if record.result.outcome == UNKNOWN:
-        outcome_resolver().add((record,))
-    return record
+        # The records are only in memory. After a crash, no process would know that it has to ask the bank for
+        # these outcomes, so ask now.
+        records = await outcomes.resolve(records, claim)
+        unknown = [record for record in records if record.is_open]
+    outcome_resolver().add(unknown)
+    return records
 
 
 def _refusal_problem(result: TxResult) -> Problem:
@@ -119,53 +133,7 @@ def _refusal_problem(result: TxResult) -> Problem:
     return Problem("refused", f"{cause}; nothing was done, send it again{condition}", extra=extra)
 
 
-# --- a repeated request --------------------------------------------------------------------------
-
-
-async def _repeated(record: Record, claim: StoredClaim) -> Record:
-    if claim.answer is not None:
-        return replace(record, body=claim.answer)
-    [tx_id] = tx_ids_of(claim.tx_ids)
-    stored = await history.find_record(str(tx_id))
-    if stored is None:
-        keys.refuse_if_recent(claim)
-    elif stored.result.outcome == REFUSED:
-        await keys.release(claim)
-        raise Problem("refused", "the first request with this Idempotency-Key was refused; send it again")
-    if stored is None or not stored.is_final:
-        result = await gateway().resolve(tx_id, record.legs)
-        stored = None
-        if result.reason in OUTCOME_DELETED_REASONS:  # another request may have just stored the outcome
-            stored = await history.find_record(str(tx_id))
-        if stored is None or not stored.is_final:
-            return await _conclude(record, result)
-    # Another request has stored the final outcome. Answer from that record, and attach it to the claim.
-    stored = replace(stored, claim=claim)
-    await unstored().store(stored)
-    return stored
-
-
-async def as_of_now(record: Record) -> Record:
-    if record.result.outcome == UNKNOWN or not undone.is_past(record.incarnation, record.bank):
-        return record
-    [result] = await undone.correct([record], is_unknown_final=True)
-    if result.outcome == UNKNOWN:
-        detail = (
-            "the bank was restored after the first request with this Idempotency-Key, and cannot tell "
-            "whether that payment is still there; check the accounts"
-        )
-        raise Problem("conflict", detail, "Idempotency-Key", extra={"reason": undone.RESTORED, "retry": NO})
-    return replace(record, body=encode(result))
-
-
-# --- forms ---------------------------------------------------------------------------------------
-
-
 async def send_from_form(record: Record, key: str, owner: str) -> KeptTransaction:
     """Send the transfer of a form; its hidden key prevents a double click from sending it twice."""
-    record = await send_single(record, key, owner)
-    stored = None
-    if record.result.reason != undone.UNDONE:  # otherwise the row has the first answer
-        with contextlib.suppress(DatabaseError):  # the answer is valid even if the row cannot be read
-            stored = await history.find(record.tx)
-    return stored or history.describe(record, datetime.datetime.now(datetime.UTC))
+    [(record, now)] = await send([record], key, owner)
+    return history.describe(replace(record, body=encode(now)), timezone.now())

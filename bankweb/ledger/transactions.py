@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from django.http import HttpRequest
-from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import answers, batches, history, keys, references, requests, schemas, sending
+from bankweb.ledger import by_key, history, keys, outcomes, references, requests, schemas, sending
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.change_sources import gap_document, known_changes
-from bankweb.ledger.history import look_up, look_up_by_key
+from bankweb.ledger.history import look_up
 from bankweb.ledger.replicas import replicas_of
 from bankweb.ledger.steps import steps
 from bankweb.orchestration.bank import topology
@@ -28,7 +27,7 @@ from consensus.protocol.types import ClusterId, NodeId, parse_tx_id
 OUTCOME = Param(
     "outcome",
     "str",
-    "Only transactions with this outcome.",
+    "Only transactions with this outcome. A commit that has been undone is not `committed`.",
     choices=("committed", "aborted", "unknown", "refused"),
 )
 ACCOUNT = Param("account", "int", "Only transactions that touch this account.", least=1)
@@ -38,24 +37,13 @@ REFERENCE = Param(
     "Only transactions with exactly this reference, also items of batches.",
     most=REFERENCE_MAX,
 )
-KEY = OpenApiParameter(
-    "Idempotency-Key",
-    {"type": "string", "minLength": 1, "maxLength": requests.KEY_BYTES_MAX, "pattern": r"^[ -~]+$"},
-    OpenApiParameter.HEADER,
-    description=(
-        "Makes the request safe to repeat. For 24 hours, the same key and body return the same answer "
-        "without running again. If a reset or a restore has undone a commit since, the answer is `aborted` "
-        "with the reason `undone`. The same key with a different body returns 422, and a key that was "
-        "used in another bank 409."
-    ),
-)
 
 
 class Transactions(BankView):
     @documented(
         "Run one transaction",
         body=schemas.TRANSACTION,
-        params=(KEY,),
+        params=(requests.KEY,),
         errors=(409, 422, 503),
         statuses=(200, 202),
     )
@@ -74,11 +62,11 @@ class Transactions(BankView):
         """
         key = await requests.key_of(request)
         record = requests.single_record(read_json(request), actor_of(request), key)
-        record = await sending.send_single(record, key, keys.owner_of(request))
-        body = answers.of_single(record, has_key=bool(key))
+        [told] = await sending.send([record], key, keys.owner_of(request))
+        body = told.answer(has_key=bool(key))
         if body.outcome == UNKNOWN:
-            return Answer(body, 202, {"Location": f"/api/transactions/{record.tx}/", "Retry-After": "1"})
-        position = record.session_position
+            return Answer(body, 202, {"Location": f"/api/transactions/{body.id}/", "Retry-After": "1"})
+        position = ",".join(f"{account}={after.version}" for account, after in body.accounts.items())
         return Answer(body, headers={"Session-Position": position} if position else {})
 
     @documented(
@@ -117,7 +105,7 @@ class TransactionBatch(BankView):
     @documented(
         "Run up to 10,000 independent transactions",
         body={"application/json": schemas.BATCH_SCHEMA},
-        params=(KEY,),
+        params=(requests.KEY,),
         errors=(409, 422, 503),
     )
     async def post(self, request: HttpRequest) -> Answer[schemas.BatchResult]:
@@ -128,11 +116,12 @@ class TransactionBatch(BankView):
         """
         key = await requests.key_of(request)
         items = await requests.batch_records(read_json(request), actor_of(request), key)
-        return Answer(await batches.send_batch(items, key, keys.owner_of(request)))
+        told = await sending.send(items, key, keys.owner_of(request))
+        return Answer(await outcomes.batch_answer(told, has_key=bool(key)))
 
 
 class TransactionDetail(BankView):
-    @documented("The outcome of a transaction", errors=(404, 503))
+    @documented("The outcome of a transaction", errors=(404, 409, 503))
     async def get(self, request: HttpRequest, tx_id: str) -> schemas.KeptTransaction:
         """The final outcome of a transaction that was sent through this site.
 
@@ -140,11 +129,12 @@ class TransactionDetail(BankView):
         aborts it if it has not run yet. The outcome stays `unknown` only while the transaction's cluster does
         not answer.
 
-        If you chose an `Idempotency-Key` in the form of an id, that key finds your transaction too.
+        If you chose an `Idempotency-Key` in the form of an id, that key finds your transaction too, with the
+        errors of `by-key/`.
 
         The id of a statement's line that a bulk request has sent gets 404, with that request in `bulk`.
         """
-        transaction = await look_up(tx_id) or await look_up_by_key(keys.owner_of(request), tx_id)
+        transaction = await look_up(tx_id) or await by_key.look_up(keys.owner_of(request), tx_id)
         if transaction is None:
             raise await _not_found_problem(tx_id)
         return transaction

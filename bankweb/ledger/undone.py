@@ -14,8 +14,9 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from bankweb.identity.models import Action
+from bankweb.ledger import records
 from bankweb.ledger.gateway import gateway, identity, incarnation
-from bankweb.ledger.records import Record, payer_in_batch, transaction_of
+from bankweb.ledger.records import Record, transaction_of
 from bankweb.ledger.schemas import StoredResult
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
@@ -157,66 +158,61 @@ def origin_problem() -> Problem:
     return Problem("unavailable", detail)
 
 
-async def correct(past: Sequence[Record], *, is_unknown_final: bool = False) -> list[StoredResult]:
-    """Correct the stored results of a key that was used before a reset or a restore.
-
-    With ``is_unknown_final``, it raises rather than return an ``unknown`` that a silent cluster may settle.
-    """
+async def correct(sent: Sequence[Record]) -> list[StoredResult]:
+    """Like :func:`results_now` for one request, but raises if a silent cluster may know more."""
+    if not is_past(sent[0].incarnation, sent[0].bank):
+        return [record.result for record in sent]
     origin_by_cluster = await origins()
-    if {_logged_in(record.result) for record in past if record.result.positions} - {0, *origin_by_cluster}:
+    if {_logged_in(record.result) for record in sent if record.result.positions} - {0, *origin_by_cluster}:
         raise origin_problem()
-    results = await ask_again(past, origin_by_cluster)
-    if is_unknown_final and topology().cluster_by_id.keys() - origin_by_cluster.keys():
-        unknown = [record for record, now in zip(past, results, strict=True) if now.reason == RESTORED]
-        if any(_inherited(each.result, each.bank, origin_by_cluster).complete for each in unknown):
-            raise origin_problem()
+    results = await results_now(sent)
+    is_open_single = not sent[0].is_item and results[0].reason == RESTORED and is_any_cluster_silent()
+    if is_open_single and _inherited(sent[0].result, sent[0].bank, origin_by_cluster).complete:
+        raise origin_problem()
     return results
 
 
-async def ask_again(past: Sequence[Record], origin_by_cluster: Origins) -> list[StoredResult]:
-    """The results of records of a past incarnation as of now. Those that cannot be asked are ``unknown``."""
-    results = [as_of_now(record, origin_by_cluster) for record in past]
-    if await is_unrelated(past[0].bank):
-        return results
-    open_indexes = [index for index, result in enumerate(results) if result.reason == RESTORED]
-    resolved = await asyncio.gather(*(_ask(past[index]) for index in open_indexes))
-    for index, result in zip(open_indexes, resolved, strict=True):
-        if result.final:
-            results[index] = _resolved(past[index].result, result)
-            if past[index].result.outcome == COMMITTED and result.reason == _NEVER_RAN:
-                results[index].reason = UNDONE
-    return results
+async def results_now(sent: Sequence[Record], is_brief: bool = False) -> list[StoredResult]:
+    """What the bank holds of each record, or ``unknown`` if that cannot be found out.
 
-
-async def results_now(records: Sequence[Record]) -> list[StoredResult]:
-    """What the bank holds of each record. Unlike :func:`correct`, this waits only briefly and never fails."""
-    results = [record.result for record in records]
+    With ``is_brief``, the bank is asked only about those that it may have decided anew, and not for long.
+    """
+    results = [record.result for record in sent]
+    ended = {place for place in {(each.incarnation, each.bank) for each in sent} if is_past(*place)}
     past = [
-        i for i, each in enumerate(records) if results[i].positions and is_past(each.incarnation, each.bank)
+        i for i, each in enumerate(sent) if (each.incarnation, each.bank) in ended and results[i].positions
     ]
-    origin_by_cluster = await origins() if past else {}
-    corrected = await asyncio.gather(*(_now(records[index], origin_by_cluster) for index in past))
-    for index, result in zip(past, corrected, strict=True):
-        results[index] = result
+    if not past:
+        return results
+    origin_by_cluster, asked = await origins(), []
+    for index in past:
+        record = sent[index]
+        results[index] = as_of_now(record, origin_by_cluster)
+        if results[index].reason == RESTORED and _is_worth_asking(record, origin_by_cluster, is_brief):
+            asked.append(index)
+    answers = await asyncio.gather(*(ask_bank(sent[index], ASK_S if is_brief else None) for index in asked))
+    for index, result in zip(asked, answers, strict=True):
+        if result.final:
+            results[index] = _resolved(sent[index].result, result)
     return results
 
 
-async def _now(record: Record, origin_by_cluster: Origins) -> StoredResult:
-    answered, now = record.result, as_of_now(record, origin_by_cluster)
-    is_reopened = _may_be_reopened(record.tx, record.incarnation, record.bank, origin_by_cluster)
-    may_have_outcome = is_reopened or answered.resolved_in is not UNSET
-    if now.outcome != UNKNOWN or not may_have_outcome or await is_unrelated(record.bank):
-        return now
-    result = await _ask(record, ASK_S)
-    return _resolved(answered, result) if result.final else now
+def _is_worth_asking(record: Record, origin_by_cluster: Origins, is_brief: bool) -> bool:
+    if is_other_bank(record.bank) and not _descends_from(record.bank, origin_by_cluster):
+        return False
+    if not is_brief or record.result.resolved_in is not UNSET:
+        return True
+    return _may_be_reopened(record.tx, record.incarnation, record.bank, origin_by_cluster)
 
 
-async def _ask(record: Record, deadline_s: float | None = None) -> TxResult:
+async def ask_bank(record: Record, deadline_s: float | None = None) -> TxResult:
     tx_id = parse_tx_id(record.tx)
-    payer = 0 if record.legs else await read(payer_in_batch, tx_id)
+    payer = 0 if record.legs else await read(records.payer_in_batch, tx_id)
     return await gateway().resolve(tx_id, record.legs, tuple(record.result.clusters), deadline_s, payer)
 
 
 def _resolved(answered: StoredResult, result: TxResult) -> StoredResult:
-    """An abort that the restored bank knows nothing of keeps its first reason."""
-    return answered if answered.outcome == ABORTED and result.reason == _NEVER_RAN else transaction_of(result)
+    """Of a transaction that the restored bank knows nothing of, an abort keeps its first reason."""
+    if result.reason != _NEVER_RAN:
+        return transaction_of(result)
+    return answered if answered.outcome == ABORTED else replace(transaction_of(result), reason=UNDONE)

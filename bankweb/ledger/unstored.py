@@ -41,7 +41,7 @@ Item = Record | BatchEnded | Claiming
 
 * :class:`Record`: the answer to a single transaction.
 * :class:`BatchEnded`: the answer to a batch.
-* :class:`Claiming`: a request's claim on an Idempotency-Key. The write releases the key, because the request
+* :class:`Claiming`: a request's claim on an Idempotency-Key. The write vacates the key, because the request
   had no effect.
 """
 

@@ -17,6 +17,7 @@ from django.conf import settings
 from bankweb.orchestration.bank import topology_in_file
 from bankweb.orchestration.node_connections import Connection, connections
 from bankweb.sockets import BusySocket
+from consensus.net.control import FURTHER_SITE
 from consensus.protocol import codec
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Telemetry, Welcome
 
@@ -124,6 +125,7 @@ class WorkerConsumer(BusySocket):
         welcome = Welcome(PROTOCOL_VERSION, node=0, cluster=0, incarnation=message.incarnation)
         await self._send(codec.frame(message.incarnation, [codec.encode(welcome)], count=1))
         self._connection = Connection(message.node, message.incarnation, self._send, self._close_if_open)
+        connections().is_first_site = self.scope.get("query_string") != FURTHER_SITE.encode()
         connections().attach(self._connection)
         return True
 

@@ -14,7 +14,7 @@ from django.http import HttpRequest
 from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.identity.action_log import actor_of
-from bankweb.identity.request_keys import KEY_BYTES_MAX, idempotency_key, owner_of
+from bankweb.identity.request_keys import KEY_BYTES_MAX, header_of, idempotency_key, owner_of
 from bankweb.orchestration import processes
 from bankweb.orchestration.actions import run_logged
 from bankweb.orchestration.bank import topology
@@ -65,9 +65,7 @@ def unfinished() -> ClusterId:
 
 
 async def add_for(request: HttpRequest) -> ClusterId:
-    key = idempotency_key(request.headers.get("Idempotency-Key"))
-    # The IETF draft writes the key k as "k".
-    return await add_cluster(actor_of(request), key.strip('"') or key, owner_of(request))
+    return await add_cluster(actor_of(request), idempotency_key(header_of(request)), owner_of(request))
 
 
 async def add_cluster(actor: str, key: str = "", owner: str = "") -> ClusterId:

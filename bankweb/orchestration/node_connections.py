@@ -104,6 +104,8 @@ class NodeConnections:
         self.listeners: list[Listener] = []
         self.identity = BankIdentity()
         """The site's clients learn it from the nodes that they dial. Any node could dial in."""
+        self.is_first_site: bool | None = None
+        """Whether the nodes dial this site as their first; None until one has."""
         self.bad_frames = 0
         self.audit_cut_lock = asyncio.Lock()
         self.silence_clock = UnblockedClock()

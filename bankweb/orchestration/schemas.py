@@ -284,7 +284,8 @@ class Experiments(Body):
 class NodePage(Page[Node]): ...
 
 
-class ClusterPage(Page[ClusterStanding]): ...
+class ClusterPage(Page[ClusterStanding]):
+    scope: Annotated[str, about("Stands for you in this site's database. The client library's keys name it.")]
 
 
 class LogEntryPage(Page[LogEntry]): ...

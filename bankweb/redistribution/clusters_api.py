@@ -5,6 +5,8 @@ from __future__ import annotations
 from django.http import HttpRequest
 
 from bankweb.identity.action_log import actor_of
+from bankweb.identity.request_keys import owner_of
+from bankweb.ledger import scope
 from bankweb.orchestration import growth, processes
 from bankweb.orchestration.schemas import ClusterPage, ClusterStanding
 from bankweb.redistribution import clusters, documents, schemas, steering
@@ -15,14 +17,15 @@ from bankweb.rest.views import BankView
 
 
 class Clusters(BankView):
-    @documented("List clusters with their nodes")
+    @documented("List clusters with their nodes", errors=(503,))
     async def get(self, request: HttpRequest) -> ClusterPage:
         """Each cluster is listed with the range of accounts that it owned initially.
 
         If several nodes claim to lead a cluster, `leader` is the node with the highest ballot.
         """
         await processes.refresh()
-        return ClusterPage(results=list((await clusters.rows()).values()), next=None)
+        rows = list((await clusters.rows()).values())
+        return ClusterPage(results=rows, next=None, scope=await scope.of(owner_of(request)))
 
     @documented("Add a cluster", params=(growth.KEY,), errors=(409, 503), statuses=(201,))
     async def post(self, request: HttpRequest) -> Answer[ClusterStanding]:

@@ -212,7 +212,7 @@ async def new_cluster(request: HttpRequest) -> HttpResponse:
         "progress": growth.progress(),
         "unfinished": growth.unfinished(),
         "key": secrets.token_hex(16),
-        "snippets": post_snippets(request, "api-clusters", {}, has_key=True),
+        "snippets": post_snippets(request, "api-clusters", {}, key=secrets.token_hex(16)),
     }
     return _render(request, "partials/cluster_new.html", context)
 

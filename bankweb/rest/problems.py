@@ -64,6 +64,7 @@ class Extra(TypedDict, total=False):
     retry: Retry
     id: str
     bulk: str
+    scope: str
     redistribution: str
     line: int
     column: int
@@ -91,6 +92,7 @@ class ProblemDocument(msgspec.Struct):
         str | UnsetType, Meta(description="The transaction, bulk request or run that it concerns.")
     ] = UNSET
     bulk: Annotated[str | UnsetType, Meta(description="The bulk request that has sent this id.")] = UNSET
+    scope: Annotated[str | UnsetType, Meta(description="Yours at this site, as in `/api/clusters/`.")] = UNSET
     redistribution: Annotated[str | UnsetType, Meta(description="The one that is in the way.")] = UNSET
     line: Annotated[int | UnsetType, Meta(description="The line of the file that has the error.")] = UNSET
     column: Annotated[int | UnsetType, Meta(description="The character in that line, from 1.")] = UNSET

@@ -1,8 +1,8 @@
 """The field ``retry``, which tells a program how to go on with a payment. A wrong value pays twice.
 
-A repeat under the same key is safe while the site has the key. A new key is safe only if the transaction has
-not paid and never will. ``no`` is always safe, and does not mean unpaid. No value is stored: each is worked
-out when the site answers, because a restore changes what is true.
+A repeat under the same key is always safe. A new key is safe only if the transaction has not paid and never
+will. ``no`` is always safe, and does not mean unpaid. No value is stored: each is worked out when the site
+answers, because a restore changes what is true.
 """
 
 from __future__ import annotations
@@ -32,9 +32,8 @@ NEW_KEY: Final = "new_key"
 NO: Final = "no"
 RESTORED: Final = "restored"
 MEANING: Final = (
-    "`same_key`: repeat the request unchanged, within 24 hours of the first try. `new_key`: nothing was "
-    "paid; send the transaction again under a new Idempotency-Key. `no`: do not retry automatically, which "
-    "does not mean unpaid."
+    "`same_key`: repeat the request unchanged. `new_key`: nothing was paid; send the transaction again under "
+    "a new Idempotency-Key. `no`: do not retry automatically, which does not mean unpaid."
 )
 _ENDS_OF_A_BULK: Final = NEVER_LEARNED | {RESTORED, RESET, OTHER_BANK, RESUMED, FORGOTTEN}
 
@@ -45,7 +44,7 @@ def after_outcome(outcome: str, reason: str | None, *, has_key: bool, is_item: b
         return NEW_KEY if reason in WORTH_ANOTHER_TRY else NO
     if outcome == REFUSED and is_item:  # its batch keeps the key, and would repeat the refusal
         return NEW_KEY
-    if outcome == REFUSED:  # this has freed the key, under which a later try may have paid
+    if outcome == REFUSED:  # this has vacated the key, under which a later try may have paid
         return SAME_KEY if has_key else NO
     if outcome == UNKNOWN:
         return SAME_KEY if has_key and reason not in NEVER_LEARNED else NO

@@ -12,18 +12,18 @@ from django.urls import reverse
 
 
 def post_snippets(
-    request: HttpRequest, view: str, body: dict[str, Any], *view_args: object, has_key: bool = False
+    request: HttpRequest, view: str, body: dict[str, Any], *view_args: object, key: str = ""
 ) -> dict[str, str]:
     """Two snippets that POST ``body`` to the URL named ``view``, under the keys ``curl`` and ``python``.
 
     The URL has the host of ``request``. The snippets do not contain the API token, because users paste them
-    elsewhere. They read it from an environment variable. With ``has_key``, both have the same new
-    Idempotency-Key, so that they take effect once, however often they run.
+    elsewhere. They read it from an environment variable. With an Idempotency-Key, they take effect once,
+    however often they run.
     """
     url = request.build_absolute_uri(reverse(view, args=view_args))
     headers = {"Content-Type": "application/json"}
-    if has_key:
-        headers["Idempotency-Key"] = secrets.token_hex(16)
+    if key:
+        headers["Idempotency-Key"] = key
     # Escape each single quote for the shell: close the quoted string, add an escaped quote, and reopen it.
     escaped_json = json.dumps(body).replace("'", "'\\''")
     curl_command = (
@@ -48,11 +48,12 @@ def payment_snippets(
     if not legs:
         return {}
     body: dict[str, Any] = {"legs": legs}
-    shell = {}
+    shell, key = {}, f"{secrets.token_hex(16)}-1"  # the shell needs a key in the form of an id
     if len(legs) == 2 and legs[0][1] < 0:
         (sender, _), (receiver, amount) = legs
         body = {"sender": sender, "receiver": receiver, "amount": amount}
-        shell = {"shell": f"send {sender} {receiver} {amount}"}
+        site = f'--site {request.build_absolute_uri("/")} --token "$TOKEN"'
+        shell = {"shell": f"echo send {sender} {receiver} {amount} {key} | paxos-bank bankshell {site}"}
     if reference:
-        body["reference"] = reference
-    return post_snippets(request, "api-transactions", body, has_key=True) | shell
+        body["reference"], shell = reference, {}  # the shell sends no references
+    return post_snippets(request, "api-transactions", body, key=key) | shell

@@ -70,6 +70,7 @@ UPLOAD_PATHS = ("/api/recordings/", "/recordings/upload/")
 PAYING_PATHS = ("/api/transactions/", "/api/transactions/batch/", "/api/transactions/bulk/")
 """Every error of a POST to one of these says how to retry, even if no view was reached."""
 KEY_HOURS = 24
+KEPT_KEYS_MAX = 5_000_000
 KEPT_REFERENCES_MAX = 1_000_000
 KEPT_TRANSACTIONS_MAX = 20_000
 """Maximum number of stored single transactions, for forms and for REST each. The oldest are deleted first."""

@@ -15,11 +15,15 @@ from consensus.client.errors import (
 )
 from consensus.client.results import (
     ABORTED,
+    ANSWER_EXPIRED,
     COMMITTED,
     FORGOTTEN,
+    KEY_REUSED,
     NEVER_LEARNED,
     NO_MAJORITY,
     OTHER_BANK,
+    OTHER_SCOPE,
+    OTHER_SITE,
     REFUSED,
     RESET,
     RESUMED,
@@ -37,6 +41,7 @@ from consensus.protocol.types import payer_of
 _RETRY_HINTS: Final = {
     NO_MAJORITY: " once a majority of its nodes runs",
     refusal_name(0): " once its nodes run",  # code 0 means that no node answered
+    OTHER_SITE: " at that site",
 }
 _NEW_TRANSACTION: Final = "; that is final, but a new transaction may commit: call again, under a new id"
 _NEW_CALL: Final = "send those that were not run in a new call"
@@ -48,6 +53,9 @@ _REMEDIES: Final = {
     "dropped": _NEW_CALL,
     RESUMED: "the result of that call has their statuses",
     OTHER_BANK: "resume it there, or " + _LOOK,
+    OTHER_SCOPE: "resume it as the same user at the same site, or " + _LOOK,
+    OTHER_SITE: "resume it at that site",
+    ANSWER_EXPIRED: _LOOK,
     FORGOTTEN: _LOOK,
     SESSION_EXPIRED: _LOOK,
 }
@@ -57,6 +65,8 @@ def require_committed(result: TxResult) -> TxResult:
     if result.outcome == COMMITTED:
         return result
     reason = result.reason or ""
+    if reason == KEY_REUSED:
+        raise ValueError(f"tx_id: {result.id} was used for another transaction; this one was not sent")
     if result.outcome == ABORTED:
         message = f"aborted: {result.detail or _reason_text(reason)}{_balance_note(result)}"
         raise AbortedError(message + _NEW_TRANSACTION if reason in WORTH_ANOTHER_TRY else message, result)

@@ -14,6 +14,8 @@ from consensus.client.results import (
     FENCED,
     NEVER_ARRIVED,
     NO_MAJORITY,
+    NO_PAYER,
+    OTHER_SCOPE,
     SESSION_EXPIRED,
     TOO_FAR_AHEAD,
     UNKNOWN,
@@ -23,8 +25,8 @@ from consensus.client.results import (
 )
 from consensus.protocol import codec, session_rules
 from consensus.protocol.messages.bulk import SubmitBulk
-from consensus.protocol.messages.client import Open, Opened, Outcome, Refusal, Refused, ResolveRequest
-from consensus.protocol.types import OPEN_NUMBERS_MAX, AccountId, ClusterId, SessionId, TxId
+from consensus.protocol.messages.client import Open, Opened, Outcome, Refusal, Refused, ResolveRequest, Status
+from consensus.protocol.types import OPEN_NUMBERS_MAX, SCOPED_PREFIX, AccountId, ClusterId, SessionId, TxId
 
 NUMBERS_MAX: Final = 1_000
 NEXT_CLUSTER_DELAY_S: Final = 0.02
@@ -103,6 +105,9 @@ class Resolves:
 
         If a request for the same transaction is pending already, the two are merged.
         """
+        if resolve.tx_id.session.startswith(SCOPED_PREFIX):  # a cluster would abort what it has never seen
+            self._give_up(resolve, OTHER_SCOPE, "a client by URL has made this id, so resolve it by URL")
+            return
         earlier_request = self._pending.setdefault(resolve.tx_id, resolve)
         if earlier_request is not resolve:
             earlier_request.on_done.extend(resolve.on_done)
@@ -215,6 +220,12 @@ class Resolves:
         resolve = self._pending.pop(tx_id, None)
         if resolve is None:
             return False
+        # Without a payer, a cluster aborts whatever it does not know. That binds no other cluster.
+        is_blind_abort = outcome.status == Status.COORDINATOR_TIMEOUT and not outcome.payer
+        has_other_clusters = len(self._channels) > 1 or epoch > 0
+        if is_blind_abort and has_other_clusters and not (resolve.payer or resolve.is_bulk):
+            self._give_up(resolve, NO_PAYER, "only the payer's cluster can tell, so name the payer")
+            return True
         latency_ms = (self._host.now() - resolve.started_s) * 1e3
         self._deliver(
             resolve, from_outcome(tx_id, resolve.clusters, resolve.legs, outcome, epoch, latency_ms)

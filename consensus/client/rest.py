@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import http.client
 import json
+import re
 from contextlib import closing
 from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
 from consensus.client.errors import UnreachableError
+from consensus.protocol.types import SCOPED_PREFIX
 
 BODY_BYTES_MAX: Final = 16 << 20
 SCENARIO_HEADER: Final = "Bank-Scenario"
@@ -17,6 +19,12 @@ SCENARIO_HEADER: Final = "Bank-Scenario"
 
 It holds the scenario's title, percent-encoded. The site shows the title in its events.
 """
+_SCOPED_KEY: Final = re.compile(SCOPED_PREFIX.hex() + r"([0-9a-f]{8})[0-9a-f]{16}-\d+")
+
+
+def scope_in(key: str) -> str:
+    """The scope that a key of the client library names: its user and its site's database. Otherwise ""."""
+    return match[1] if (match := _SCOPED_KEY.fullmatch(key)) else ""
 
 
 class Answer(NamedTuple):

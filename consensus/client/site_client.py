@@ -11,7 +11,7 @@ import time
 import zlib
 from collections.abc import Callable, Coroutine, Iterable
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeGuard, TypeVar
 from urllib.parse import parse_qs, urlencode, urlsplit
 
 import msgspec
@@ -28,7 +28,7 @@ from consensus.client.arguments import (
 )
 from consensus.client.bank import BankClient
 from consensus.client.bulks import Save
-from consensus.client.checks import attach_result, read_error, require_complete
+from consensus.client.checks import attach_result, read_error, require_committed, require_complete
 from consensus.client.errors import (
     ClientError,
     HistoryError,
@@ -36,14 +36,16 @@ from consensus.client.errors import (
     UnknownTransactionError,
     UnreachableError,
 )
-from consensus.client.rest import Answer, RestApi
+from consensus.client.rest import Answer, RestApi, scope_in
 from consensus.client.results import (
     ABORTED,
     IN_DOUBT,
     INTERRUPTED,
+    KEY_REUSED,
     OTHER_BANK,
+    OTHER_SCOPE,
+    OTHER_SITE,
     REFUSED,
-    SESSION_EXPIRED,
     STATUS_NAMES,
     UNKNOWN,
     WRONG_SECRET,
@@ -52,12 +54,12 @@ from consensus.client.results import (
     TxResult,
     from_json,
 )
-from consensus.client.session import OnDone
+from consensus.client.session import OnDone, Session
 from consensus.client.statement import Request, Statement, time_of
 from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Cluster, Node, Timings, Topology
-from consensus.protocol.types import AccountId, ClusterId, TxId
+from consensus.protocol.types import SCOPED_PREFIX, AccountId, ClusterId, TxId
 
 T = TypeVar("T")
 
@@ -65,16 +67,14 @@ DEADLINE_MS: Final = 6_000
 """Default deadline of a call. It is longer than the 3 s for which the site itself waits for the bank."""
 RETRY_DELAY_S: Final = 0.25
 REQUEST_TIMEOUT_MAX_S: Final = 3_600.0
-SERVER_FAILURES: Final = frozenset((500, 502, 504))
-"""HTTP statuses that show a failure of the site or its proxy, possibly after submitting the transaction."""
 RESENDABLE_MAX: Final = 10_000
-"""Maximum number of transactions that are stored for resending. The oldest are dropped first."""
+"""Maximum number of unanswered transactions that are stored for resending. The oldest are dropped first."""
 BULK_REQUEST_MAX: Final = 50_000
 """This many transfers fit into a request's body, whatever their numbers."""
 BULK_TIMEOUT_S: Final = 30.0
 """Longer than the 20 s after which the site answers that a bulk request is still running."""
-RESUMABLE_S: Final = 23 * 3_600.0
-"""The site forgets an Idempotency-Key after 24 hours, and would then run its transfers again."""
+UNSCOPED_RESUMABLE_S: Final = 23 * 3_600.0
+"""For a progress of release 0.10 or earlier, whose site forgot a key after 24 hours without a trace."""
 STATEMENT_LINES_MAX: Final = 10_000
 """A site sends at most so many lines in one answer."""
 STATEMENT_TIMEOUT_S: Final = 30.0
@@ -83,6 +83,7 @@ _LAST_MS: Final = 253_402_300_799_999
 """The end of the year 9999, the latest time that a query can name."""
 _CODES: Final = {name: code for code, name in STATUS_NAMES.items()} | {"undone": NOT_RUN}
 _OUTLIVED: Final = {"restored", "undone"}
+_ELSEWHERE: Final = {OTHER_BANK: "in another bank", OTHER_SCOPE: "as another user, or at another site"}
 TOKEN_REFUSED: Final = (
     "the site refuses the token; the URL printed when the bank starts has the right one, and so does the "
     "file 'token' of the data folder"
@@ -94,7 +95,8 @@ _log = logging.getLogger(__name__)
 class _BulkProgress(NamedTuple):
     """The site has the real progress, under the keys ``<key>-0`` to ``<key>-<requests - 1>``.
 
-    ``ids`` are the site's for the requests that it has answered. Releases up to 0.6 wrote four fields.
+    ``ids`` are the site's for the requests that it has answered. Releases up to 0.6 wrote four fields, and
+    only those up to 0.10 wrote a time.
     """
 
     key: str
@@ -115,12 +117,38 @@ class _Part(NamedTuple):
     incarnation: int = 0
 
 
+_Reply = Answer | UnreachableError
+
+
+def _is_served(answer: Answer) -> bool:
+    return answer.status != 503
+
+
+def _ends_payment(answer: Answer) -> bool:
+    """An answer without ``retry``, such as a proxy's, is no answer."""
+    return bool(answer.body.get("retry", "same_key") != "same_key")
+
+
+def _is_result(reply: _Reply) -> TypeGuard[Answer]:
+    return isinstance(reply, Answer) and reply.status in (200, 202) and "retry" in reply.body
+
+
+def _did_nothing(reply: _Reply) -> bool:
+    """Only a refused connection, or the site's own refusal, shows that a try has not paid and never will."""
+    if not isinstance(reply, Answer):
+        return isinstance(reply.__cause__, ConnectionRefusedError)
+    if reply.status == 409:  # most are about an earlier try
+        return reply.body.get("reason") in (OTHER_SCOPE, OTHER_SITE)
+    is_refusal = 400 <= reply.status < 500 or (reply.status == 503 and "reason" in reply.body)
+    return is_refusal and "retry" in reply.body
+
+
 def _part_of(result: dict[str, Any]) -> _Part:
     reason, detail = result["reason"], result["detail"] or ""
     if "undone" in result["counts"]:
         reason, detail = "undone", "a reset or a restore has undone transfers"
     codes = bytes(map(_CODES.__getitem__, result["statuses"]))
-    return _Part(codes, reason, detail, result.get("id", ""), result.get("incarnation", 0))
+    return _Part(codes, reason, detail, result["id"], result["incarnation"])
 
 
 def _codes_so_far(parts: list[_Part], requests: int, size: int) -> bytes:
@@ -151,7 +179,12 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
     if answer.status == 401:
         raise SecretError(TOKEN_REFUSED)
     if answer.status != 200:
-        raise UnreachableError(f"{api.address}: {_error_detail(answer)}")
+        raise UnreachableError(f"{api.address}: {_failure(answer)[1]}")
+    if "scope" not in answer.body:
+        raise UnreachableError(
+            f"{api.address} runs release 0.10 or earlier, and this client is of {project.version()}; "
+            "upgrade the bank"
+        )
     clusters = [
         Cluster(
             cluster["id"],
@@ -162,8 +195,7 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
         for cluster in answer.body["results"]
     ]
     topology = Topology(tuple(clusters), initial_balance=0, timings=Timings(client_deadline_ms=DEADLINE_MS))
-    client = SiteClient(api, topology, name=name)
-    client._site_names_bank = any("bank" in cluster for cluster in answer.body["results"])
+    client = SiteClient(api, topology, answer.body["scope"], name=name)
     await client.start()
     return client
 
@@ -171,24 +203,22 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
 class SiteClient(BankClient):
     """A :class:`BankClient` without connections to nodes.
 
-    A transaction is resent until the site answers. Every attempt has the same Idempotency-Key header, so the
-    transaction runs at most once. If the result is ``unknown``, :meth:`resolve` repeats the request, which
-    runs the transaction if it has not run yet. The site also finds a transaction by that key, so another
-    process can resolve it, or send it again.
+    A transaction's id is its Idempotency-Key, under which it is repeated for as long as the site's ``retry``
+    says so. If no try was answered, :meth:`resolve` repeats it once more, which runs it if it has not run
+    yet. The site also finds a transaction by that key, so another process can resolve it, or send it again.
+
+    New ids and progresses begin with ``scope``, so they pay nothing for another user or in another database.
     """
 
     accounts_per_read = 1
 
-    def __init__(self, api: RestApi, topology: Topology, *, name: str = "client") -> None:
+    def __init__(self, api: RestApi, topology: Topology, scope: str, *, name: str = "client") -> None:
         super().__init__(topology, secret="", name=name, raises=True)
         self._api = api
-        self._site_names_bank = False
-        """The sites of releases up to 0.6 do not."""
-        self.bulk_incarnation = 0
-        """The incarnation of the bank in which the latest bulk ran; 0 before the first."""
+        self._scope = scope
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._resendable: dict[TxId, tuple[tuple[int, ...], str, float]] = {}
-        """The legs, reference and first sending of each transaction that :meth:`resolve` can send again."""
+        self._resendable: dict[TxId, tuple[tuple[int, ...], str]] = {}
+        """The legs and the reference of each transaction that :meth:`resolve` can send again."""
         for channel in self._channels.values():
             channel.leadership.leader = 0
 
@@ -199,7 +229,7 @@ class SiteClient(BankClient):
 
     async def ready(self, timeout_s: float = 10.0) -> bool:
         """Wait until each cluster has a leader; returns False after ``timeout_s``."""
-        answer, _ = await self._request_with_retries(self.now() + timeout_s, "GET", "health/ready/")
+        answer = await self._get(self.now() + timeout_s, "health/ready/")
         return isinstance(answer, Answer) and answer.status == 200
 
     reachable = ready
@@ -217,6 +247,9 @@ class SiteClient(BankClient):
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     # --- transactions -----------------------------------------------------
+
+    def session_for(self, prefix: bytes) -> Session:
+        return super().session_for(SCOPED_PREFIX + bytes.fromhex(self._scope))
 
     def submit_nowait(
         self,
@@ -240,12 +273,11 @@ class SiteClient(BankClient):
         is_unused = session is not None and session.is_reserved(tx_id.number)
         if is_unused:
             self.drop_tx_id(tx_id)
-        *_, sent_s = self._resendable.setdefault(tx_id, (legs, reference, time.time()))
+        self._resendable[tx_id] = legs, reference
         if len(self._resendable) > RESENDABLE_MAX:
-            oldest_id = next(iter(self._resendable))
-            del self._resendable[oldest_id]
+            del self._resendable[next(iter(self._resendable))]
         fallback = _non_final_result(tx_id, UNKNOWN, "no_answer", "the client was closed", legs)
-        transaction = self._transact(tx_id, legs, reference, until_s, sent_s, was_sent_before=not is_unused)
+        transaction = self._transact(tx_id, legs, reference, until_s, was_sent_before=not is_unused)
         self._spawn(transaction, on_done, fallback)
         return tx_id
 
@@ -263,17 +295,14 @@ class SiteClient(BankClient):
         resume: bytes | None = None,
         keep: bool = False,
     ) -> BulkResult:
-        """Like :meth:`BankClient.transfer_many`, but ignores ``keep``, and the result has no ``runs``.
-
-        ``resume`` works for 23 hours, with the same user's token.
-        """
+        """Like :meth:`BankClient.transfer_many`, but ignores ``keep``, and the result has no ``runs``."""
         columns, store = check_columns(senders, receivers, amounts), check_save(save)
         self.require_running()
         started_s, until_s = (
             self.now(),
             math.inf if deadline_s is None else self._absolute_deadline(deadline_s),
         )
-        progress = _start_progress(zlib.crc32(msgspec.msgpack.encode(columns)), resume)
+        progress = _start_progress(zlib.crc32(msgspec.msgpack.encode(columns)), resume, self._scope)
         parts: list[_Part] = []
         try:
             for number, start in enumerate(range(0, len(columns[0]), BULK_REQUEST_MAX)):
@@ -289,20 +318,20 @@ class SiteClient(BankClient):
                     codes = bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(part_columns[0])
                     parts.append(bank._replace(codes=codes))
                     continue
-                if bank and progress.bank and bank != progress.bank:
-                    parts = await self._look_up_elsewhere(progress, len(columns[0]))
+                key, is_other_bank = f"{progress.key}-{number}", bank and progress.bank not in ("", bank)
+                if is_other_bank or scope_in(key) not in ("", self._scope):
+                    cause = OTHER_BANK if is_other_bank else OTHER_SCOPE
+                    parts = await self._look_up_elsewhere(progress, len(columns[0]), cause)
                     break
                 progress = progress._replace(bank=progress.bank or bank)
                 if not was_sent:
                     progress = progress._replace(requests=number + 1)
                     if store is not None:
                         await store(msgspec.msgpack.encode(progress))
-                key, sent_s = f"{progress.key}-{number}", progress.began_s if was_sent else time.time()
-                parts.append(await self._send_bulk(key, part_columns, until_s, sent_s, was_sent))
+                parts.append(await self._send_bulk(key, part_columns, until_s, was_sent))
                 if parts[-1].id and len(progress.ids) == number:
                     progress = progress._replace(ids=(*progress.ids, parts[-1].id))
             newest = max((part.incarnation for part in parts), default=0)
-            self.bulk_incarnation = newest or self.bulk_incarnation
             parts = [
                 await self._look_up_bulk(part.id, len(part.codes)) if 0 < part.incarnation < newest else part
                 for part in parts
@@ -324,136 +353,100 @@ class SiteClient(BankClient):
 
     async def _ask_for_bank(self, until_s: float) -> str | _Part:
         """The identity of the site's bank, which is empty if it has none; or why the site cannot say."""
-        if not self._site_names_bank:
-            return ""
         until_s = min(until_s, self.now() + BULK_TIMEOUT_S)
-        while True:
-            answer, _ = await self._request_with_retries(until_s, "GET", "clusters/")
-            if not isinstance(answer, Answer):
-                return _Part(b"", "no_answer", str(answer))
-            if answer.status != 200:
-                return _Part(b"", _error_reason(answer), _error_detail(answer))
-            bank: str | None = answer.body["results"][0].get("bank", "")
-            if bank is not None:
-                return bank
-            if self.now() + RETRY_DELAY_S >= until_s:
-                return _Part(b"", "no_answer", "no node has reported to the site")
-            await asyncio.sleep(RETRY_DELAY_S)
 
-    async def _look_up_elsewhere(self, progress: _BulkProgress, size: int) -> list[_Part]:
-        """The site of another bank would run the requests, so it is only asked whether it knows their ids."""
-        parts = []
+        def names_bank(answer: Answer) -> bool:
+            return (
+                answer.body["results"][0]["bank"] is not None if answer.status == 200 else _is_served(answer)
+            )
+
+        *_, answer = await self._repeat(names_bank, until_s, "GET", "clusters/")
+        if not isinstance(answer, Answer) or answer.status != 200:
+            return _Part(b"", *_failure(answer))
+        self._scope = answer.body["scope"]
+        bank: str | None = answer.body["results"][0]["bank"]
+        return _Part(b"", "no_answer", "no node has reported to the site") if bank is None else bank
+
+    async def _look_up_elsewhere(self, progress: _BulkProgress, size: int, cause: str) -> list[_Part]:
+        """A foreign progress must not run, so the site is only asked whether it knows the requests' ids."""
+        parts, detail = [], f"the call began {_ELSEWHERE[cause]}, so nothing ran now"
         for number, start in enumerate(range(0, size, BULK_REQUEST_MAX)):
             count = min(BULK_REQUEST_MAX, size - start)
             known = await self._look_up_bulk(progress.ids[number], count) if progress.ids[number:] else None
-            detail = "the call began in another bank, so nothing ran now"
-            parts.append(
-                known if known and known.id else _Part(bytes([IN_DOUBT]) * count, OTHER_BANK, detail)
-            )
+            part = known if known and known.id else _Part(bytes([IN_DOUBT]) * count, cause)
+            is_settled = part.reason is None or part.reason in _OUTLIVED
+            parts.append(part if is_settled else part._replace(reason=cause, detail=detail))
         return parts
 
-    async def _send_bulk(
-        self, key: str, columns: list[list[int]], until_s: float, sent_s: float, was_sent: bool
-    ) -> _Part:
-        """Repeat one request while it makes progress."""
+    async def _send_bulk(self, key: str, columns: list[list[int]], until_s: float, was_sent: bool) -> _Part:
+        """Repeat one request while the site says so, and while that makes progress."""
         body, counts = dict(zip(("senders", "receivers", "amounts"), columns, strict=True)), None
         while True:
-            answer, maybe_received = await self._request_with_retries(
+            replies = await self._repeat(
+                lambda answer: _is_result(answer) or _ends_payment(answer),
                 min(until_s, self.now() + BULK_TIMEOUT_S), "POST", "transactions/bulk/", body,
-                {"Idempotency-Key": key}, busy=(503,), sent_s=sent_s,
+                {"Idempotency-Key": key},
             )  # fmt: skip
-            was_sent = was_sent or maybe_received
-            if not isinstance(answer, Answer):
-                reason, detail = "no_answer", str(answer)
+            answer, was_sent = replies[-1], was_sent or not all(map(_did_nothing, replies))
+            if not _is_result(answer):
                 break
-            if answer.status == 409 and "id" in answer.body:  # it has run in part, and cannot continue
-                return await self._look_up_bulk(answer.body["id"], len(columns[0]))
-            if answer.status not in (200, 202):
-                reason, detail = _error_reason(answer), _error_detail(answer)
-                was_sent = was_sent or answer.status >= 500 or answer.status == 409
-                break
-            result, was_sent = answer.body, True
-            if result["state"] != "running":
-                return _part_of(result)
-            if result["counts"] == counts or self.now() >= until_s:
-                reason, detail = "no_answer", "the site is still sending the transfers"
-                break
-            counts = result["counts"]
-        return _Part(bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(columns[0]), reason, detail)
+            if _ends_payment(answer) or answer.body["counts"] == counts or self.now() >= until_s:
+                if answer.body["state"] != "running":
+                    return _part_of(answer.body)
+                return _Part(
+                    bytes([IN_DOUBT]) * len(columns[0]), "no_answer", "the site is still sending them"
+                )
+            counts = answer.body["counts"]
+        if isinstance(answer, Answer) and answer.status == 409 and "id" in answer.body:  # it cannot continue
+            return await self._look_up_bulk(answer.body["id"], len(columns[0]))
+        return _Part(bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(columns[0]), *_failure(answer))
 
     async def _look_up_bulk(self, bulk_id: str, size: int) -> _Part:
         path = f"transactions/bulk/{bulk_id}/"
-        answer, _ = await self._request_with_retries(self.now() + BULK_TIMEOUT_S, "GET", path)
-        if isinstance(answer, Answer) and answer.status == 200 and answer.body["state"] != "running":
+        answer = await self._get(self.now() + BULK_TIMEOUT_S, path)
+        if _is_result(answer) and answer.body["state"] != "running":
             return _part_of(answer.body)
         return _Part(bytes([IN_DOUBT]) * size, "no_answer", f"/api/{path} does not give the statuses")
 
     async def _transact(
-        self,
-        tx_id: TxId,
-        legs: tuple[int, ...],
-        reference: str,
-        until_s: float,
-        sent_s: float,
-        was_sent_before: bool,
+        self, tx_id: TxId, legs: tuple[int, ...], reference: str, until_s: float, was_sent_before: bool
     ) -> TxResult:
-        """Send a transaction, and retry until the time ``until_s``.
-
-        With ``was_sent_before``, an earlier request may have run the transaction, so any error gives the
-        result ``unknown``.
-        """
+        """With ``was_sent_before``, an earlier call may have run it, so an error leaves it ``unknown``."""
         started_s = self.now()
-        body: dict[str, Any] = {"legs": [legs[i : i + 2] for i in range(0, len(legs), 2)]}
-        if reference:
-            body["reference"] = reference
-        answer, maybe_received = await self._request_with_retries(
-            until_s, "POST", "transactions/", body, {"Idempotency-Key": str(tx_id)}, sent_s=sent_s
-        )
-        if isinstance(answer, Answer) and answer.status in (200, 202):
+        body = {"legs": [legs[i : i + 2] for i in range(0, len(legs), 2)], "reference": reference or None}
+        headers = {"Idempotency-Key": str(tx_id)}
+        replies = await self._repeat(_ends_payment, until_s, "POST", "transactions/", body, headers)
+        answer = replies[-1]
+        if _is_result(answer):
+            self._resendable.pop(tx_id, None)  # the site has its key, so a resolve need only look it up
             return from_json(answer.body, legs)
-        outcome, reason, detail = REFUSED, "no_answer", str(answer)
+        (reason, detail), outcome = _failure(answer), UNKNOWN
         if isinstance(answer, Answer):
-            reason, detail = _error_reason(answer), _error_detail(answer)
-            if answer.status == 400 and answer.body.get("field") == "reference":
-                detail = (
-                    f"{self._api.address} stores no references, which need release 0.10; upgrade the bank"
-                )
-            is_invalid_request = answer.status in (400, 422)
-            outcome = ABORTED if is_invalid_request else REFUSED
-            maybe_received = maybe_received or answer.status in SERVER_FAILURES
-        if maybe_received or was_sent_before:
-            outcome = UNKNOWN
-        else:  # the caller may pay under a new id now, so a resolve must not run this one
-            self._resendable.pop(tx_id, None)
-        latency_ms = (self.now() - started_s) * 1e3
-        return _non_final_result(tx_id, outcome, reason, detail, legs, latency_ms)
+            self._scope = answer.body.get("scope", self._scope)
+        if reason == KEY_REUSED or (not was_sent_before and all(map(_did_nothing, replies))):
+            outcome = ABORTED if isinstance(answer, Answer) and answer.status == 400 else REFUSED
+            self._resendable.pop(tx_id, None)  # the caller may pay anew now, so a resolve must not run this
+        return _non_final_result(tx_id, outcome, reason, detail, legs, (self.now() - started_s) * 1e3)
 
     async def _resolve(
         self, tx_id: TxId, cluster: ClusterId | None, payer: AccountId | None, deadline_s: float | None
     ) -> TxResult:
         self.require_running()
         until_s = self._absolute_deadline(deadline_s)
-        legs, reference, sent_s = self._resendable.get(tx_id, ((), "", 0.0))
-        if legs and time.time() - sent_s <= RESUMABLE_S:
-            return await self._transact(tx_id, legs, reference, until_s, sent_s, was_sent_before=True)
-        answer, _ = await self._request_with_retries(until_s, "GET", f"transactions/{tx_id}/")
-        if not isinstance(answer, Answer):
-            return _non_final_result(tx_id, UNKNOWN, "no_answer", str(answer))
-        if answer.status == 404 and legs:
-            return _non_final_result(tx_id, UNKNOWN, SESSION_EXPIRED, _error_detail(answer), legs)
-        if answer.status == 404:
-            raise UnknownTransactionError(_error_detail(answer))
-        if answer.status != 200:
-            return _non_final_result(tx_id, UNKNOWN, _error_reason(answer), _error_detail(answer))
-        flat_legs = tuple(number for leg in answer.body["legs"] for number in leg)
-        if answer.body.get("undone", False) is None:
+        if tx_id in self._resendable:
+            result = await self._transact(tx_id, *self._resendable[tx_id], until_s, was_sent_before=True)
+            return require_committed(result) if result.reason == KEY_REUSED else result
+        answer = await self._get(until_s, f"transactions/{tx_id}/")
+        if isinstance(answer, Answer) and answer.body.get("code") == "not_found":
+            raise UnknownTransactionError(answer.body["detail"])
+        if not _is_result(answer):
+            return _non_final_result(tx_id, UNKNOWN, *_failure(answer))
+        legs = tuple(number for leg in answer.body["legs"] for number in leg)
+        if answer.body["undone"] is None:
             detail = "the bank was reset, restored or replaced, and has not said what is left of it"
-            return _non_final_result(tx_id, UNKNOWN, "restored", detail, flat_legs)
-        if answer.body.get("undone"):
-            return from_json(
-                {**answer.body, "outcome": "aborted", "reason": "undone", "accounts": {}}, flat_legs
-            )
-        return from_json(answer.body, flat_legs)
+            return _non_final_result(tx_id, UNKNOWN, "restored", detail, legs)
+        undone = {"outcome": "aborted", "reason": "undone", "accounts": {}} if answer.body["undone"] else {}
+        return from_json(answer.body | undone, legs)
 
     # --- reads ------------------------------------------------------------
 
@@ -486,12 +479,10 @@ class SiteClient(BankClient):
     async def _read(
         self, account: AccountId, path: str, headers: dict[str, str] | None, until_s: float
     ) -> ReadValues:
-        answer, _ = await self._request_with_retries(until_s, "GET", path, None, headers)
-        if not isinstance(answer, Answer):
-            return _refused_read("no_answer", str(answer))
+        answer = await self._get(until_s, path, headers)
+        if not isinstance(answer, Answer) or answer.status != 200:
+            return _refused_read(*_failure(answer))
         body = answer.body
-        if answer.status != 200:
-            return _refused_read(_error_reason(answer), _error_detail(answer))
         values = {account: (body["version"], body["balance"])}
         slot = body["position"]["slot"]
         return ReadValues("ok", None, body["cluster"], slot, values, body["epoch"], body["latency_ms"])
@@ -531,18 +522,12 @@ class SiteClient(BankClient):
     async def _statement_page(self, account: AccountId, query: str, deadline_s: float | None) -> Statement:
         until_s = self._absolute_deadline(STATEMENT_TIMEOUT_S if deadline_s is None else deadline_s)
         path = f"accounts/{account}/statement/?{query}"
-        answer, _ = await self._request_with_retries(until_s, "GET", path, busy=())
-        if not isinstance(answer, Answer):
-            raise read_error(_refused_read("no_answer", str(answer)))
-        if answer.status == 200:
+        *_, answer = await self._repeat(lambda _: True, until_s, "GET", path)
+        if isinstance(answer, Answer) and answer.status == 200:
             return msgspec.convert(answer.body, Statement)
-        reason, detail = _error_reason(answer), _error_detail(answer)
-        if answer.status == 400:
+        reason, detail = _failure(answer)
+        if isinstance(answer, Answer) and answer.status == 400:
             raise ValueError(detail)
-        if answer.status == 404 and "field" not in answer.body:
-            raise ClientError(
-                f"{self._api.address} has no statements, which need release 0.7; upgrade the bank"
-            )
         if reason in ("busy", "reset", "unbalanced"):
             raise HistoryError(detail, reason)
         raise read_error(_refused_read(reason, detail))
@@ -568,58 +553,46 @@ class SiteClient(BankClient):
         self._tasks.add(task)
         task.add_done_callback(on_task_done)
 
-    async def _request_with_retries(
+    async def _get(self, until_s: float, path: str, headers: dict[str, str] | None = None) -> _Reply:
+        return (await self._repeat(_is_served, until_s, "GET", path, None, headers))[-1]
+
+    async def _repeat(
         self,
+        is_last: Callable[[Answer], bool],
         until_s: float,
         method: str,
         path: str,
         body: Any = None,
         headers: dict[str, str] | None = None,
-        busy: tuple[int, ...] = (409, 503),
-        sent_s: float = math.inf,
-    ) -> tuple[Answer | UnreachableError, bool]:
-        """Repeat a request while the site is unreachable or busy, until ``until_s``.
-
-        Returns the last answer or error, and whether the site may have received a request without answering.
-        ``sent_s`` is when its key was first sent, by the wall clock, which runs while a machine sleeps.
-        The key's expiry also bounds ``until_s``, in case that clock is set back meanwhile.
-        """
-        maybe_received = False
-        until_s = min(until_s, self.now() + sent_s + RESUMABLE_S - time.time())
+    ) -> list[_Reply]:
+        """Send a request until an answer ``is_last``, or until ``until_s``. Returns what each try got."""
+        replies: list[_Reply] = []
         while True:
-            if time.time() - sent_s > RESUMABLE_S:
-                return UnreachableError("not sent again: the site may have forgotten its key"), maybe_received
-            answer: Answer | UnreachableError
+            started_s, needed_s = self.now(), RETRY_DELAY_S
             try:
-                timeout_s = min(max(until_s - self.now(), RETRY_DELAY_S), REQUEST_TIMEOUT_MAX_S)
+                timeout_s = min(max(until_s - started_s, RETRY_DELAY_S), REQUEST_TIMEOUT_MAX_S)
                 answer = await self._api.ask(method, path, body, headers, timeout_s=timeout_s)
-                # With the code "refused", the site has already retried the request. A conflict
-                # is about an earlier request with this key, which may have run.
-                # A 503 without the bank's reason may be a failure of the site after the payment.
-                has_failed = answer.status == 503 and "reason" not in answer.body
-                maybe_received = maybe_received or answer.status == 409 or has_failed
-                is_last = answer.body.get("code") == "refused" or answer.body.get("retry") == "no"
-                if answer.status not in busy or is_last:
-                    return answer, maybe_received
+                replies.append(answer)
+                if is_last(answer):
+                    return replies
+                needed_s += self.now() - started_s + RETRY_DELAY_S  # a try that is cut short would tell less
             except UnreachableError as error:
-                answer = error
-                # Only a refused connection proves that the request did not reach the site.
-                maybe_received = maybe_received or not isinstance(error.__cause__, ConnectionRefusedError)
-            if self.now() + RETRY_DELAY_S >= until_s:
-                return answer, maybe_received
+                replies.append(error)
+            if self.now() + needed_s >= until_s:
+                return replies
             await asyncio.sleep(RETRY_DELAY_S)
 
 
-def _start_progress(checksum: int, resume: bytes | None) -> _BulkProgress:
+def _start_progress(checksum: int, resume: bytes | None, scope: str) -> _BulkProgress:
     if resume is None:
-        return _BulkProgress(secrets.token_hex(16), time.time(), checksum, 0)
+        return _BulkProgress(SCOPED_PREFIX.hex() + scope + secrets.token_hex(8), 0.0, checksum, 0)
     try:
         progress = msgspec.msgpack.decode(resume, type=_BulkProgress)
     except (msgspec.DecodeError, TypeError):
         raise ValueError("resume: not the progress of a transfer_many through a site") from None
     if progress.checksum != checksum:
         raise ValueError("resume: this is the progress of other transfers")
-    if time.time() - progress.began_s > RESUMABLE_S:
+    if progress.began_s and time.time() - progress.began_s > UNSCOPED_RESUMABLE_S:
         raise ValueError("resume: too old; the site no longer knows which of the transfers ran")
     return progress
 
@@ -628,15 +601,7 @@ def _non_final_result(
     tx_id: TxId, outcome: str, reason: str, detail: str, legs: tuple[int, ...] = (), latency_ms: float = 0.0
 ) -> TxResult:
     return TxResult(
-        tx_id,
-        outcome,
-        reason,
-        clusters=(),
-        legs=legs,
-        stored=None,
-        epoch=0,
-        latency_ms=latency_ms,
-        detail=detail,
+        tx_id, outcome, reason, (), legs, stored=None, epoch=0, latency_ms=latency_ms, detail=detail
     )
 
 
@@ -644,15 +609,13 @@ def _refused_read(reason: str, detail: str) -> ReadValues:
     return ReadValues("refused", reason, cluster=0, slot=0, values={}, epoch=0, latency_ms=0.0, detail=detail)
 
 
-def _error_reason(answer: Answer) -> str:
-    if answer.status == 401:
-        return WRONG_SECRET
-    return str(answer.body.get("reason") or answer.body.get("code") or f"status_{answer.status}")
-
-
-def _error_detail(answer: Answer) -> str:
-    if answer.status == 401:
-        return TOKEN_REFUSED
-    text = str(answer.body.get("detail") or answer.body.get("title") or f"it answered {answer.status}")
-    # Cut off this ending, because the client appends it again when it raises an exception for a refusal.
-    return text.partition("; nothing was done")[0]
+def _failure(reply: _Reply) -> tuple[str, str]:
+    """A reason, and its detail."""
+    if not isinstance(reply, Answer):
+        return "no_answer", str(reply)
+    if reply.status == 401:
+        return WRONG_SECRET, TOKEN_REFUSED
+    reason = reply.body.get("reason") or reply.body.get("code") or f"status_{reply.status}"
+    text = str(reply.body.get("detail") or reply.body.get("title") or f"it answered {reply.status}")
+    # Cut off this ending, which is about one try. The client appends its own when it raises an exception.
+    return str(reason), text.partition("; nothing was done")[0]

@@ -29,6 +29,8 @@ from consensus.protocol.types import NodeId
 BACK_OFF_S: Final = (0.1, 0.5)
 WORKER_PATH: Final = "/ws/worker/"
 """The URL path of the site's websocket for these connections, the *control socket*."""
+FURTHER_SITE: Final = "further"
+"""The query with which a node dials every site but its first. A site cannot tell that from its address."""
 
 
 class ControlOwner(Protocol):

@@ -192,6 +192,7 @@ def _load_configuration(args: argparse.Namespace) -> tuple[Topology, str, list[T
         secret = shared_secret(Path(args.config))
         sites = [control.parse_url(url, topology.tls) for url in args.control]
         sites += [control.site_target(url, topology.tls) for url in topology.sites]
+        sites[1:] = [site._replace(path=f"{site.path}?{control.FURTHER_SITE}") for site in sites[1:]]
         if topology.tls:
             ServerCertificate(topology.tls)  # raises CertificateError if the files are unusable
             for site in sites:

@@ -31,6 +31,8 @@ AMBIENT_PREFIX: Final = b"ambi"
 """The session id prefix of background transfers, which the Django site sends so that a bank is not idle."""
 ZERO_PREFIX: Final = AMBIENT_PREFIX + b"zero"
 """The prefix of a session of *zero transfers*, which take the usual rounds and touch no account."""
+SCOPED_PREFIX: Final = b"site"
+"""The session id prefix of a client by URL. Its ids are keys for the site, and no node ever sees them."""
 CONVOY_SUFFIX: Final = b"convoy"
 """The end of the session in a convoy's id. No client has that session."""
 OPEN_NUMBERS_MAX: Final = 16_384

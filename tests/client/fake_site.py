@@ -23,7 +23,9 @@ class FakeSite:
                 length = int(self.headers.get("Content-Length") or 0)
                 body = json.loads(self.rfile.read(length)) if length else None
                 site.received_requests.append((self.command, self.path, body, dict(self.headers)))
-                status, answer = site.answers.get(self.path, (404, {"detail": "nothing there"}))
+                status, answer = site.answers.get(
+                    self.path, (404, {"code": "not_found", "detail": "nothing there"})
+                )
                 data = answer if isinstance(answer, bytes) else json.dumps(answer).encode()
                 self.send_response(status)
                 self.send_header("Content-Length", str(len(data)))

@@ -248,7 +248,7 @@ async def test_load_next_and_skip_step_through_test_sets(session: Session) -> No
     [
         ("transfer 1 2 3", "no such command"),
         ("send 1 2", "usage: send S R AMT"),
-        ("send 1 2 3 4", "usage: send S R AMT"),
+        ("send 1 2 3 4 5", "usage: send S R AMT"),
         ("send 1 2 x", "AMT: must be a whole number"),
         ("send 1 2 1.5", "AMT: must be a whole number"),
         (f"send 1 2 {'9' * 19}", "at most 18 digits"),
@@ -323,14 +323,16 @@ def test_log_entry_is_summarized_as_text() -> None:
 
 async def test_site_backend_posts_transfer_with_token_and_idempotency_key(site: FakeSite) -> None:
     body = {
-        "id": "x", "outcome": "aborted", "reason": "insufficient_funds", "positions": [], "accounts": {},
-        "latency_ms": 1.5,
+        "id": f"{'ab' * 16}-1", "outcome": "aborted", "reason": "insufficient_funds", "positions": [],
+        "accounts": {}, "latency_ms": 1.5, "clusters": [1], "epoch": 0, "retry": "no",
     }  # fmt: skip
+    cluster = {"id": 1, "first_account": 1, "last_account": 9, "nodes": [{"id": 1, "host": "h", "port": 1}]}
+    site.answers["/api/clusters/"] = (200, {"results": [cluster], "scope": "0a0a0a0a"})
     site.answers["/api/transactions/"] = (200, body)
     result = await SiteBackend(site.url, "tok").transfer(1, 2, 3)
     assert (result.outcome, result.reason) == ("aborted", "insufficient_funds")
-    method, _, request_body, headers = site.received_requests[0]
-    assert (method, request_body) == ("POST", {"sender": 1, "receiver": 2, "amount": 3})
+    method, _, request_body, headers = site.received_requests[-1]
+    assert (method, request_body["legs"]) == ("POST", [[1, -3], [2, 3]])
     assert headers["Authorization"] == "Token tok"
     assert headers["Idempotency-Key"]
 

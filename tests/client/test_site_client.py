@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from consensus import project
 from consensus.client import (
     AbortedError,
     BankClient,
@@ -27,6 +28,7 @@ from consensus.client import (
     connect,
     site_client,
 )
+from consensus.client.rest import scope_in
 from consensus.client.results import TxResult, from_json
 from consensus.protocol.messages.client import Outcome
 from consensus.protocol.types import Ballot, TxId
@@ -38,15 +40,33 @@ COMMITTED_RESPONSE = {
     "id": TX_ID, "outcome": "committed", "reason": None, "kind": "intra", "clusters": [1], "epoch": 0,
     "positions": [{"cluster": 1, "ballot": [1, 1], "slot": 4, "index": 0}],
     "accounts": {"1": {"version": 2, "balance": 8}, "2": {"version": 3, "balance": 12}}, "latency_ms": 1.5,
+    "retry": "no",
 }  # fmt: skip
 CLUSTER = {
-    "id": 1, "first_account": 1, "last_account": 60, "nodes": [{"id": 1, "host": "127.0.0.1", "port": 7101}]
+    "id": 1, "first_account": 1, "last_account": 60, "nodes": [{"id": 1, "host": "127.0.0.1", "port": 7101}],
+    "bank": "a",
 }  # fmt: skip
+REFUSAL = {"code": "refused", "reason": "no_majority", "retry": "same_key"}
+
+
+def serve_clusters(site, scope="0a0a0a0a", bank="a"):
+    site.answers["/api/clusters/"] = (200, {"results": [{**CLUSTER, "bank": bank}], "scope": scope})
+
+
+def keys_sent(site):
+    return [headers["Idempotency-Key"] for method, *_, headers in site.received_requests if method == "POST"]
+
+
+def bulk_answer(state, *statuses, reason=None, incarnation=1):
+    body = {"id": "b", "state": state, "reason": reason, "detail": None, "incarnation": incarnation}
+    body |= {"statuses": statuses, "counts": dict.fromkeys(statuses, 1)}
+    return (200, body | {"retry": "no"}) if state == "complete" else (202, body | {"retry": "same_key"})
 
 
 @pytest.fixture(autouse=True)
-def serve_cluster_list(site: FakeSite) -> None:
-    site.answers["/api/clusters/"] = (200, {"results": [CLUSTER]})
+def serve_cluster_list(site: FakeSite, monkeypatch) -> None:
+    monkeypatch.setattr(site_client, "DEADLINE_MS", 700)
+    serve_clusters(site)
 
 
 async def test_transfer_and_balances_use_the_rest_api(site: FakeSite) -> None:
@@ -66,13 +86,16 @@ async def test_transfer_and_balances_use_the_rest_api(site: FakeSite) -> None:
         assert (str(result.id), result.final, result.accounts[1]["balance"]) == (TX_ID, True, 8)
         assert await bank.balances([1, 2]) == {1: 8, 2: 8}
     method, _, body, headers = site.received_requests[1]  # the first request fetched the list of clusters
-    assert (method, body, headers["Authorization"]) == ("POST", {"legs": [[1, -2], [2, 2]]}, "Token tok")
+    assert (method, body, headers["Authorization"]) == (
+        "POST",
+        {"legs": [[1, -2], [2, 2]], "reference": None},
+        "Token tok",
+    )
 
 
 @pytest.mark.parametrize(
     ("status", "problem", "kind", "text"),
     [
-        (404, {"detail": "there is nothing at this address"}, ClientError, "need release 0.7"),
         (400, {"detail": "cursor: bad", "field": "cursor"}, ValueError, "cursor: bad"),
         (401, {}, SecretError, "token"),
         (409, {"detail": "anew", "reason": "reset"}, HistoryError, "anew"),
@@ -129,69 +152,84 @@ async def test_refused_resolve_leaves_the_outcome_unknown(site: FakeSite) -> Non
     async with connect(site.url) as bank:
         with pytest.raises(OutcomeUnknownError) as raised:
             await bank.transfer(1, 2, amount=2)
-        site.answers["/api/transactions/"] = (503, {"code": "refused", "reason": "no_majority"})
+        site.answers["/api/transactions/"] = (503, REFUSAL)
         with pytest.raises(OutcomeUnknownError):
             await bank.resolve(raised.value.result.id)
 
 
 async def test_resolve_does_not_run_a_transfer_that_was_refused(site: FakeSite) -> None:
-    site.answers["/api/transactions/"] = (503, {"code": "refused", "reason": "no_majority"})
+    site.answers["/api/transactions/"] = (503, REFUSAL)
     async with connect(site.url) as bank:
         with pytest.raises(RefusedError) as raised:
             await bank.transfer(1, 2, amount=2)
         site.answers["/api/transactions/"] = (200, COMMITTED_RESPONSE)
+        sent = keys_sent(site)
         with pytest.raises(ClientError, match="nothing there"):
             await bank.resolve(raised.value.result.id)
-    assert [method for method, *_ in site.received_requests].count("POST") == 1
+    assert keys_sent(site) == sent
 
 
-async def test_resolve_does_not_repeat_a_key_that_may_have_expired(site: FakeSite, monkeypatch) -> None:
-    site.answers["/api/transactions/"] = (200, COMMITTED_RESPONSE)
-    async with connect(site.url) as bank:
-        await bank.transfer(1, 2, amount=2, tx_id=(tx_id := bank.new_tx_id()))
-        monkeypatch.setattr(site_client, "time", SimpleNamespace(time=lambda: time.time() + 24 * 3_600))
-        with pytest.raises(OutcomeUnknownError, match="look at the accounts"):
-            await bank.resolve(tx_id)
-    assert [method for method, *_ in site.received_requests].count("POST") == 1
-
-
-async def test_resolve_stops_repeating_a_key_before_it_expires(site: FakeSite, monkeypatch) -> None:
-    site.answers["/api/transactions/"] = (200, COMMITTED_RESPONSE)
-    async with connect(site.url) as bank:
-        await bank.transfer(1, 2, amount=2, tx_id=(tx_id := bank.new_tx_id()))
-        site.answers["/api/transactions/"] = (503, {"code": "unavailable"})
-        ahead_s = site_client.RESUMABLE_S - 0.2
-        monkeypatch.setattr(site_client, "time", SimpleNamespace(time=lambda: time.time() + ahead_s))
-        with pytest.raises(OutcomeUnknownError):
-            await asyncio.wait_for(bank.resolve(tx_id, deadline_s=2 * 3_600), 5)
-
-
+@pytest.mark.parametrize("status", [200, 403, 429, 502, 503, 520])
 @pytest.mark.parametrize("is_bulk", [False, True])
-async def test_a_key_is_not_repeated_after_a_sleep_of_a_day(site: FakeSite, monkeypatch, is_bulk) -> None:
-    def posts() -> int:
-        return [method for method, *_ in site.received_requests].count("POST")
-
-    site.answers["/api/transactions/"] = site.answers["/api/transactions/bulk/"] = (200, b"cut off")
-    monkeypatch.setattr(site_client, "time", SimpleNamespace(time=lambda: posts() * 24 * 3_600.0))
+async def test_an_answer_without_retry_is_no_answer(site, status, is_bulk):
+    site.answers["/api/transactions/"] = (status, {"title": "a proxy's", "reason": "overloaded"})
+    site.answers["/api/transactions/bulk/"] = site.answers["/api/transactions/"]
     async with connect(site.url) as bank:
-        if is_bulk:
-            with pytest.raises(IncompleteError):
-                await bank.transfer_many([1], [2], [2], deadline_s=2)
-        else:
-            tx_id = bank.new_tx_id()
-            for _ in range(2):
-                with pytest.raises(OutcomeUnknownError):
-                    await bank.transfer(1, 2, amount=2, tx_id=tx_id, deadline_s=2)
-    assert posts() == 1
+        with pytest.raises(ClientError, match="may have") as raised:
+            await (
+                bank.transfer_many([1], [2], [2], deadline_s=2)
+                if is_bulk
+                else bank.transfer(1, 2, 2, deadline_s=2)
+            )
+    assert (raised.value.result.statuses if is_bulk else [raised.value.result.outcome]) == ["unknown"]
+    assert len(keys_sent(site)) > 1 == len(set(keys_sent(site)))
 
 
-async def test_a_clock_that_falls_behind_does_not_prolong_a_key(site: FakeSite, monkeypatch) -> None:
-    site.answers["/api/transactions/"] = (200, b"cut off")
-    monkeypatch.setattr(site_client, "RESUMABLE_S", 0.2)
-    monkeypatch.setattr(site_client, "time", SimpleNamespace(time=lambda: 0.0))
+async def test_taking_any_error_for_a_refusal_is_detected(site, monkeypatch):
+    callers.any_error_counts_as_a_refusal(monkeypatch)
+    with pytest.raises(AssertionError, match="nothing was done"):
+        await test_an_answer_without_retry_is_no_answer(site, 520, False)
+
+
+async def test_an_open_outcome_is_repeated_under_its_key(site):
+    unknown = {**COMMITTED_RESPONSE, "outcome": "unknown", "positions": [], "retry": "same_key"}
+    site.answers["/api/transactions/"] = (202, unknown)
     async with connect(site.url) as bank:
+        call = asyncio.create_task(bank.transfer(1, 2, 2, deadline_s=30))
+        while not keys_sent(site):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+        site.answers["/api/transactions/"] = (200, COMMITTED_RESPONSE)
+        assert (await call).outcome == "committed"
+    assert len(set(keys_sent(site))) == 1
+
+
+async def test_an_id_of_another_payment_is_an_error_and_not_its_outcome(site):
+    async with connect(site.url) as bank:
+        site.answers["/api/transactions/"] = (422, {"code": "key_reused", "retry": "no"})
+        with pytest.raises(ValueError, match="used for another transaction"):
+            await bank.transfer(1, 3, 9, tx_id=TX_ID)
+        site.answers["/api/transactions/"] = (200, b"cut off")
         with pytest.raises(OutcomeUnknownError):
-            await asyncio.wait_for(bank.transfer(1, 2, amount=2, deadline_s=3_600), 5)
+            await bank.transfer(1, 3, 9, tx_id=TX_ID)
+        site.answers["/api/transactions/"] = (422, {"code": "key_reused", "retry": "no"})
+        with pytest.raises(ValueError, match="used for another transaction"):
+            await bank.resolve(TX_ID)
+
+
+async def test_new_ids_name_the_scope_that_the_site_last_told(site):
+    problem = {"code": "conflict", "reason": "other_scope", "retry": "no", "scope": "0b0b0b0b"}
+    site.answers["/api/transactions/"] = (409, problem)
+    async with connect(site.url) as bank:
+        for _ in range(2):
+            with pytest.raises(RefusedError):
+                await bank.transfer(1, 2, 2)
+    assert [scope_in(key) for key in keys_sent(site)] == ["0a0a0a0a", "0b0b0b0b"]
+
+
+async def test_a_site_of_an_earlier_release_is_refused(site):
+    site.answers["/api/clusters/"] = (200, {"results": [CLUSTER]})
+    with pytest.raises(UnreachableError, match=rf"0\.10 or earlier.*{project.version().rpartition('.')[0]}"):
+        await connect(site.url)
 
 
 @pytest.mark.parametrize(
@@ -218,7 +256,10 @@ async def test_resolve_gives_no_outcome_that_a_restore_may_have_changed(site: Fa
 
 
 async def test_resolve_looks_up_an_earlier_transaction_by_id(site: FakeSite) -> None:
-    site.answers[f"/api/transactions/{TX_ID}/"] = (200, {**COMMITTED_RESPONSE, "legs": [[1, -2], [2, 2]]})
+    site.answers[f"/api/transactions/{TX_ID}/"] = (
+        200,
+        {**COMMITTED_RESPONSE, "legs": [[1, -2], [2, 2]], "undone": False},
+    )
     async with connect(site.url) as bank:
         result = await bank.resolve(TxId(b"\xab" * 16, 7))
         assert (result.outcome, result.legs) == ("committed", (1, -2, 2, 2))
@@ -230,25 +271,23 @@ async def test_resolve_looks_up_an_earlier_transaction_by_id(site: FakeSite) -> 
     ("status", "answer", "error", "error_pattern"),
     [
         (503, {"detail": "cluster 1 has no majority (n1 of n1–n3); nothing was done, send it again",
-               "reason": "no_majority", "code": "refused"}, RefusedError,
+               "reason": "no_majority", "code": "refused", "retry": "same_key"}, RefusedError,
          r"^cluster 1 has no majority \(n1 of n1–n3\); nothing was done, call again once a majority"),
-        (400, {"detail": "legs: too odd", "code": "invalid"}, AbortedError, "^aborted: legs: too odd$"),
-        (403, {"detail": "needs an operator", "code": "forbidden"}, RefusedError, "needs an operator"),
-        (429, {"detail": "slow down"}, RefusedError, "slow down"),
-        (401, {"detail": "no"}, SecretError, "refuses the token"),
-        (500, {"detail": "the site's log has the reason", "code": "internal"}, OutcomeUnknownError,
-         "may have committed"),
-        (504, {"message": "a proxy's"}, OutcomeUnknownError, "may have committed"),
+        (400, {"detail": "legs: too odd", "retry": "no"}, AbortedError, "^aborted: legs: too odd$"),
+        (403, {"detail": "needs an operator", "retry": "no"}, RefusedError, "needs an operator"),
+        (401, {"detail": "no", "retry": "no"}, SecretError, "refuses the token"),
+        (500, {"code": "internal", "retry": "same_key"}, OutcomeUnknownError, "may have committed"),
+        (409, {"reason": "answer_expired", "retry": "no"}, OutcomeUnknownError, "look at the accounts"),
     ],
 )  # fmt: skip
-async def test_http_error_raises_the_matching_exception_without_retry(
+async def test_http_error_raises_the_matching_exception(
     site: FakeSite, status: int, answer: dict[str, Any], error: type[Exception], error_pattern: str
 ) -> None:
     site.answers["/api/transactions/"] = (status, answer)
     async with connect(site.url) as bank:
         with pytest.raises(error, match=error_pattern):
-            await bank.transfer(1, 2, amount=2, deadline_s=5)
-    assert len([method for method, _, _, _ in site.received_requests if method == "POST"]) == 1
+            await bank.transfer(1, 2, amount=2, deadline_s=2)
+    assert (len(keys_sent(site)) > 1) == (answer["retry"] == "same_key")
 
 
 async def test_connect_reports_wrong_addresses_and_tokens(site: FakeSite) -> None:
@@ -301,33 +340,27 @@ def test_result_round_trips_through_json(stored_outcome: Outcome | None) -> None
 async def test_transfer_many_stops_at_an_incomplete_request_and_resumes_under_the_same_keys(
     site, monkeypatch
 ):
-    def answer(status, state, *statuses):
-        body = {"state": state, "statuses": statuses, "counts": dict.fromkeys(statuses, 1), "detail": None}
-        site.answers["/api/transactions/bulk/"] = (
-            status,
-            {**body, "reason": "no_majority" if status == 202 else None},
-        )
+    def answer(state, *statuses):
+        reason = "no_majority" if state == "incomplete" else None
+        site.answers["/api/transactions/bulk/"] = bulk_answer(state, *statuses, reason=reason)
 
     monkeypatch.setattr(site_client, "BULK_REQUEST_MAX", 2)
     columns = ([1, 2, 3, 4], [5, 6, 7, 8], [1, 1, 1, 1])
     async with connect(f"{site.url}/?token=tok") as bank:
-        answer(202, "incomplete", "committed", "unknown")
+        answer("incomplete", "committed", "unknown")
         with pytest.raises(IncompleteError) as raised:
             await bank.transfer_many(*columns)
         result = raised.value.result
         assert result.statuses == ["committed", "unknown", "not_run", "not_run"]
-        answer(202, "running", "committed", "not_run")  # and it makes no progress
+        answer("running", "committed", "not_run")  # and it makes no progress
         with pytest.raises(IncompleteError) as raised:
             await bank.transfer_many(*columns, resume=result.progress)
         assert raised.value.result.statuses == ["unknown", "unknown", "not_run", "not_run"]
-        answer(200, "complete", "committed", "insufficient_funds")
+        answer("complete", "committed", "insufficient_funds")
         assert (await bank.transfer_many(*columns, resume=result.progress)).committed == 2
         with pytest.raises(ValueError, match="other transfers"):
             await bank.transfer_many([1], [2], [3], resume=result.progress)
-        monkeypatch.setattr(site_client, "RESUMABLE_S", -1.0)
-        with pytest.raises(ValueError, match="too old"):
-            await bank.transfer_many(*columns, resume=result.progress)
-    *first_keys, second_key = [headers["Idempotency-Key"] for *_, headers in site.received_requests[1:]]
+    *first_keys, second_key = keys_sent(site)
     assert len(set(first_keys)) == 1 and second_key not in first_keys
 
 
@@ -335,9 +368,10 @@ async def test_transfer_many_stops_at_an_incomplete_request_and_resumes_under_th
     ("problem", "statuses"), [({"id": "b"}, ["committed", "not_run"]), ({}, ["unknown"] * 2)]
 )
 async def test_a_final_conflict_is_not_taken_for_never_sent(site, problem, statuses):
-    site.answers["/api/transactions/bulk/"] = (409, {"code": "conflict", **problem})
-    result = {"state": "incomplete", "reason": "restored", "detail": "", "statuses": ["committed", "undone"]}
-    site.answers["/api/transactions/bulk/b/"] = (200, {**result, "counts": {"committed": 1, "undone": 1}})
+    site.answers["/api/transactions/bulk/"] = (409, {"code": "conflict", "retry": "no", **problem})
+    site.answers["/api/transactions/bulk/b/"] = bulk_answer(
+        "incomplete", "committed", "undone", reason="restored"
+    )
     async with connect(f"{site.url}/?token=tok") as bank:
         with pytest.raises(IncompleteError) as raised:
             await bank.transfer_many([1, 2], [3, 4], [1, 1])
@@ -346,8 +380,7 @@ async def test_a_final_conflict_is_not_taken_for_never_sent(site, problem, statu
 
 async def test_requests_that_were_answered_before_a_restore_are_asked_again(site, monkeypatch):
     def answer(incarnation, status):
-        body = {"id": "b", "state": "complete", "reason": None, "detail": None, "incarnation": incarnation}
-        return 200, {**body, "statuses": [status], "counts": {status: 1}}
+        return bulk_answer("complete", status, incarnation=incarnation)
 
     incarnations = iter((1, 2))
 
@@ -363,8 +396,7 @@ async def test_requests_that_were_answered_before_a_restore_are_asked_again(site
 
 
 async def test_a_cancelled_call_is_resumed_under_the_same_keys(site, monkeypatch):
-    body = {"state": "complete", "reason": None, "detail": None, "statuses": ["committed"], "counts": {}}
-    site.answers["/api/transactions/bulk/"] = (200, body)
+    site.answers["/api/transactions/bulk/"] = bulk_answer("complete", "committed")
     monkeypatch.setattr(site_client, "BULK_REQUEST_MAX", 1)
     columns, saved = ([1, 2, 3], [4, 5, 6], [1, 1, 1]), []
 
@@ -378,24 +410,22 @@ async def test_a_cancelled_call_is_resumed_under_the_same_keys(site, monkeypatch
         await asyncio.wait([call])
         assert bank.interrupted.statuses == ["committed", "unknown", "not_run"]
         assert (await bank.transfer_many(*columns, resume=bank.interrupted.progress)).committed == 3
-    assert len({headers["Idempotency-Key"] for *_, headers in site.received_requests[1:]}) == 3
+    assert len(set(keys_sent(site))) == 3
 
 
 @pytest.mark.parametrize(
-    ("bank_now", "knows_request", "reason", "statuses"),
+    ("now", "known_as", "reason", "statuses"),
     [
-        ("b", False, "other_bank", ["unknown", "unknown"]),
-        ("b", True, "restored", ["committed", "not_run"]),
-        (None, True, "no_answer", ["unknown", "unknown"]),
-        ("a", True, None, ["committed", "committed"]),
-        ("", True, None, ["committed", "committed"]),
+        ({"bank": "b"}, None, "other_bank", ["unknown", "unknown"]),
+        ({"bank": "b"}, "restored", "restored", ["committed", "not_run"]),
+        ({"bank": None}, "restored", "no_answer", ["unknown", "unknown"]),
+        ({"scope": "0b0b0b0b"}, None, "other_scope", ["unknown", "unknown"]),
+        ({"scope": "0b0b0b0b"}, "no_majority", "other_scope", ["committed", "not_run"]),
+        ({"bank": "a"}, "restored", None, ["committed", "committed"]),
+        ({"bank": ""}, "restored", None, ["committed", "committed"]),
     ],
 )
-async def test_a_progress_is_sent_only_to_its_own_bank(site, bank_now, knows_request, reason, statuses):
-    def answer(state, reason, *statuses):
-        body = {"id": "r", "state": state, "reason": reason, "detail": "", "statuses": statuses}
-        return 200, {**body, "counts": dict.fromkeys(statuses, 1)}
-
+async def test_a_progress_is_sent_only_to_its_own_bank_and_scope(site, now, known_as, reason, statuses):
     async def call(**options):
         async with connect(f"{site.url}/?token=tok") as bank:
             try:
@@ -403,33 +433,30 @@ async def test_a_progress_is_sent_only_to_its_own_bank(site, bank_now, knows_req
             except IncompleteError as error:
                 return error.result
 
-    site.answers["/api/clusters/"] = (200, {"results": [{**CLUSTER, "bank": "a"}]})
-    site.answers["/api/transactions/bulk/"] = answer("incomplete", "no_majority", "committed", "not_run")
+    path = "/api/transactions/bulk/"
+    site.answers[path] = bulk_answer("incomplete", "committed", "not_run", reason="no_majority")
     progress = (await call()).progress
-    site.answers["/api/clusters/"] = (200, {"results": [{**CLUSTER, "bank": bank_now}]})
-    site.answers["/api/transactions/bulk/"] = answer("complete", None, "committed", "committed")
-    if knows_request:
-        site.answers["/api/transactions/bulk/r/"] = answer("incomplete", "restored", "committed", "not_run")
-    result = await call(resume=progress, deadline_s=0.2 if bank_now is None else None)
-    assert (result.reason, result.statuses) == (reason, statuses)
-    assert sum(method == "POST" for method, *_ in site.received_requests) == (1 if reason else 2)
+    site.received_requests.clear()
+    serve_clusters(site, **now)
+    site.answers[path] = bulk_answer("complete", "committed", "committed")
+    if known_as:
+        site.answers[f"{path}b/"] = bulk_answer("incomplete", "committed", "not_run", reason=known_as)
+    result = await call(resume=progress, deadline_s=0.2 if reason == "no_answer" else None)
+    assert (result.reason, result.statuses, len(keys_sent(site))) == (reason, statuses, 0 if reason else 1)
 
 
-async def test_a_progress_of_release_0_6_is_resumed_under_its_key(site):
+async def test_only_a_progress_of_an_earlier_release_has_a_limit_of_age(site, monkeypatch):
     columns = ([1], [2], [3])
-    progress = msgspec.msgpack.encode(("k", time.time(), zlib.crc32(msgspec.msgpack.encode(columns)), 1))
-    body = {"state": "complete", "reason": None, "detail": None, "statuses": ["committed"], "counts": {}}
-    site.answers["/api/clusters/"] = (200, {"results": [{**CLUSTER, "bank": "a"}]})
-    site.answers["/api/transactions/bulk/"] = (200, body)
+    former = msgspec.msgpack.encode(("k", time.time(), zlib.crc32(msgspec.msgpack.encode(columns)), 1))
+    site.answers["/api/transactions/bulk/"] = bulk_answer("complete", "committed")
     async with connect(f"{site.url}/?token=tok") as bank:
-        assert (await bank.transfer_many(*columns, resume=progress)).committed == 1
-    assert site.received_requests[-1][3]["Idempotency-Key"] == "k-0"
-
-
-async def test_repeating_an_expired_key_is_detected(site: FakeSite, monkeypatch) -> None:
-    callers.a_resolve_by_url_repeats_a_key_of_any_age(monkeypatch)
-    with pytest.raises(pytest.fail.Exception, match="DID NOT RAISE"):
-        await test_resolve_does_not_repeat_a_key_that_may_have_expired(site, monkeypatch)
+        assert (await bank.transfer_many(*columns, resume=former)).committed == 1
+        assert keys_sent(site) == ["k-0"]
+        present = (await bank.transfer_many(*columns)).progress
+        monkeypatch.setattr(site_client, "time", SimpleNamespace(time=lambda: time.time() + 24 * 3_600))
+        assert (await bank.transfer_many(*columns, resume=present)).committed == 1
+        with pytest.raises(ValueError, match="too old"):
+            await bank.transfer_many(*columns, resume=former)
 
 
 async def test_a_reference_is_sent_with_every_try(site: FakeSite) -> None:
@@ -443,15 +470,12 @@ async def test_a_reference_is_sent_with_every_try(site: FakeSite) -> None:
         for bad in ("x" * 141, "a\nb", "\ud800", 17):
             with pytest.raises(ValueError, match=r"^reference: "):
                 await bank.transfer(1, 2, amount=2, reference=bad)
-    bodies = [body for method, _, body, _ in site.received_requests if method == "POST"]
-    assert [body.get("reference", "left out") for body in bodies] == ["order 17", "order 17", "left out"]
+    *tries, last = [body["reference"] for method, _, body, _ in site.received_requests if method == "POST"]
+    assert (set(tries), last) == ({"order 17"}, None)
 
 
 async def test_a_reference_is_refused_where_nothing_stores_it(site: FakeSite) -> None:
-    site.answers["/api/transactions/"] = (400, {"code": "invalid", "field": "reference"})
     async with connect(site.url) as bank:
-        with pytest.raises(AbortedError, match="stores no references"):
-            await bank.transfer(1, 2, amount=2, reference="r")
         with pytest.raises(ValueError, match="connect by the site's URL"):
             await BankClient(bank.topology, "secret").transfer(1, 2, amount=2, reference="r")
 

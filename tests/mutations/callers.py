@@ -170,8 +170,8 @@ def an_old_answer_about_the_canary_is_trusted(patch):
     )
 
 
-def keys_expire_by_the_wall_clock(patch):
-    patch.setattr("bankweb.ledger.key_clock.KeyClock.cutoff", lambda self, now, age: now - age)
+def an_expired_key_leaves_no_hash(patch):
+    patch.setattr("bankweb.ledger.spent_keys.add", lambda keys: None)
 
 
 def the_last_site_decides_the_answer_of_a_batch(patch):
@@ -188,5 +188,6 @@ def an_item_of_a_batch_is_resolved_without_its_payer(patch):
     patch.setattr("bankweb.ledger.records.payer_in_batch", lambda tx_id: 0)
 
 
-def a_resolve_by_url_repeats_a_key_of_any_age(patch):
-    patch.setattr("consensus.client.site_client.RESUMABLE_S", float("inf"))
+def any_error_counts_as_a_refusal(patch):
+    """Also a proxy's, behind which the site has paid."""
+    patch.setattr("consensus.client.site_client._did_nothing", lambda reply: True)

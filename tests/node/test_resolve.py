@@ -7,7 +7,7 @@ from pathlib import Path
 
 from consensus.client.bank import BankClient
 from consensus.protocol.messages.client import Status
-from consensus.protocol.types import TxId
+from consensus.protocol.types import SCOPED_PREFIX, TxId
 from tests.node.cluster import SECRET, Bank, topology
 
 PAYER, PAYEE = 1, 2
@@ -49,3 +49,20 @@ async def test_new_client_resolves_outcomes_at_the_new_owner_of_the_payer(tmp_pa
         never_ran = await new_client.resolve(TxId(bytes(16), 1), payer=PAYER)
         assert (never_ran.outcome, never_ran.reason) == ("aborted", "coordinator_timeout")
     await bank.close()
+
+
+async def test_a_cluster_that_cannot_know_an_outcome_does_not_report_an_abort(tmp_path: Path) -> None:
+    bank = Bank(topology(2), tmp_path)
+    bank.start()
+    async with BankClient(bank.topology, SECRET) as old_client:
+        assert await old_client.ready(30)
+        payment = await old_client.transfer(PAYER, PAYEE, 5, deadline_s=30)
+    async with BankClient(bank.topology, SECRET) as new_client:
+        results = [await new_client.resolve(payment.id, cluster=each, deadline_s=30) for each in (2, 1)]
+        results.append(await new_client.resolve(TxId(SCOPED_PREFIX + bytes(12), 1), payer=PAYER))
+    await bank.close()
+    assert [(result.outcome, result.reason) for result in results] == [
+        ("unknown", "no_payer"),
+        ("committed", None),
+        ("unknown", "other_scope"),
+    ]

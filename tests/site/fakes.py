@@ -306,7 +306,7 @@ class FakeBank:
     ) -> TxResult:
         """Ask the payer's current cluster for the outcome, or ``cluster`` if no payer is given.
 
-        A cluster that no longer owns the payer does not have the outcome, and reports an abort.
+        A cluster that no longer owns the payer does not have the outcome, so the result is unknown.
         """
         queried_cluster = cluster if payer is None else self.cluster_of(payer)
         assert queried_cluster is not None, "the real client raises UnknownTransactionError"
@@ -317,8 +317,8 @@ class FakeBank:
         timeout_abort = Outcome(6, len(self.stored) + 1, 0, self._ballot(payer or 0), (), (), payer or 0)
         outcome = self.stored.get(tx_id)
         if outcome is not None and outcome.payer and self.cluster_of(outcome.payer) != queried_cluster:
-            outcome = timeout_abort
-        elif outcome is None:
+            return TxResult(tx_id, "unknown", "no_payer", (queried_cluster,), (), None, 0, 2.0)
+        if outcome is None:
             outcome = self.stored[tx_id] = timeout_abort
         self._close_number(tx_id)
         result = from_outcome(tx_id, (queried_cluster,), (), outcome, len(self.moved), 2.0)

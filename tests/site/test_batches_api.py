@@ -14,7 +14,7 @@ import pytest
 
 from bankweb.ledger.gateway import BATCH_OUTSTANDING_MAX
 from tests.mutations import callers
-from tests.site.fakes import FakeBank, FakeWorker, Site, until
+from tests.site.fakes import FakeBank, Site, until
 from tests.site.restart import kill_site
 
 TRANSFER = {"sender": 1, "receiver": 2, "amount": 3}
@@ -125,9 +125,9 @@ async def test_retried_batch_resolves_unknown_outcomes(site: Site, bank: FakeBan
 async def test_of_two_sites_the_one_that_knows_an_outcome_prevails(site: Site, monkeypatch, outcomes) -> None:
     from msgspec.structs import replace
 
-    from bankweb.ledger import batches
+    from bankweb.ledger import sending
 
-    conclude = batches._conclude_batch
+    conclude = sending._conclude
 
     async def conclude_at_two_sites(items, results, claim, on_stored):
         for outcome in outcomes:
@@ -139,7 +139,7 @@ async def test_of_two_sites_the_one_that_knows_an_outcome_prevails(site: Site, m
         answer = await site.post("/api/transactions/batch/", [TRANSFER], headers={"Idempotency-Key": "b"})
         return answer.json["results"][0]
 
-    monkeypatch.setattr(batches, "_conclude_batch", conclude_at_two_sites)
+    monkeypatch.setattr(sending, "_conclude", conclude_at_two_sites)
     first = await post()
     assert (await site.get(f"{URL}{first['id']}/")).json["outcome"] == "committed"
     assert (await post())["outcome"] == "committed"
@@ -148,7 +148,7 @@ async def test_of_two_sites_the_one_that_knows_an_outcome_prevails(site: Site, m
 async def test_batch_interrupted_by_a_crash_gets_its_outcomes_from_the_bank(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.ledger import batches, keys
+    from bankweb.ledger import keys, sending
     from bankweb.store import StoreError
 
     async def crash(*args: Any) -> None:
@@ -156,7 +156,7 @@ async def test_batch_interrupted_by_a_crash_gets_its_outcomes_from_the_bank(
 
     items = [TRANSFER] * 3
     with monkeypatch.context() as patch:
-        patch.setattr(batches, "_conclude_batch", crash)
+        patch.setattr(sending, "_conclude", crash)
         assert (
             await site.post("/api/transactions/batch/", items, headers={"Idempotency-Key": "b"})
         ).status == 503
@@ -196,45 +196,18 @@ async def test_retry_resolves_many_unknown_items_without_a_lookup_per_item(
     assert await Kept.objects.exclude(outcome="unknown").acount() == count
 
 
-async def test_item_without_stored_legs_is_resolved_only_if_no_account_has_moved(
-    site: Site, workers: dict[int, FakeWorker], bank: FakeBank
-) -> None:
-    """Earlier releases did not store the legs of batch items, so the payer of such an item is unknown.
-
-    Once accounts have moved between clusters, the site might ask a cluster that does not own the payer.
-    That cluster would wrongly record an abort.
-    """
+@pytest.mark.parametrize(("moved", "outcome"), [({}, "committed"), ({1: 2}, "unknown")])
+async def test_item_without_a_stored_payer_is_never_called_aborted(site, bank, moved, outcome) -> None:
+    """Earlier releases did not store the legs of batch items, so only its first cluster can be asked."""
     from bankweb.ledger.models import Batch, Kept
-    from bankweb.orchestration.node_connections import connections
-
-    bank.verdicts = ["unknown"]
-    [result] = (await site.post("/api/transactions/batch/", [TRANSFER])).json["results"]
-    await Kept.objects.all().adelete()
-    await Batch.objects.aupdate(payers=None, legs=None)
-    await kill_site()
-    # A node's epoch counts the changes of account ownership that it has applied.
-    connections().nodes[1].status |= {"epoch": 1}
-    assert (await site.get(f"{URL}{result['id']}/")).json["outcome"] == "unknown"
-    connections().nodes[1].status |= {"epoch": 0}
-    assert (await site.get(f"{URL}{result['id']}/")).json["outcome"] == "committed"
-
-
-@pytest.mark.parametrize("has_old_report", [False, True])
-async def test_item_without_a_stored_payer_is_not_aborted_after_a_move_that_no_node_has_reported(
-    site: Site, bank: FakeBank, has_old_report: bool
-) -> None:
-    from bankweb.ledger.models import Batch, Kept
-    from bankweb.orchestration.node_connections import connections
 
     bank.verdicts = ["unknown"]
     [result] = (await site.post("/api/transactions/batch/", [TRANSFER])).json["results"]
     await kill_site()
     await Kept.objects.all().adelete()
     await Batch.objects.aupdate(payers=None, legs=None)
-    bank.moved[1] = 2
-    if has_old_report:
-        connections().nodes[1].status = {"cluster": 1, "epoch": 0}
-    assert (await site.get(f"{URL}{result['id']}/")).json["outcome"] == "unknown"
+    bank.moved = moved
+    assert (await site.get(f"{URL}{result['id']}/")).json["outcome"] == outcome
 
 
 @pytest.mark.parametrize("is_of_release_0_9", [False, True])

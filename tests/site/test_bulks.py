@@ -352,12 +352,13 @@ async def test_an_expired_preview_that_is_confirmed_shows_its_result(clerk: Cler
     assert (await clerk.site.get(f"/api{url}")).json.get("statuses") == ["committed"]
 
 
-async def test_an_expired_key_is_free_even_if_older_requests_await_deletion(site: Site, monkeypatch):
+async def test_an_expired_request_answers_until_it_is_deleted(site: Site, monkeypatch):
     monkeypatch.setattr("bankweb.ledger.bulks.EXPIRED_PER_REQUEST", 1)
     await send(site, key="older")
     first = await send(site)
     await two_days_pass()
-    assert (await send(site)).json["id"] != first.json["id"]
+    assert (await send(site)).json["id"] == first.json["id"]
+    assert (await send(site)).json["reason"] == "answer_expired"
 
 
 async def test_a_preview_from_before_a_restore_pays_nothing(clerk: Clerk, bank: FakeBank):

@@ -98,7 +98,8 @@ async def test_the_snippets_of_a_payment_share_a_key(site: Site, bank: FakeBank)
     order = {"sender": 1, "receiver": 2, "amount": 1}
     paid = (await site.post("/api/transactions/", order)).json
     page = html.unescape((await site.get(f"/transactions/{paid['id']}/")).text)
-    in_curl, in_python = re.findall(r"Idempotency-Key\W+(\w+)", page)
-    for key in (in_curl, in_python):
+    in_curl, in_python = re.findall(r"Idempotency-Key\W+([\w-]+)", page)
+    [in_shell] = re.findall(r"send 1 2 1 (\S+)", page)
+    for key in (in_curl, in_python, in_shell):
         await site.post("/api/transactions/", order, headers={"Idempotency-Key": key})
     assert bank.balances[2] == 12

@@ -59,7 +59,7 @@ async def test_concurrent_requests_with_the_same_key_run_once(site: Site, bank: 
 
 
 @pytest.mark.parametrize("is_batch", [False, True])
-async def test_new_key_is_refused_and_not_stored_while_no_session_can_be_opened(
+async def test_new_key_is_refused_while_no_session_can_be_opened(
     site: Site, bank: FakeBank, is_batch: bool
 ) -> None:
     """A key may be stored only with transaction ids that the site could resolve after a restart."""
@@ -83,7 +83,7 @@ async def test_malformed_key_is_refused(site: Site, bank: FakeBank, key: str) ->
     assert not bank.submitted
 
 
-async def test_refusal_frees_the_key(site: Site, bank: FakeBank) -> None:
+async def test_a_refused_request_may_run_again_under_its_key(site: Site, bank: FakeBank) -> None:
     bank.verdicts = ["refused:unavailable"]
     refusal = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     assert (refusal.status, refusal.json["reason"]) == (503, "unavailable")
@@ -227,14 +227,14 @@ async def test_retry_after_the_payer_moved_is_resolved_at_its_new_cluster(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch, is_batch: bool
 ) -> None:
     """The site dies before it stores the answer. Asking the payer's former cluster would yield an abort."""
-    from bankweb.ledger import batches, keys, sending
+    from bankweb.ledger import keys, sending
 
     async def crash(*args: Any) -> None:
         raise RuntimeError("the process was killed here")
 
     url, body = (f"{URL}batch/", [TRANSFER]) if is_batch else (URL, TRANSFER)
     with monkeypatch.context() as patch:
-        patch.setattr(*((batches, "_conclude_batch") if is_batch else (sending, "_conclude")), crash)
+        patch.setattr(sending, "_conclude", crash)
         assert (await site.post(url, body, headers={"Idempotency-Key": "k1"})).status == 500
     await kill_site()
     bank.moved = {1: 2}  # account 1 now belongs to cluster 2

@@ -8,8 +8,6 @@ import time
 
 import pytest
 
-from bankweb.rest.problems import Problem
-
 HOUR = datetime.timedelta(hours=1)
 
 
@@ -17,12 +15,9 @@ HOUR = datetime.timedelta(hours=1)
 async def test_a_request_from_the_future_is_not_taken_for_a_running_one():
     from bankweb.ledger import bulks, keys
     from bankweb.ledger.models import Bulk
-    from bankweb.ledger.records import StoredClaim
 
     now = datetime.datetime.now(datetime.UTC)
-    with pytest.raises(Problem, match="still at work"):
-        keys.refuse_if_recent(StoredClaim(1, False, "ann", "k", "", [], None, now))
-    keys.refuse_if_recent(StoredClaim(1, False, "ann", "k", "", [], None, now + HOUR))
+    assert [keys.is_recent(at) for at in (now, now + HOUR)] == [True, False]
     assert [bulks.is_running(Bulk(updated=at)) for at in (now, now + HOUR)] == [True, False]
 
 

@@ -123,7 +123,7 @@ async def test_an_answer_that_release_0_6_could_not_store_is_stored(site, bank):
         "is_new": True,
         "actor": "local",
         "key": "k",
-        "tx_ids": [],
+        "tx_ids": [[bank.session.hex(), 1, 1]],
         "answer": None,
         "position": "",
     }

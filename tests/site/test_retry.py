@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import datetime
 import re
 
 import pytest
 from django.conf import settings
 
 from bankweb.ledger import reasons, sending
-from bankweb.ledger.models import Claim, Kept
+from bankweb.ledger.models import Claim
 from bankweb.rest import retry
 from bankweb.rest.problems import Problem
 from consensus.client.results import TxResult
@@ -47,7 +46,7 @@ async def test_the_manual_and_the_document_explain_every_reason(site):
     meanings = reasons.OF_ABORTS | reasons.OF_OPEN_OUTCOMES | reasons.OF_BULKS
     of_nodes = {each.name.lower() for each in (*Status, *Refusal)} - {"committed", "version_unknown"}
     assert of_nodes <= meanings.keys()
-    manual = (settings.BASE_DIR / "docs/howto/rest.md").read_text().partition("## Reasons")[2].split("##")[0]
+    manual = (settings.BASE_DIR / "docs/reference/reasons.md").read_text()
     assert dict(re.findall(r"(?m)^\| `(\w+)` \| (.*) \|$", manual)) == meanings
 
 
@@ -67,13 +66,6 @@ async def test_an_answer_and_its_lookup(site, bank, verdict, headers, status, ad
     answer = await site.post(URL, TRANSFER, headers=headers)
     assert (answer.status, answer.json["retry"]) == (status, advice)
     assert (await site.get(f"{URL}{answer.json['id']}/")).json["retry"] == of_lookup
-
-
-async def test_a_lookup_does_not_advise_a_key_that_may_have_expired(site, bank):
-    bank.verdicts = ["unknown"]
-    await site.post(URL, TRANSFER, headers=KEY)
-    await Kept.objects.aupdate(created=datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=25))
-    assert [row["retry"] for row in (await site.get(URL)).json["results"]] == ["no"]
 
 
 @pytest.mark.parametrize("reason", ["session_expired", "session_unknown", "never_arrived", "too_far_ahead"])
@@ -151,7 +143,6 @@ async def test_a_failure_after_the_payment(site, bank, monkeypatch, error, heade
         raise error
 
     monkeypatch.setattr(sending, "_conclude", fail)
-    monkeypatch.setattr("bankweb.ledger.batches._conclude_batch", fail)
     url, body = (f"{URL}batch/", [TRANSFER]) if is_batch else (URL, TRANSFER)
     answer = await site.post(url, body, headers=headers)
     assert ((answer.status, answer.json["retry"]), bank.balances[1]) == (expected, 7)

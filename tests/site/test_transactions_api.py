@@ -236,19 +236,6 @@ async def test_number_of_stored_transactions_is_limited(
     assert len((await site.get(URL)).json["results"]) == 3
 
 
-async def test_idempotency_keys_expire(
-    site: Site, bank: FakeBank, settings: Any, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    from bankweb.ledger import records
-
-    monkeypatch.setattr(records, "PRUNE_EVERY", 1)
-    await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    settings.KEY_HOURS = 0
-    await site.post(URL, TRANSFER)  # prunes the expired key
-    await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
-    assert len(bank.submitted) == 3
-
-
 async def test_client_cannot_forge_the_body_cut_header(site: Site, bank: FakeBank) -> None:
     """The HTTP server marks an oversized body with a header. Its name has a secret suffix."""
     assert (await site.post(URL, TRANSFER, headers={"x-body-cut": "5"})).status == 200

@@ -9,7 +9,7 @@ from typing import Any, Final, Protocol
 import msgspec
 
 from consensus.client.loaded_files import Columns, Part
-from consensus.client.results import BulkResult
+from consensus.client.results import BulkResult, TxResult
 from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement import Statement
 from consensus.course.testset.parser import TestSet
@@ -40,6 +40,10 @@ class Transfer(msgspec.Struct, frozen=True):
     positions: list[dict[str, Any]]
     accounts: dict[str, dict[str, int]]
     latency_ms: float
+
+    @classmethod
+    def of(cls, result: TxResult) -> Transfer:
+        return msgspec.convert(result.to_json() | {"reason": result.detail or result.reason}, cls)
 
 
 class Balance(msgspec.Struct, frozen=True):
@@ -111,7 +115,9 @@ class Backend(Protocol):
 
     title: str
 
-    async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer: ...
+    async def transfer(
+        self, sender: AccountId, receiver: AccountId, amount: int, tx_id: str | None = None
+    ) -> Transfer: ...
 
     def file_record(self, name: str) -> AbstractAsyncContextManager[FileRecord]:
         """For one ``load`` of the file called ``name``."""

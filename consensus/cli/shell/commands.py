@@ -41,7 +41,9 @@ class Command(NamedTuple):
 
 
 COMMANDS: Final[dict[str, Command]] = {
-    "send": Command("S R AMT", "move AMT from account S to account R"),
+    "send": Command(
+        "S R AMT [ID]", "move AMT from account S to account R; under an ID only once (needs --site)"
+    ),
     "balance": Command(
         "ID [LEVEL]",
         "read an account: linearizable (default), lease, ryw, bounded[:MS] or eventual",
@@ -138,9 +140,9 @@ class Shell:
 
     async def _send(self, arguments: list[str]) -> None:
         sender, receiver, amount = (
-            _parse_integer(text, name) for text, name in zip(arguments, ("S", "R", "AMT"), strict=True)
+            _parse_integer(text, name) for text, name in zip(arguments[:3], ("S", "R", "AMT"), strict=True)
         )
-        result = await self._backend.transfer(sender, receiver, amount)
+        result = await self._backend.transfer(sender, receiver, amount, *arguments[3:])
         if result.outcome in ("committed", "aborted"):
             self._latencies_ms.append(result.latency_ms)
         self._console.print(_transfer_text(result))

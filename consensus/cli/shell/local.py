@@ -65,19 +65,16 @@ class LocalBackend:
             f"private bank: {cluster_count} clusters, {node_count} nodes, {topology.accounts} accounts"
         )
 
-    async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer:
+    async def transfer(
+        self, sender: AccountId, receiver: AccountId, amount: int, tx_id: str | None = None
+    ) -> Transfer:
+        if tx_id is not None:
+            raise BackendError("only a site remembers an ID, so it needs --site; nothing was sent")
         with _backend_errors():
             result = await self._client.transfer(sender, receiver, amount)
-        result_json = result.to_json()
-        self._seen_versions.note(result_json["accounts"])
-        return Transfer(
-            result_json["id"],
-            result.outcome,
-            result.detail or result.reason,
-            result.positions,
-            result_json["accounts"],
-            result.latency_ms,
-        )
+        transfer = Transfer.of(result)
+        self._seen_versions.note(transfer.accounts)
+        return transfer
 
     @asynccontextmanager
     async def file_record(self, name: str) -> AsyncIterator[FolderRecord]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import secrets
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -32,7 +31,7 @@ from consensus.cli.shell.backend import (
 )
 from consensus.cli.shell.local import LOG_ENTRIES_MAX, log_entry
 from consensus.cli.shell.site_record import SiteRecord
-from consensus.client.errors import ClientError, UnreachableError
+from consensus.client.errors import ClientError, TransactionError, UnreachableError
 from consensus.client.rest import NoResponseError, RestApi
 from consensus.client.results import VERSION_UNKNOWN
 from consensus.client.seen_versions import SeenVersions
@@ -81,21 +80,19 @@ class SiteBackend:
         """The id of the last run of a test set. Commands such as ``printdb`` show the bank of that run."""
         self.title = f"bank behind {self._api.address}"
 
-    async def transfer(self, sender: AccountId, receiver: AccountId, amount: int) -> Transfer:
-        request = {"sender": sender, "receiver": receiver, "amount": amount}
-        # With an idempotency key, the site answers a repeated request with the stored outcome.
-        body = await self._request(
-            "POST", "transactions/", request, {"Idempotency-Key": secrets.token_hex(16)}
-        )
-        self._seen_versions.note(body["accounts"])
-        return Transfer(
-            body["id"],
-            body["outcome"],
-            body["reason"],
-            body["positions"],
-            body["accounts"],
-            body["latency_ms"],
-        )
+    async def transfer(
+        self, sender: AccountId, receiver: AccountId, amount: int, tx_id: str | None = None
+    ) -> Transfer:
+        try:
+            async with await open_site(self._url, self._token, "bankshell", TIMEOUT_S) as client:
+                result = await client.transfer(sender, receiver, amount, tx_id=tx_id)
+        except TransactionError as error:
+            result = error.result
+        except (ClientError, ValueError) as error:
+            raise BackendError(str(error)) from error
+        transfer = Transfer.of(result)
+        self._seen_versions.note(transfer.accounts)
+        return transfer
 
     @asynccontextmanager
     async def file_record(self, name: str) -> AsyncIterator[SiteRecord]:

@@ -1,0 +1,69 @@
+"""Keeps a key from paying where its first use cannot be seen: for another user, or in another database.
+
+A *scope* stands for one user in one database. The client library begins its keys with it, so a foreign one
+is recognised. Other keys name no scope, so only one database of a bank may take new keys: its first site's.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import secrets
+
+from bankweb.ledger.models import Database
+from bankweb.orchestration.bank import topology
+from bankweb.orchestration.node_connections import connections
+from bankweb.rest.problems import Extra, Problem
+from bankweb.rest.retry import NO
+from bankweb.store import read, writer
+from consensus.client.rest import scope_in
+from consensus.client.results import OTHER_SCOPE, OTHER_SITE
+
+_database = Database()
+
+
+def _first_site() -> str:
+    return "".join(topology().sites[:1])
+
+
+def _identify(calls: list[bool]) -> list[Database]:
+    row, _ = Database.objects.get_or_create(pk=1, defaults={"random_id": secrets.token_hex(16)})
+    if any(calls) and row.first_site != _first_site():
+        row.first_site = _first_site()
+        row.save()
+    return [row] * len(calls)
+
+
+async def identify_database() -> None:
+    """Read its id. The bank's first site also marks the database as its own."""
+    global _database  # noqa: PLW0603
+    _database = await writer().write(_identify, bool(connections().is_first_site))
+
+
+async def of(owner: str) -> str:
+    if not _database.random_id:
+        await identify_database()
+    return hashlib.sha256(f"{_database.random_id}\n{owner}".encode()).hexdigest()[:8]
+
+
+async def refuse_if_foreign(owner: str, key: str) -> None:
+    if (named := scope_in(key)) and named != (own := await of(owner)):
+        detail = "this id or progress is of another user, or of a site with another database"
+        extra: Extra = {"reason": OTHER_SCOPE, "retry": NO, "scope": own}
+        raise Problem("conflict", f"{detail}; nothing was sent now", "Idempotency-Key", extra=extra)
+
+
+async def refusal_of_new_keys() -> Problem | None:
+    """None if this site has the database of the bank's first site."""
+    is_first = connections().is_first_site
+    if is_first or (is_first is None and len(topology().sites) < 2):
+        return None
+    if _first_site() and await read(Database.objects.filter(first_site=_first_site()).exists):
+        return None
+    if is_first is None:
+        detail = "no node has reported to this site yet; nothing was done, send it again"
+        return Problem("unavailable", detail, extra={"reason": "unavailable"})
+    detail = (
+        f"this site does not share the database of the bank's first site, {_first_site()}, so it cannot tell "
+        "whether that has paid this already; nothing was done, pay there"
+    )
+    return Problem("conflict", detail, "Idempotency-Key", extra={"reason": OTHER_SITE, "retry": NO})
