@@ -23,8 +23,8 @@ from bankweb.light_command import load_site_without_data
 from consensus.course.mark.table import BYTES_MAX
 from consensus.project import shell_path
 from consensus.redistribution.partitioner.small import step
-from consensus.simulation.sandbox.exercises.exercise import Exercise
-from consensus.simulation.sandbox.play import play_json
+from consensus.sandbox.exercises.exercise import Exercise
+from consensus.sandbox.play import play_json
 from consensus.text_files.small_graph import graph_of
 from playground import pages, runtime
 from playground.record import RECORDING

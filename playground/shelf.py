@@ -11,10 +11,10 @@ from typing import Any, Final
 import msgspec
 from django.utils.text import slugify
 
-from consensus.simulation.sandbox.exercises.exercise import GRAPH, warnings_on
-from consensus.simulation.sandbox.exercises.files import FILE_BYTES_MAX, entries_in, exercises_in, is_exercise
-from consensus.simulation.sandbox.play import Request, play
-from consensus.simulation.sandbox.stories import Story
+from consensus.sandbox.exercises.exercise import GRAPH, warnings_on
+from consensus.sandbox.exercises.files import FILE_BYTES_MAX, entries_in, exercises_in, is_exercise
+from consensus.sandbox.play import Request, play
+from consensus.sandbox.stories import Story
 from consensus.text_files import read_start
 from playground.tools import BuildError, node
 

@@ -92,7 +92,7 @@ javascript() {
 }
 
 every_kind() { # MORE_MARKERS PROCESS_WORKERS BROWSER_WORKERS
-  local simulated="tests/core tests/simulation tests/topology tests/transcripts" virtual="tests/redistribution tests/virtual"
+  local simulated="tests/core tests/sandbox tests/simulation tests/topology tests/transcripts" virtual="tests/redistribution tests/virtual"
   local process compiler
   process=$(grep -rl --include='*.py' 'mark\.process' tests | sed 's|/conftest\.py$||' | sort)
   compile_partitioner &

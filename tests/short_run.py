@@ -39,9 +39,9 @@ INCLUDED = (
 EXCLUDED = (
     "benchmark/test_epochs.py",
     "course/judge/",
-    "simulation/test_board.py",
-    "simulation/test_exercises.py",
-    "simulation/test_textbook.py",
+    "sandbox/test_board.py",
+    "sandbox/test_exercises.py",
+    "sandbox/test_textbook.py",
     "site/",
     "trace/test_stage.py",
     "virtual/test_export_positions.py",

@@ -13,7 +13,7 @@ from django.conf import settings
 from django.urls import reverse
 
 from bankweb.file_ages import newest_first, own_files
-from consensus.simulation.stepping.failed_run import FailedRun
+from consensus.sandbox.boards.failed_run import FailedRun
 
 
 def link(board: dict[str, str], moves: list[str], **more: str) -> str:

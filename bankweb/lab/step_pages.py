@@ -27,13 +27,13 @@ from bankweb.lab.step_links import link
 from bankweb.lab.stepping import branch_player, failed_run_player, move_player, player
 from bankweb.observatory import recordings
 from bankweb.rest.problems import Problem
-from consensus.simulation.sandbox import play as sandbox
-from consensus.simulation.stepping.failed_run import FailedRun
-from consensus.simulation.stepping.play import MOVES_MAX
-from consensus.simulation.stepping.process import Request
-from consensus.simulation.stepping.rules import RULES
-from consensus.simulation.stepping.view import Board, View
-from consensus.simulation.stepping.words import move_in_words
+from consensus.sandbox import play as sandbox
+from consensus.sandbox.boards.failed_run import FailedRun
+from consensus.sandbox.boards.play import MOVES_MAX
+from consensus.sandbox.boards.process import Request
+from consensus.sandbox.boards.rules import RULES
+from consensus.sandbox.boards.view import Board, View
+from consensus.sandbox.boards.words import move_in_words
 from consensus.supervisor.folder import cause_of
 from consensus.trace.events import TraceError
 

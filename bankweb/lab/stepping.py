@@ -17,14 +17,14 @@ import msgspec
 from django.conf import settings
 
 from bankweb.rest.problems import Problem
-from consensus.simulation.stepping.process import Request
-from consensus.simulation.stepping.view import View
+from consensus.sandbox.boards.process import Request
+from consensus.sandbox.boards.view import View
 
 TIMEOUT_S: Final = 10.0
 FAILED_RUN_TIMEOUT_S: Final = 120.0
 """The timeout for replaying a failed simulation, which may have up to 200,000 steps before its violation."""
-COMMAND: Final = (sys.executable, "-m", "consensus.simulation.stepping.process")
-SANDBOX_COMMAND: Final = (sys.executable, "-m", "consensus.simulation.sandbox.process")
+COMMAND: Final = (sys.executable, "-m", "consensus.sandbox.boards.process")
+SANDBOX_COMMAND: Final = (sys.executable, "-m", "consensus.sandbox.process")
 SANDBOXES_AT_ONCE: Final = 16
 SANDBOX_TIMEOUT_S: Final = 300.0
 """Only for a process that hangs. One that computes limits its own processor time."""

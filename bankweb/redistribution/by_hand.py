@@ -23,8 +23,8 @@ from django.views.decorators.http import require_http_methods
 from bankweb.redistribution.partitions import TEXT_BYTES_MAX, VERTICES_MAX
 from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.file_input import LimitedFileInput
-from consensus.simulation.sandbox.exercises.files import exercises
-from consensus.simulation.sandbox.fm.stories import graph_stories
+from consensus.sandbox.exercises.files import exercises
+from consensus.sandbox.fm.stories import graph_stories
 from consensus.text_files import small_graph
 from consensus.text_files.small_graph import Net, SmallGraph, graph_of
 

@@ -19,9 +19,9 @@ from consensus.course.mark import gradebook, marking
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.results import Marks
 from consensus.course.mark.table import BYTES_MAX, ColumnError, Purpose
-from consensus.simulation.sandbox.exercises import files
-from consensus.simulation.sandbox.exercises.exercise import Exercise, fragment_of, warnings_on
-from consensus.simulation.sandbox.shape import RefusedError
+from consensus.sandbox.exercises import files
+from consensus.sandbox.exercises.exercise import Exercise, fragment_of, warnings_on
+from consensus.sandbox.shape import RefusedError
 from consensus.spreadsheets import NoTextError
 from consensus.text_files import read_start
 

@@ -52,7 +52,7 @@ async function start() {
   pyodide.unpackArchive(packages, "zip");
   pyodide.runPython(`
 from importlib import invalidate_caches
-from consensus.simulation.sandbox.play import play_json
+from consensus.sandbox.play import play_json
 
 def play(request):
     return play_json(request).decode()

@@ -15,7 +15,7 @@ from pathlib import Path
 from zipfile import ZipFile, ZipInfo
 
 from consensus.redistribution.partitioner.stepped import steps_json
-from consensus.simulation.sandbox.play import play_json
+from consensus.sandbox.play import play_json
 
 UNCHECKED_HEADER = MAGIC_NUMBER + b"\1" + bytes(11)
 """With this, Python takes compiled code without comparing it with its source (PEP 552)."""

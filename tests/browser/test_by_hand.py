@@ -10,15 +10,15 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from bankweb.redistribution.by_hand import EXAMPLE
-from consensus.simulation.sandbox.exercises.exercise import fragment_of
-from consensus.simulation.sandbox.fm.stories import graph_stories
+from consensus.sandbox.exercises.exercise import fragment_of
+from consensus.sandbox.fm.stories import graph_stories
 from consensus.text_files.small_graph import LETTERS
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.stage import beats, save
 from tests.browser.test_exercise_page import copied_answer
 from tests.course.mark.test_marking import marks_of
-from tests.simulation.test_fm_practice import exercise_with
+from tests.sandbox.test_fm_practice import exercise_with
 
 Visit = Callable[..., Visitor]
 PATH = "/shards/by-hand/"

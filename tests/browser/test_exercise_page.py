@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from playwright.sync_api import expect
 
-from consensus.simulation.sandbox.exercises.exercise import fragment_of
-from consensus.simulation.sandbox.exercises.files import built_in, exercises
+from consensus.sandbox.exercises.exercise import fragment_of
+from consensus.sandbox.exercises.files import built_in, exercises
 from tests.browser.stage import choose, play_to_the_end, settled
 from tests.browser.test_sandbox import assert_is_accessible, node, opened
 from tests.course.mark.test_marking import ALONE, marks_of

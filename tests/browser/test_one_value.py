@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from consensus.simulation.sandbox.one_value.rules import RULES
+from consensus.sandbox.one_value.rules import RULES
 from tests.browser.stage import play_to_the_end, settled
 from tests.browser.test_sandbox import Visit, assert_is_accessible, opened
 

@@ -22,10 +22,10 @@ from playwright.sync_api import expect
 
 from consensus import client
 from consensus.redistribution.partitioner.small import step
-from consensus.simulation.sandbox.exercises.files import built_in
-from consensus.simulation.sandbox.fm.stories import graph_stories
-from consensus.simulation.sandbox.play import play_json
-from consensus.simulation.sandbox.stories import one_value_stories, stories
+from consensus.sandbox.exercises.files import built_in
+from consensus.sandbox.fm.stories import graph_stories
+from consensus.sandbox.play import play_json
+from consensus.sandbox.stories import one_value_stories, stories
 from consensus.text_files.small_graph import graph_of
 from tests.browser.accessibility import serious_violations
 from tests.browser.stage import choose, draw_every_card, play_to_the_end, settled
@@ -34,9 +34,9 @@ from tests.course.mark.test_exports import OTHER, zip_of
 from tests.course.mark.test_marking import EXPORTS, NAME, RIGHT, TASK, WRONG, table_of
 from tests.course.mark.test_sheet import ANSWERS, NAMES, SHEET, marked_by_the_command
 from tests.programs import require_nodejs
-from tests.simulation import synod
-from tests.simulation.sandbox_moves import BANKS, random_moves
-from tests.simulation.test_fm_practice import random_graph
+from tests.sandbox import synod
+from tests.sandbox.sandbox_moves import BANKS, random_moves
+from tests.sandbox.test_fm_practice import random_graph
 from tests.sweeps import sweep
 
 ROOT = Path(__file__).parents[2]

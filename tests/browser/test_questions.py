@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
-from consensus.simulation.sandbox.stories import stories
+from consensus.sandbox.stories import stories
 from tests.browser.stage import play_to_the_end, settled
 from tests.browser.test_sandbox import Visit, assert_is_accessible, opened
 

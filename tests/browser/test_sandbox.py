@@ -14,10 +14,10 @@ from xml.etree import ElementTree
 import pytest
 from playwright.sync_api import Page, expect
 
-from consensus.simulation.sandbox.exercises.files import WATCH, built_in
-from consensus.simulation.sandbox.fm.stories import graph_stories
-from consensus.simulation.sandbox.stories import CHAPTERS, one_value_stories, stories
-from consensus.simulation.stepping.rules import RULES, SOLUTIONS
+from consensus.sandbox.boards.rules import RULES, SOLUTIONS
+from consensus.sandbox.exercises.files import WATCH, built_in
+from consensus.sandbox.fm.stories import graph_stories
+from consensus.sandbox.stories import CHAPTERS, one_value_stories, stories
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.stage import choose, draw_every_card, play_to_the_end, settled, start_transfer, step_to

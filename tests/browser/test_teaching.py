@@ -7,14 +7,14 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from consensus.simulation.sandbox.exercises.exercise import fragment_of
-from consensus.simulation.sandbox.exercises.files import puzzles
-from consensus.simulation.sandbox.stories import CHAPTERS
+from consensus.sandbox.exercises.exercise import fragment_of
+from consensus.sandbox.exercises.files import puzzles
+from consensus.sandbox.stories import CHAPTERS
 from tests.browser.stage import play_to_the_end, save
 from tests.browser.test_by_hand import PATH, opened, pick, settled
 from tests.browser.test_exercise_page import copied_answer
 from tests.course.mark.test_marking import marks_of
-from tests.simulation.test_fm_practice import HOMEWORK, exercise_with
+from tests.sandbox.test_fm_practice import HOMEWORK, exercise_with
 
 SEVEN = "#nets=A-B-Cx2,A-Ex3,B-F,C-D-Gx2,D-Ex2,E-F-G,B-Gx2&sides=0000111&limit=5&practice=1"
 HULLS_UNDER_WEIGHTS = """() => [...document.querySelectorAll(".weight.is-hull")].map((weight) => {

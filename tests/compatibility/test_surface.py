@@ -13,7 +13,7 @@ import yaml
 from consensus import client, renamed
 from consensus.client import site_clusters
 from consensus.protocol import topology_file
-from consensus.simulation.sandbox.exercises.files import exercises_in
+from consensus.sandbox.exercises.files import exercises_in
 from playground.shelf import own_stories
 from tests.compatibility import surface
 from tests.programs import require_nodejs

@@ -33,7 +33,7 @@ CODE = (
 TESTS = (
     *(
         f"tests/{name}"
-        for name in ("client", "core", "node", "simulation", "storage", "transcripts", "virtual")
+        for name in ("client", "core", "node", "sandbox", "simulation", "storage", "transcripts", "virtual")
     ),
     "tests/compatibility",
     "tests/trace",

@@ -28,7 +28,7 @@ from consensus.protocol.codec import CHUNK_BYTES, decode_batch
 from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.paxos import Chosen, IndexReply, SlotValue
 from consensus.protocol.types import BALLOT_NONE, Ballot
-from consensus.simulation.stepping.unsafe import (
+from consensus.sandbox.boards.unsafe import (
     accepted_is_chosen,
     accepted_only_in_memory,
     commit_by_slot_alone,
@@ -37,13 +37,13 @@ from consensus.simulation.stepping.unsafe import (
     promise_only_in_memory,
     values_of_the_quorum_ignored,
 )
-from consensus.simulation.stepping.unsafe import (
+from consensus.sandbox.boards.unsafe import (
     accepts_below_the_promise as accepts_below_the_promise,  # used as mutations.accepts_below_the_promise
 )
-from consensus.simulation.stepping.unsafe import (
+from consensus.sandbox.boards.unsafe import (
     reads_without_a_round as reads_without_a_round,  # used as mutations.reads_without_a_round
 )
-from consensus.simulation.stepping.unsafe import (
+from consensus.sandbox.boards.unsafe import (
     retries_run_again as retries_run_again,  # used as mutations.retries_run_again
 )
 

@@ -28,8 +28,8 @@ from consensus.protocol.messages.migration import (
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.messages.txn import PrepareRow
 from consensus.protocol.types import Ballot
+from consensus.sandbox.boards.unsafe import outcomes_stay_behind
 from consensus.simulation.model import Bank
-from consensus.simulation.stepping.unsafe import outcomes_stay_behind
 from tests.mutations.cluster import Mutation, Patch
 
 

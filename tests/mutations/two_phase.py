@@ -23,7 +23,7 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.entries import Audit, PartDecide, PartPrepare
 from consensus.protocol.messages.txn import DecisionRow, TxDecision, TxResolve, TxRow
 from consensus.protocol.types import TxId
-from consensus.simulation.stepping.unsafe import (
+from consensus.sandbox.boards.unsafe import (
     decision_leaves_before_it_is_chosen,
     participant_ends_it_by_the_clock,
     yes_without_an_entry,

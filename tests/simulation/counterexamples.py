@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from consensus.sandbox.boards.counterexample import create_search, step_before
+from consensus.sandbox.boards.play import play
+from consensus.sandbox.boards.rules import switched_off
 from consensus.simulation.exhaustive import Found
-from consensus.simulation.stepping.counterexample import create_search, step_before
-from consensus.simulation.stepping.play import play
-from consensus.simulation.stepping.rules import switched_off
 
 STATES_MAX = 60_000
 

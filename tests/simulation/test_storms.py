@@ -12,11 +12,11 @@ from msgspec.structs import replace
 
 from consensus.core.paxos.learner import Learner
 from consensus.protocol.types import TxId
+from consensus.sandbox.boards.unsafe import outcomes_stay_behind
 from consensus.simulation.config import topology_of
 from consensus.simulation.invariants import Violation
 from consensus.simulation.multi_cluster import FIRST_STORMY_SEED, draw_run
 from consensus.simulation.run import COMMITS, STEPS, config_of, play, record, run_seed
-from consensus.simulation.stepping.unsafe import outcomes_stay_behind
 from consensus.simulation.storms import Storms
 from consensus.simulation.whole_bank import Part, WholeBank, WholeBankError
 from tests.mutations import cluster, recovery

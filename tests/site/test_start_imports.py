@@ -11,6 +11,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 HEAVY_MODULES = [
+    "consensus.sandbox",
     "consensus.simulation",
     "django.test",
     "drf_spectacular.openapi",

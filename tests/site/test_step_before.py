@@ -15,8 +15,8 @@ import pytest
 from django.core.management import call_command
 
 from bankweb.lab import step_links, stepping
-from consensus.simulation.stepping.failed_run import FailedRun
-from consensus.simulation.stepping.rules import BOARD_RULES, SOLUTIONS
+from consensus.sandbox.boards.failed_run import FailedRun
+from consensus.sandbox.boards.rules import BOARD_RULES, SOLUTIONS
 from tests.site.fakes import Site
 
 pytestmark = pytest.mark.long

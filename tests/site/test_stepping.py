@@ -17,8 +17,8 @@ import pytest
 
 from bankweb.lab import stepping
 from bankweb.rest.problems import Problem
-from consensus.simulation.sandbox import play as sandbox
-from consensus.simulation.stepping.process import Request
+from consensus.sandbox import play as sandbox
+from consensus.sandbox.boards.process import Request
 
 
 @pytest.fixture
@@ -87,7 +87,7 @@ async def test_a_class_that_asks_the_same_has_it_played_once_unless_that_fails(m
 
 STAND_IN = """
 import os, sys
-from consensus.simulation.sandbox import process
+from consensus.sandbox import process
 
 def play(line):
     if b"held" in line:

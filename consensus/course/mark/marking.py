@@ -15,8 +15,8 @@ from consensus.course.mark.export import Export, Submission
 from consensus.course.mark.links import Link
 from consensus.course.mark.results import Mark, Marks, Student, rounded
 from consensus.course.mark.table import one_line
-from consensus.simulation.sandbox.exercises.exercise import GRAPH, Exercise, fragment_of
-from consensus.simulation.sandbox.play import BEATS_MAX, MOVES_MAX, Attempt, Request, attempt
+from consensus.sandbox.exercises.exercise import GRAPH, Exercise, fragment_of
+from consensus.sandbox.play import BEATS_MAX, MOVES_MAX, Attempt, Request, attempt
 
 LOCAL_SANDBOX: Final = "http://127.0.0.1:8000/lab/step/"
 _LINK_CHARS_MAX: Final = 60 * MOVES_MAX

@@ -7,8 +7,8 @@ import msgspec
 from consensus.course.mark import gradebook
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.marking import Progress, mark
-from consensus.simulation.sandbox.exercises.exercise import Exercise
-from consensus.simulation.sandbox.shape import RefusedError
+from consensus.sandbox.exercises.exercise import Exercise
+from consensus.sandbox.shape import RefusedError
 from consensus.spreadsheets import NoTextError
 
 

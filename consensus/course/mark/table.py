@@ -11,7 +11,7 @@ from typing import Final, Literal, NamedTuple
 
 from consensus.course.mark import headings as meaning
 from consensus.course.mark.links import links_in
-from consensus.simulation.sandbox.shape import RefusedError
+from consensus.sandbox.shape import RefusedError
 from consensus.spreadsheets import SEPARATORS, separator_of
 from consensus.text_files.tables import BAR, COLUMNS_MAX, QuoteError, check_is_table, numbered_rows, read_rows
 

@@ -19,7 +19,7 @@ from consensus.course.mark.table import (
     one_line,
     read_table,
 )
-from consensus.simulation.sandbox.shape import RefusedError
+from consensus.sandbox.shape import RefusedError
 from consensus.spreadsheets import ZIP, NoTextError, decode_file
 from consensus.text_files import DECOMPRESSION_ERRORS, workbooks
 

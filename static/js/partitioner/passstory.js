@@ -1,4 +1,4 @@
-/** A story of Learn: steps of the planner's runs, with its own sentences (consensus/simulation/sandbox/fm/stories.py). */
+/** A story of Learn: steps of the planner's runs, with its own sentences (consensus/sandbox/fm/stories.py). */
 
 import { beatsOf } from "./passes.js";
 import { plannersTable } from "./table.js";

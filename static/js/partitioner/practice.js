@@ -1,6 +1,6 @@
 /**
  * A pass of FM in which the student picks each move, and then the best prefix. The sandbox's engine judges the picks
- * (consensus/simulation/sandbox/fm/practice.py). To an exercise's banner, this looks like a sandbox.
+ * (consensus/sandbox/fm/practice.py). To an exercise's banner, this looks like a sandbox.
  */
 
 import { namesOf } from "./passes.js";

@@ -1,4 +1,4 @@
-/** The moves that an exercise allows. consensus/simulation/sandbox/referee.py enforces the same rule. */
+/** The moves that an exercise allows. consensus/sandbox/referee.py enforces the same rule. */
 
 const DELIVERIES = ["deliver", "accept", "learn"];
 const IMPLIED = { lost: "drop", crash: "restart" };

@@ -1,4 +1,4 @@
-/** Writes the stage's notation on a scene of simulated replicas (consensus/simulation/scene.py). */
+/** Writes the stage's notation on a scene of simulated replicas (consensus/sandbox/scene.py). */
 
 import { ballotText, deedText, isHousekeeping, writeMessage } from "../stage/notation.js";
 

@@ -1,4 +1,4 @@
-/** Asks for the beats that follow from moves (consensus/simulation/sandbox/play.py has the request and the answer). */
+/** Asks for the beats that follow from moves (consensus/sandbox/play.py has the request and the answer). */
 
 import { jsonOf } from "../base/json.js";
 

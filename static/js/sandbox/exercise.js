@@ -1,6 +1,6 @@
 /**
  * An exercise above the picture: its task, a tick for each condition, and its hints. The engine judges the attempt;
- * consensus/simulation/sandbox/exercises/exercise.py has the format.
+ * consensus/sandbox/exercises/exercise.py has the format.
  */
 
 import { attribute, find, make, show, text } from "../base/dom.js";

@@ -15,8 +15,8 @@ from consensus.protocol.messages.entries import Batch, Finish, NewView, OpenSess
 from consensus.protocol.messages.paxos import Accept, PreVoteReply, Promise, SlotValue
 from consensus.protocol.messages.records import SegmentHead
 from consensus.protocol.types import Ballot
+from consensus.sandbox.bank import _revive_overtaken_requests
 from consensus.simulation.config import topology_of
-from consensus.simulation.sandbox.bank import _revive_overtaken_requests
 from tests.mutations import cluster as mutations
 
 TOPOLOGY = topology_of(nodes=3, accounts=2, balance=1)

@@ -13,8 +13,8 @@ import pytest
 from consensus.course.mark import gradebook
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.marking import mark
-from consensus.simulation.sandbox.exercises.files import built_in
-from consensus.simulation.sandbox.shape import RefusedError
+from consensus.sandbox.exercises.files import built_in
+from consensus.sandbox.shape import RefusedError
 from consensus.spreadsheets import NoTextError
 from tests.course.mark.test_marking import EXERCISE, RIGHT, SANDBOX, TASK, WRONG, table_of
 

@@ -16,11 +16,11 @@ import pytest
 from consensus.cli import mark_command
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.marking import mark
-from consensus.simulation.sandbox.exercises.exercise import Exercise, fragment_of
-from consensus.simulation.sandbox.exercises.files import built_in
-from consensus.simulation.sandbox.one_value.world import World
-from consensus.simulation.sandbox.play import play
-from tests.simulation import synod
+from consensus.sandbox.exercises.exercise import Exercise, fragment_of
+from consensus.sandbox.exercises.files import built_in
+from consensus.sandbox.one_value.world import World
+from consensus.sandbox.play import play
+from tests.sandbox import synod
 from tests.sweeps import sweep
 
 NAME = "majority-is-not-chosen"

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from consensus.simulation.sandbox.exercises.exercise import fragment_of
+from consensus.sandbox.exercises.exercise import fragment_of
 from tests.course.mark.test_marking import table_of
 
 ROOT = Path(__file__).parents[3]

@@ -24,16 +24,16 @@ from django.core.management.base import CommandParser
 from bankweb.lab import step_links
 from bankweb.lab.step_links import link
 from bankweb.light_command import LightCommand, load_site_without_data
+from consensus.sandbox.boards.commit_search import NAME as TWO_PHASE_COMMIT_SCOPE
+from consensus.sandbox.boards.counterexample import StepBefore, create_search, step_before
+from consensus.sandbox.boards.failed_run import FailedRun, failed_run
+from consensus.sandbox.boards.rules import RULES, switched_off
 from consensus.simulation import exhaustive
 from consensus.simulation.abstract_log.scopes import SCOPES as LOG_SCOPES
 from consensus.simulation.abstract_log.search import LogSearch
 from consensus.simulation.run import STEPS, Run, record, report, run_seeds
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import ScheduleError, load
-from consensus.simulation.stepping.commit_search import NAME as TWO_PHASE_COMMIT_SCOPE
-from consensus.simulation.stepping.counterexample import StepBefore, create_search, step_before
-from consensus.simulation.stepping.failed_run import FailedRun, failed_run
-from consensus.simulation.stepping.rules import RULES, switched_off
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2

@@ -3,7 +3,7 @@
  *
  * @typedef {[number, number]} Ballot its round and its node
  * @typedef {[Ballot, string]} Vote an accepted value
- * @typedef {object} Scene from consensus/simulation/sandbox/one_value/play.py
+ * @typedef {object} Scene from consensus/sandbox/one_value/play.py
  * @property {{id: number, state: "up" | "down", promised?: Ballot, vote?: Vote, knows: string}[]} nodes each
  *   `accepts`, `proposes` or both. If the scene `isHasty`, a node has `decided` what it accepted first
  * @property {object[]} events all so far; world.py describes them

@@ -1,6 +1,6 @@
 /**
  * A bank of one or two single nodes: each node's memory beside its disk, so that one sees what a crash takes.
- * consensus/simulation/sandbox/memory_and_disk.py has a cluster's `storage`, and css/storage.css the styles.
+ * consensus/sandbox/memory_and_disk.py has a cluster's `storage`, and css/storage.css the styles.
  */
 
 import { box, flag, group, hueOf, mark, shortened, tintOf, widthOf, words } from "../marks.js";

@@ -1,0 +1,292 @@
+"""A stepped cluster or a failed run as a *board*: the sandbox's scene, with its own moves and caption."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
+
+from consensus.core.paxos.log import LogEntry
+from consensus.core.replica.replica import Replica
+from consensus.protocol.codec import decode_batch
+from consensus.protocol.messages import paxos, txn
+from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.client import Status
+from consensus.protocol.messages.entries import Item, Transact
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import Ballot, NodeId, Slot
+from consensus.sandbox import scene as scenes
+from consensus.sandbox.boards import labels
+from consensus.sandbox.boards.cluster import BALANCE, CLIENT, Sent, SteppedCluster
+from consensus.sandbox.boards.two_clusters import LEG_BY_NODE
+from consensus.sandbox.boards.view import Board, Offers, Turn, View
+from consensus.simulation.invariants import Checker
+
+Mark = dict[str, Any]
+Replicas = Mapping[NodeId, Replica | None]
+# Release 0.3 offered these three. The page now decides such things itself.
+COLUMNS: Final = scenes.COLUMNS
+PILLS_MAX: Final = 6
+BALLOT_HUES: Final = (1, 3, 6)
+
+_OPENINGS = {
+    "stand": "{node} times out",
+    "announce": "{node} announces what is chosen",
+    "restart": "{node} crashes and restarts from its disk",
+    "wait": "Ten seconds pass at {node}",
+    "retry": "The client asks {node} again",
+    "pay": "A client asks {node} for a payment",
+    "drop": "{message} never reaches {node}",
+    "double": "{message} is now on its way to {node} once more",
+    "deliver": "{node} gets {message}",
+}
+
+
+class Waiting(NamedTuple):
+    """A message on its link. ``id`` lasts as long as it waits; ``name`` stands for it in moves."""
+
+    id: str
+    name: str
+    source: NodeId
+    target: NodeId
+    message: Message
+
+
+class Conflict(NamedTuple):
+    """The slot that a violation is about, and the nodes that hold contradicting values in it, if any."""
+
+    slot: Slot
+    entries: dict[NodeId, LogEntry]
+
+
+def actor_of(move: str) -> NodeId | None:
+    found = re.match(r"(?:deliver|request|drop|double) \d+-(\d{1,4})|(?!client)[a-z]+ (\d{1,4})(?: |$)", move)
+    return int(found[1] or found[2]) if found else None
+
+
+def conflict_of(view: View, topology: Topology, replicas: Replicas) -> Conflict | None:
+    """A violation names its slot in words. It is in the cluster where the last move happened."""
+    named = re.search(r"[Ss]lot (\d+)", view.reason) if view.end == "broken" and view.turns else None
+    cluster = named and topology.cluster_by_node.get(actor_of(view.turns[-1].move) or 0)
+    if not named or not cluster:
+        return None
+    slot = int(named[1])
+    return Conflict(slot, scenes.rivals_in(slot, {node: replicas[node] for node in cluster.members}))
+
+
+def draw(
+    view: View, topology: Topology, replicas: Replicas, waiting: list[Waiting], first_slot: Slot = 1
+) -> Board:
+    """The board of ``view``, without accounts and caption. Slots below ``first_slot`` recede."""
+    conflict = conflict_of(view, topology, replicas)
+    actor = actor_of(view.turns[-1].move if view.turns else view.run.next if view.run else "")
+    scene: Mark = {"clusters": [], "messages": [], "requests": [], "faults": {}}
+    for cluster in topology.clusters:
+        logs = [replica.acceptor.log for node in cluster.members if (replica := replicas[node])]
+        own_conflict = conflict if actor in cluster.members else None
+        last = own_conflict.slot if own_conflict else max([1, *(log.last for log in logs)])
+        slots = scenes.columns_of(last)
+        nodes = [scenes.node_of(node, replicas[node], slots) for node in cluster.members]
+        mark = {"id": cluster.id, "nodes": nodes, "slots": slots, "last": last, "first": first_slot}
+        scene["clusters"].append(mark)
+        if own_conflict:
+            scenes.mark_conflict(mark, *own_conflict)
+        if actor in cluster.members:
+            scene["active"] = cluster.id
+    offers = [
+        Offers(f"node {node.id}", f"n{node.id}", [(labels.of_node_move(move), move) for move in node.moves])
+        for node in view.nodes
+    ]
+    for each in waiting:
+        pill = scenes.message_of(each.source, each.target, each.message)
+        scene["messages"].append(pill | {"id": each.id, "name": each.name})
+        title = f"{labels.of_message(each.message)} from n{each.source} to n{each.target}"
+        offers.append(Offers(f"message {each.id}", title, _message_moves(each)))
+    return Board(scene, [] if view.end else offers, [labels.of_turn(turn.move) for turn in view.turns])
+
+
+def draw_choices(scene: Mark, checkers: Mapping[int, Checker]) -> None:
+    """Mark the slots that are chosen, whatever the nodes know, and the gaps below them."""
+    for mark in scene["clusters"]:
+        choices = {slot: checkers[mark["id"]].choice_in(slot) for slot in mark["slots"]}
+        chosen = {slot: choice for slot, choice in choices.items() if choice is not None}
+        mark["chosen"] = scenes.chosen_marks(chosen, mark["slots"])
+        mark["gaps"] = [slot for slot in choices if slot not in chosen and slot < max(chosen, default=0)]
+
+
+def _message_moves(waiting: Waiting) -> list[tuple[str, str]]:
+    return [
+        ("Deliver", f"deliver {waiting.name}"),
+        ("Drop", f"drop {waiting.name}"),
+        ("Double", f"double {waiting.name}"),
+        (f"Deliver; n{waiting.target} crashes before its disk write", f"deliver {waiting.name} crash"),
+    ]
+
+
+def _outcome(cluster: SteppedCluster, payment: Item) -> str | None:
+    status = cluster.outcomes(1, CLIENT).get(payment.number)
+    return None if status is None else "committed" if status == Status.COMMITTED else "aborted"
+
+
+def lost_payment(cluster: SteppedCluster, conflict: Conflict | None) -> Item | None:
+    """The payment that its client saw committed, and that another value contradicts."""
+    for held in conflict.entries.values() if conflict else ():
+        for entry in decode_batch(held.value).entries:
+            for item in entry.items if isinstance(entry, Transact) else ():
+                if _outcome(cluster, item) == "committed":
+                    return item
+    return None
+
+
+def _requests(cluster: SteppedCluster) -> list[Mark]:
+    cards = []
+    for payment in cluster.payments:
+        payer, _, payee, amount = payment.legs
+        outcome = _outcome(cluster, payment)
+        card: Mark = {
+            "tx": scenes.letter_of(CLIENT, payment.number),
+            "text": f"{payer} pays {amount} to {payee}",
+        }
+        cards.append(card | {"state": outcome or "no answer yet", "outcome": outcome})
+    return cards
+
+
+def draw_money_in_one_cluster(scene: Mark, cluster: SteppedCluster, conflict: Conflict | None) -> None:
+    """Show the requests, and the balances of the node that is furthest ahead."""
+    lost = lost_payment(cluster, conflict)
+    payment = lost or cluster.payments[-1]
+    payer, _, payee, amount = payment.legs
+    state = max((cluster.replica(node).machine.state for node in cluster.nodes), key=lambda each: each.slot)
+    scene["clusters"][0]["accounts"] = [scenes.account_of(state, account) for account in (payer, payee)]
+    scene["requests"] = _requests(cluster)
+    asked = sum(each.legs[3] for each in cluster.payments if each.legs[0] == payer)
+    if lost or BALANCE - state.accounts[payer].balance > asked:
+        harm = f"committed, yet {amount} lost" if lost else "paid twice"
+        scene["requests"][payment.number - 1].update(state=harm, tone="bad")
+
+
+def draw_money_in_two_clusters(scene: Mark, cluster: SteppedCluster, is_broken: bool) -> None:
+    scene.update(arcs=[{"from": 1, "to": 2}], requests=_requests(cluster))
+    surplus = 0
+    for mark, (node, (account, _)) in zip(scene["clusters"], LEG_BY_NODE.items(), strict=True):
+        state = cluster.replica(node).machine.state
+        mark.update(
+            accounts=[scenes.account_of(state, account)], note="coordinator" if node == 1 else "participant"
+        )
+        surplus += state.committed_balance(state.accounts[account]) - BALANCE
+    if is_broken and surplus:
+        scene["requests"][0].update(
+            state=f"{abs(surplus)} {'lost' if surplus < 0 else 'created'}", tone="bad"
+        )
+
+
+class Glance(NamedTuple):
+    """A node's state, for comparing before and after a move."""
+
+    promised: Ballot
+    leads: bool
+    accepted: dict[Slot, tuple[Ballot, bytes]]
+    chosen: set[Slot]
+    truly_chosen: frozenset[Slot] = frozenset()
+    """Whatever the node knows."""
+
+
+def glance(replica: Replica, first_slot: Slot, checker: Checker | None = None) -> Glance:
+    log = replica.acceptor.log
+    held = {slot: entry for slot in range(first_slot, log.last + 1) if (entry := log.get(slot))}
+    return Glance(
+        replica.acceptor.promised,
+        replica.leader is not None,
+        {slot: (entry.ballot, entry.value) for slot, entry in held.items()},
+        {slot for slot, entry in held.items() if entry.chosen},
+        frozenset(slot for slot in range(first_slot, log.last + 1) if checker and checker.choice_in(slot)),
+    )
+
+
+def caption_of_turn(
+    turn: Turn, message: Message | None, sent: list[Message], before: Glance, after: Glance
+) -> str:
+    """``message`` is the one that the move names, and ``sent`` are the new ones that it caused."""
+    verb, node = turn.move.partition(" ")[0], f"n{actor_of(turn.move)}"
+    opening = _OPENINGS[verb].format(node=node, message=message and f"“{labels.of_message(message)}”")
+    if verb in ("drop", "double", "restart"):
+        return f"{opening}."
+    if turn.move.endswith(" crash"):
+        left = f" Its “{labels.of_message(sent[0])}” has already left." if sent else ""
+        return f"{opening}, and crashes before its disk write.{left}"
+    deeds = _deeds(sent, before, after)
+    deeds += [effect.partition(" ")[2] for effect in turn.effects if "answers the client" in effect]
+    ballot = getattr(message, "ballot", None)
+    if ballot is not None and ballot < before.promised:
+        promise = labels.of_ballot(before.promised)
+        if not deeds:
+            return f"{opening} and ignores it: it has promised {promise}."
+        opening += f", below its promise {promise}"
+    if not deeds:
+        return f"{opening}." if verb == "announce" else f"{opening}. Its log stays as it is."
+    return f"{opening}. It {', '.join(deeds[:-1])}{' and ' if deeds[:-1] else ''}{deeds[-1]}."
+
+
+def caption_of_choice(before: Mapping[NodeId, Glance], after: Mapping[NodeId, Glance], node: NodeId) -> str:
+    """Empty unless the move of ``node`` has made slots chosen that no node knows as such."""
+    earlier = set[Slot]().union(*(each.truly_chosen for each in before.values()))
+    known = set[Slot]().union(*(each.chosen for each in after.values()))
+    slots = sorted(after[node].truly_chosen - earlier - known)
+    if not slots:
+        return ""
+    are_chosen = f"{_slots(slots)} {'are' if len(slots) > 1 else 'is'} chosen"
+    return f" A majority has accepted: {are_chosen}, although no node knows it yet."
+
+
+def _deeds(sent: list[Message], before: Glance, after: Glance) -> list[str]:
+    deeds = []
+    if before.leads != after.leads:
+        deeds.append("leads with a majority" if after.leads else "steps down")
+    written = [slot for slot, held in after.accepted.items() if before.accepted.get(slot) != held]
+    chosen = sorted(after.chosen - before.chosen)
+    if written:
+        values = [f"“{labels.of_value(after.accepted[slot][1])}”" for slot in written]
+        what = " and ".join(values) if len(values) <= 2 else f"{len(values)} values"
+        verb = "logs" if set(written) <= set(chosen) else "proposes" if after.leads else "accepts"
+        deeds.append(f"{verb} {what} in {_slots(written)}" + (" as chosen" if verb == "logs" else ""))
+    if chosen and chosen != written:
+        deeds.append(f"takes {_slots(chosen)} as chosen")
+    for message in sent:
+        if isinstance(message, paxos.Prepare):
+            deeds.append(f"asks for promises for ballot {labels.of_ballot(message.ballot)}")
+        elif isinstance(message, paxos.Promise):
+            reported = [entry for entry in message.entries if entry.slot in after.accepted]
+            deeds += ["promises", f"reports {_reports(reported)}"]
+        elif isinstance(message, txn.TxVote | txn.TxDecision | paxos.Fetch | paxos.Chosen):
+            deeds.append(f"sends “{labels.of_message(message)}”")
+    return list(dict.fromkeys(deeds))
+
+
+def _reports(reported: list[paxos.SlotValue]) -> str:
+    if len(reported) > 2:
+        return f"{len(reported)} values"
+    values = (
+        f"“{labels.of_value(each.value)}” {'as chosen' if each.chosen else labels.of_ballot(each.ballot)}"
+        for each in reported
+    )
+    return ", ".join(values) or "no value"
+
+
+def _slots(slots: list[Slot]) -> str:
+    return f"slot {slots[0]}" if len(slots) == 1 else f"slots {slots[0]}–{slots[-1]}"
+
+
+def caption_of_conflict(conflict: Conflict, overwriting: Sent | None, lost: Item | None) -> str:
+    """Empty unless a chosen value meets another chosen one, or an Accept that overwrites it."""
+    chosen = {entry.value: node for node, entry in reversed(conflict.entries.items()) if entry.chosen}
+    sides = [
+        f"“{labels.of_value(value)}” at n{chosen[value]}" for value in sorted(chosen, key=chosen.__getitem__)
+    ]
+    harm = f" A committed payment of {lost.legs[3]} is lost." if lost else ""
+    if len(sides) > 1:
+        return f"Slot {conflict.slot} counts as chosen twice: {', '.join(sides)}.{harm}"
+    if sides and overwriting and isinstance(overwriting.message, paxos.Accept):
+        value, rival = labels.of_value(next(iter(chosen))), labels.of_value(overwriting.message.value)
+        writer = f"n{overwriting.source} overwrites it with “{rival}”"
+        return f"“{value}” counts as chosen in slot {conflict.slot}, yet {writer}.{harm}"
+    return ""

@@ -1,0 +1,407 @@
+"""A cluster for the site's stepping page, on which a visitor decides which message arrives when.
+
+A *move* is one action of the visitor, such as delivering a message or restarting a node. A few kinds of move
+are enough to reach everything that can go wrong, because the cluster behaves as in the exhaustive search:
+
+* A sent message may arrive now, later, twice or never. So it remains available after it is delivered.
+* A node's clock advances only by the moves of that node, so any timer may be early or late.
+* All writes are synced before the next move, unless the node crashes in between.
+"""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import Any, Final, NamedTuple
+
+from consensus.core.paxos.paxos import Phase
+from consensus.core.step_io import Event, Input, Receive, Wake
+from consensus.protocol.codec import encode
+from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.client import Open, Submit
+from consensus.protocol.messages.entries import Item
+from consensus.protocol.messages.paxos import Accept, PreVoteReply
+from consensus.protocol.messages.records import AcceptedValue, Record
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import AccountId, NodeId, Slot
+from consensus.sandbox.boards import words
+from consensus.simulation.chosen import Acceptances, Choice
+from consensus.simulation.config import topology_of
+from consensus.simulation.exhaustive import meaning_of
+from consensus.simulation.invariants import Checker
+from consensus.simulation.manual_cluster import Flight, ManualCluster, Note
+from consensus.simulation.node import SimNode
+from consensus.simulation.small_world import OMITTED_MESSAGE_TYPES
+from consensus.simulation.tracing import Tracer
+
+CLIENT: Final = b"client".ljust(16, b".")
+ACCOUNTS: Final = 10
+BALANCE: Final = 100
+WAKES_MAX: Final = 200
+"""The most timer steps in a row, after which a node is considered stuck."""
+NODES: Final = 3
+_CONNECTION: Final = 1
+"""The id of the client's connection. :meth:`ManualCluster.request` uses this id by default."""
+
+MOVE_US: Final = 1_000_000
+STEP_US: Final = 20_000
+"""Time in the trace between two replica steps of one move."""
+
+
+class MoveError(Exception):
+    """The move is not possible now. The error text has no final period; the caller adds one."""
+
+
+class BrokenError(Exception):
+    """The cluster has violated a guarantee of Paxos; the text says which."""
+
+
+class Sent(NamedTuple):
+    """A sent message.
+
+    ``name`` identifies it in moves. The first Accept from node 1 to node 2 is named ``1-2 Accept``, and the
+    second ``1-2 Accept 2``.
+    """
+
+    name: str
+    source: NodeId
+    target: NodeId
+    message: Message
+
+
+class Unchecked(Checker):
+    """Checks nothing, so that a cluster with a safety rule switched off runs on until the damage shows."""
+
+    def appended(self, record: Any) -> None: ...
+    def booted(self, node: NodeId, replica: Any) -> None: ...
+    def stepped(self, node: NodeId, life: int, replica: Any) -> None: ...
+    def leaving(self, node: NodeId, replica: Any, message: Message) -> None: ...
+
+    @cached_property
+    def _acceptances(self) -> Acceptances:
+        return Acceptances(self.cluster.members)
+
+    def synced(self, node: NodeId, records: list[Record]) -> None:
+        for record in records:
+            if isinstance(record, AcceptedValue):
+                self._acceptances.note(node, record.slot, record.ballot, record.value)
+
+    def choice_in(self, slot: Slot) -> Choice | None:
+        return self._acceptances.chosen.get(slot)
+
+
+class Film:
+    """Records the moves as a trace, one second apart. It passes itself to the tracer as the simulator."""
+
+    def __init__(self, topology: Topology, nodes: dict[NodeId, SimNode]) -> None:
+        self.now_us = 0
+        self.nodes = nodes
+        self.lines: list[bytes] = []
+        self._move_count = 0
+        self._message_numbers: dict[tuple[NodeId, NodeId, int], int] = {}
+        """The tracer's sequence number for each sent message, by (source, target, ``id(message)``)."""
+        self._tracer = Tracer(topology, seed=0, write=self.lines.append)
+
+    def begin_move(self, caption: str) -> None:
+        self._move_count += 1
+        self.now_us = max(self.now_us + STEP_US, self._move_count * MOVE_US)
+        self._tracer.mark(self, caption)
+
+    def stepped(self, node: NodeId, events: list[Event], sent_messages: list[Flight]) -> None:
+        self.now_us += STEP_US
+        self._tracer.stepped(self, self.nodes[node], events)
+        for source, target, message in sent_messages:
+            number = self._tracer.sent(self, source, target, encode(message), message, lost=False)
+            self._message_numbers[source, target, id(message)] = number
+
+    def received(self, source: NodeId, target: NodeId, message: Message) -> None:
+        self.now_us += STEP_US
+        number = self._message_numbers[source, target, id(message)]
+        self._tracer.received(self, source, target, message, number)
+
+    def replied(self, node: NodeId, message: Message) -> None:
+        self._tracer.replied(self, node, message)
+
+    def end(self, reason: str) -> None:
+        self._tracer.violated(self, "safety", reason)
+
+
+class SteppedCluster(ManualCluster):
+    """A cluster of three nodes, called n1, n2 and n3.
+
+    At the start, n1 leads and has proposed a payment that no other node has received yet.
+
+    ``checked`` enables the invariant checks of simulated runs. Callers disable them when the visitor switches
+    off a safety rule, so that the cluster continues until the damage is visible. With ``filmed``, a trace of
+    the moves is recorded in ``film``.
+    """
+
+    TOPOLOGY = topology_of(NODES, ACCOUNTS, BALANCE)
+
+    def __init__(self, checked: bool, filmed: bool = False) -> None:
+        self._checked = checked
+        self.film: Film | None = None
+        self._step_events: list[Event] = []
+        self._step_messages: list[Flight] = []
+        """The messages of the current replica step. ``_step_events`` holds its trace events."""
+        self._clocks: dict[NodeId, int] = {}
+        """The time of each node. Empty during the setup in ``__init__``, when all nodes share one clock."""
+        self.sent: list[Sent] = []
+        self.effects: list[str] = []
+        self.chosen: dict[Slot, dict[bytes, NodeId]] = {}
+        """By slot: each value that some node has considered chosen, and the node that did so first."""
+        self.answered = False
+        self.copies: dict[str, int] = {}
+        """By name: how many copies of a message wait on its link. One with none can still be delivered."""
+        self.overwriting: Sent | None = None
+        """The Accept that was held back because it would replace a chosen value."""
+        self._name_by_key: dict[tuple[NodeId, NodeId, object], str] = {}
+        """The names in ``sent`` by (source, target, :func:`meaning_of` the message), to skip duplicates."""
+        self.acting = (1, False)
+        """The node that makes the current move, and whether that move restarts it."""
+        self.payments: list[Item] = []
+        super().__init__(topology=self.TOPOLOGY)
+        self._open_session()
+        self.run(ms=25)
+        self._clocks = dict.fromkeys(self.nodes, self.now_us)
+        self.in_flight.clear()
+        self.watch = self._record_note
+        if filmed:
+            self.film = Film(self.topology, self.nodes)
+        for node in self.nodes:
+            self.replica(node).trace_level = 1
+        self._begin_payment()
+
+    def _open_session(self) -> None:
+        self.request(1, Open(CLIENT))
+
+    def _begin_payment(self) -> None:
+        self.pay(node=1, payer=1, payee=2, amount=5)
+
+    def make_checker(self, topology: Topology, cluster: Any) -> Checker:
+        checker_class = Checker if self._checked else Unchecked
+        return checker_class(topology, cluster, self.whole)
+
+    def end_move(self) -> None:
+        """Hook for checks that run once per move, not after each replica step. It may raise BrokenError."""
+
+    # --- moves -------------------------------------------------------------------------
+
+    def deliver(self, name: str, crash: bool = False) -> None:  # type: ignore[override]
+        sent_message = self.named(name)
+        if self.film is not None:
+            self.film.received(sent_message.source, sent_message.target, sent_message.message)
+        self._check_incoming_accept(sent_message)
+        self.copies[name] = max(0, self.copies[name] - 1)
+        self.receive(Flight(sent_message.source, sent_message.target, sent_message.message), crash)
+
+    def named(self, name: str) -> Sent:
+        for sent in self.sent:
+            if sent.name == name:
+                return sent
+        raise MoveError(f"No such message was sent: {name}")
+
+    def add_copies(self, name: str, count: int) -> None:
+        """Double (1) or drop (-1) a message that waits on its link."""
+        if not self.copies[self.named(name).name]:
+            raise MoveError(f"This message is not on its way: {name}")
+        self.copies[name] += count
+
+    def receive(self, flight: Flight, crash: bool = False) -> None:
+        self.acting = (flight.target, False)
+        self.step(flight.target, Receive(flight.source, [flight.message]))
+        if crash:
+            self.restart(flight.target)
+        else:
+            self._run_due_events(flight.target)
+
+    def stand(self, node: NodeId) -> None:
+        """Make ``node`` stand for election: its election timeout expires, and a peer grants the pre-vote."""
+        replica = self.replica(node)
+        self.acting = (node, False)
+        if replica.leader is not None:
+            raise MoveError(f"n{node} is already the leader")
+        election = replica.election
+        self._wake_until(
+            node, lambda: self.replica(node).leader is not None or election.phase is not Phase.IDLE
+        )
+        if election.phase is Phase.PREVOTE:
+            granted_reply = PreVoteReply(election.ballot, True, replica.acceptor.promised)
+            self.step(node, Receive(replica.ctx.others[0], [granted_reply]))
+            self._run_due_events(node)
+
+    def announce(self, node: NodeId) -> None:
+        leader = self.replica(node).leader
+        self.acting = (node, False)
+        if leader is None:
+            raise MoveError(f"n{node} does not lead")
+        if not leader.commit_due_us:
+            raise MoveError(f"n{node} has nothing new to announce")
+        self._wake_until(node, lambda: leader.commit_due_us == 0)
+
+    def restart(self, node: NodeId) -> None:
+        self.crash(node)
+        self.acting = (node, True)
+        self.effects.append(f"n{node} crashes and starts again from its disk")
+        super().restart(node)
+        self.replica(node).trace_level = 1
+        self._run_due_events(node)
+
+    def pay(self, node: NodeId, payer: AccountId, payee: AccountId, amount: int) -> None:
+        leader = self.replica(node).leader
+        if leader is None:
+            raise MoveError(f"n{node} does not lead: a client would ask another node")
+        payment_number = len(self.payments) + 1
+        self.payments.append(Item(payment_number, (payer, -amount, payee, amount)))
+        self._submit_last_payment(node, leader.next_slot)
+
+    def retry(self, node: NodeId) -> None:
+        leader = self.replica(node).leader
+        if leader is None:
+            raise MoveError(f"n{node} does not lead: a client would ask another node")
+        self._submit_last_payment(node, leader.next_slot)
+
+    def _submit_last_payment(self, node: NodeId, next_slot_before: Slot) -> None:
+        """Send the last payment to ``node``. Run until that node proposes it, answers, or steps down."""
+        self.acting = (node, False)
+        answer_count_before = len(self.answers.get(_CONNECTION, ()))
+        self.request(node, Submit(CLIENT, 0, self.payments[-1:]))
+        self._run_due_events(node)
+
+        def is_handled() -> bool:
+            leader = self.replica(node).leader
+            return (
+                leader is None
+                or leader.next_slot > next_slot_before
+                or len(self.answers.get(_CONNECTION, ())) > answer_count_before
+            )
+
+        self._wake_until(node, is_handled)
+
+    # --- steps -------------------------------------------------------------------------
+
+    def step(self, node: NodeId, input: Input) -> None:
+        if self._clocks:  # the setup is over
+            self.now_us = self._clocks[node]
+        super().step(node, input)
+        if self.film is not None:
+            self.film.stepped(node, self._step_events, self._step_messages)
+        self._step_events, self._step_messages = [], []
+        if self._clocks:
+            self._check(node)
+
+    def _run_due_events(self, node: NodeId) -> None:
+        for _ in range(WAKES_MAX):
+            replica = self.replica(node)
+            if self.nodes[node].disk.dirty:
+                self.sync(node)
+            elif replica.wake_at_us <= self._clocks[node]:
+                self.step(node, Wake())
+            else:
+                return
+        raise AssertionError(f"n{node} keeps waking up")
+
+    def _wake_until(self, node: NodeId, condition: Any) -> None:
+        for _ in range(WAKES_MAX):
+            if condition():
+                return
+            self._clocks[node] = max(self._clocks[node], self.replica(node).wake_at_us)
+            self._run_due_events(node)
+        raise AssertionError(f"n{node}: the condition did not come true")
+
+    def _send(self, flight: Flight) -> None:
+        if not self._clocks:  # still in the setup
+            super()._send(flight)
+            return
+        source, target, message = flight
+        message_key = (source, target, meaning_of(message))
+        if type(message) in OMITTED_MESSAGE_TYPES:
+            return
+        if resent := self._name_by_key.get(message_key):
+            self.copies[resent] = max(1, self.copies[resent])
+            return
+        kind = type(message).__name__
+        earlier_count = sum(
+            (sent.source, sent.target, type(sent.message)) == (source, target, type(message))
+            for sent in self.sent
+        )
+        name = f"{source}-{target} {kind}" + (f" {earlier_count + 1}" if earlier_count else "")
+        self.sent.append(Sent(name, source, target, message))
+        self._name_by_key[message_key], self.copies[name] = name, 1
+        self._step_messages.append(flight)
+
+    # --- observations --------------------------------------------------------------------
+
+    def moves(self, node: NodeId) -> list[str]:
+        leader = self.replica(node).leader
+        if leader is None:
+            return [f"stand {node}", f"restart {node}"]
+        announce = [f"announce {node}"] if leader.commit_due_us else []
+        return [*announce, f"retry {node}", f"restart {node}"]
+
+    def _check(self, node: NodeId) -> None:
+        """Check that ``node`` agrees with all chosen values seen so far, and that no account has overpaid."""
+        replica = self.replica(node)
+        for account, requested_total in self._requested_total_by_account().items():
+            balance = replica.machine.state.accounts[account].balance
+            if balance < BALANCE - requested_total:
+                paid_total = BALANCE - balance
+                raise BrokenError(
+                    f"Account {account} has paid {paid_total} at n{node}."
+                    f" Its client asked for {requested_total}."
+                )
+        log = replica.acceptor.log
+        for slot in range(log.truncated + 1, log.last + 1):
+            entry = log.get(slot)
+            if entry is None or not entry.chosen:
+                continue
+            first_node_by_value = self.chosen.setdefault(slot, {})
+            first_node_by_value.setdefault(entry.value, node)
+            if len(first_node_by_value) > 1:
+                (first_value, first_node), (second_value, second_node) = list(first_node_by_value.items())[:2]
+                raise BrokenError(
+                    f"Slot {slot} has two values: “{words.describe_value(first_value)}” for n{first_node},"
+                    f" “{words.describe_value(second_value)}” for n{second_node}.{self._harm_to_client}"
+                )
+
+    def _check_incoming_accept(self, sent: Sent) -> None:
+        """Detect an Accept that would replace a chosen value, before the core's own assertions reject it."""
+        replica, message = self.replica(sent.target), sent.message
+        if not isinstance(message, Accept) or message.ballot < replica.acceptor.promised:
+            return
+        entry = replica.acceptor.log.get(message.slot)
+        if entry is not None and entry.chosen and entry.value != message.value:
+            self.overwriting = sent
+            raise BrokenError(
+                f"n{sent.target} considers “{words.describe_value(entry.value)}” "
+                f"chosen in slot {message.slot},"
+                f" and n{sent.source} replaces it with “{words.describe_value(message.value)}”."
+                f"{self._harm_to_client}"
+            )
+
+    @property
+    def _harm_to_client(self) -> str:
+        return (
+            " A client was told that its payment is committed, and it can be lost." if self.answered else ""
+        )
+
+    def _requested_total_by_account(self) -> dict[AccountId, int]:
+        total_by_account: dict[AccountId, int] = {}
+        for payment in self.payments:
+            payer, amount = payment.legs[0], payment.legs[3]  # legs: (payer, -amount, payee, amount)
+            total_by_account[payer] = total_by_account.get(payer, 0) + amount
+        return total_by_account
+
+    def _record_note(self, note: Note) -> None:
+        text = ""
+        if note.kind == "persist":
+            text = words.describe_record(note.what)
+        elif note.kind == "event":
+            self._step_events.append(note.what)
+            text = words.describe_event(note.node, note.what)
+        elif note.kind == "reply":
+            if self.film is not None:
+                self.film.replied(note.node, note.what.message)
+            text = words.describe_reply(note.what.message)
+            self.answered = self.answered or bool(text)
+        if text:
+            self.effects.append(f"n{note.node} {text}")

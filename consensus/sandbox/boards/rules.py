@@ -1,0 +1,300 @@
+"""Safety rules of Paxos, two-phase commit and migration that a visitor can switch off, to see their use.
+
+Switching a rule off replaces functions of ``consensus.core`` in the whole process. So the site plays the
+visitor's moves in a separate process (:mod:`consensus.sandbox.boards.process`). Tests switch off the
+same rules in simulated runs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any, Final, NamedTuple
+
+from consensus.sandbox.boards.unsafe import (
+    Patch,
+    accepted_is_chosen,
+    accepted_only_in_memory,
+    accepts_below_the_promise,
+    commit_by_slot_alone,
+    copy_is_activated_at_once,
+    decision_leaves_before_it_is_chosen,
+    lowest_ballot_wins,
+    outcomes_stay_behind,
+    participant_ends_it_by_the_clock,
+    promise_only_in_memory,
+    reads_without_a_round,
+    retries_run_again,
+    transfers_ignore_the_freeze,
+    values_of_the_quorum_ignored,
+)
+from consensus.sandbox.boards.unwritten_votes import yes_only_in_memory
+
+
+class Rule(NamedTuple):
+    """A safety rule, with its texts for the page.
+
+    Attributes:
+        without: describes how the bank behaves without the rule.
+        fewest_moves: the smallest number of moves in which a visitor can reach ``goal``.
+        switch_off: removes the rule by patching the code.
+        goal: the damage that the visitor is asked to cause while the rule is off.
+    """
+
+    title: str
+    sentence: str
+    source: str
+    without: str
+    fewest_moves: int
+    switch_off: Callable[[Patch], None]
+    goal: str = "Make two nodes treat different values as chosen in one slot, or overwrite such a value."
+    is_two_phase_commit: bool = False
+    is_about_reads: bool = False
+
+
+class _UndoablePatch:
+    """Replaces attributes, like pytest's ``monkeypatch``, and can restore them. Implements :class:`Patch`."""
+
+    def __init__(self) -> None:
+        self._originals: list[tuple[Any, str, Any]] = []
+
+    def setattr(self, target: Any, name: str, value: Any) -> None:
+        self._originals.append((target, name, getattr(target, name)))
+        setattr(target, name, value)
+
+    def undo(self) -> None:
+        while self._originals:
+            target, name, original = self._originals.pop()
+            setattr(target, name, original)
+
+
+@contextmanager
+def switched_off(rule: str) -> Iterator[None]:
+    """Switch off the named rule during the block; an empty name leaves every rule on."""
+    patch = _UndoablePatch()
+    if rule:
+        RULES[rule].switch_off(patch)
+    try:
+        yield
+    finally:
+        patch.undo()
+
+
+PAXOS_PAPER: Final = "Lamport, Paxos Made Simple"
+COMMIT_PAPER: Final = "Gray and Lamport, Consensus on Transaction Commit, 3"
+MOVES_LAB: Final = "MIT 6.824, the lab on a sharded key/value service"
+HALF_COMMIT_GOAL: Final = "Make only one of the two clusters commit the payment."
+RULES: Final[dict[str, Rule]] = {
+    "majority-accepts": Rule(
+        title="Chosen means: accepted by a majority",
+        sentence="A value is chosen once a majority of the nodes has accepted it in one ballot, not earlier.",
+        source=f"{PAXOS_PAPER}, 2.2",
+        without="A node treats each value that it accepts as chosen.",
+        fewest_moves=3,
+        switch_off=accepted_is_chosen,
+    ),
+    "promise": Rule(
+        title="A promise binds",
+        sentence="After a node has promised a ballot, it accepts no proposal with a lower ballot.",
+        source=f"{PAXOS_PAPER}, 2.2, P1a",
+        without="A node accepts proposals from any leader, regardless of its promise.",
+        fewest_moves=6,
+        switch_off=accepts_below_the_promise,
+    ),
+    "earlier-values": Rule(
+        title="A new leader keeps what may be chosen",
+        sentence=(
+            "Before it proposes anything new, a new leader re-proposes the values that its majority reports."
+        ),
+        source=f"{PAXOS_PAPER}, 2.2, P2c",
+        without="A new leader ignores the accepted values that its majority reports.",
+        fewest_moves=6,
+        switch_off=values_of_the_quorum_ignored,
+    ),
+    "promise-on-disk": Rule(
+        title="A promise is written before it is sent",
+        sentence="A node writes a promise to its disk before it sends it.",
+        source=f"{PAXOS_PAPER}, 2.5",
+        without="A node sends its Promise first. If it crashes before the write, it forgets it.",
+        fewest_moves=6,
+        switch_off=promise_only_in_memory,
+    ),
+    "accepted-on-disk": Rule(
+        title="An acceptance is written before it is sent",
+        sentence="A node writes an accepted value to its disk before it confirms it.",
+        source=f"{PAXOS_PAPER}, 2.5",
+        without="A node sends Accepted first. If it crashes before the write, it forgets the value.",
+        fewest_moves=6,
+        switch_off=accepted_only_in_memory,
+    ),
+    "same-ballot": Rule(
+        title="Only the chosen value becomes final",
+        sentence=(
+            "When a slot is announced as chosen,"
+            " a node checks that it holds the chosen value, not an older one."
+        ),
+        source=f"{PAXOS_PAPER}, 2.3",
+        without=(
+            "When a slot is announced as chosen, a node treats whatever value it accepted there as chosen."
+        ),
+        fewest_moves=7,
+        switch_off=commit_by_slot_alone,
+    ),
+    "highest-ballot": Rule(
+        title="The highest ballot counts",
+        sentence=(
+            "If a slot has several accepted values, a new leader re-proposes the one with the highest ballot."
+        ),
+        source=f"{PAXOS_PAPER}, 2.2, P2c",
+        without=(
+            "If a slot has several accepted values, a new leader re-proposes the one with the lowest ballot."
+        ),
+        fewest_moves=9,
+        switch_off=lowest_ballot_wins,
+    ),
+    "once": Rule(
+        title="A payment runs once",
+        sentence="The bank remembers the outcome of each payment, and answers a repeated request with it.",
+        source="Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm, 8",
+        without="The bank forgets outcomes: a client that asks again pays again.",
+        fewest_moves=5,
+        switch_off=retries_run_again,
+        goal="Make an account pay twice.",
+    ),
+    "read-confirmed": Rule(
+        title="A leader asks before it answers a read",
+        sentence="Before it answers a read, a leader has a majority confirm that it still leads.",
+        source="Ongaro and Ousterhout, In Search of an Understandable Consensus Algorithm, 8",
+        without="A node that believes that it leads answers a read from its own copy.",
+        fewest_moves=9,
+        switch_off=reads_without_a_round,
+        goal="Make a leader answer with a balance that the client knows to be out of date.",
+        is_about_reads=True,
+    ),
+    "vote-on-disk": Rule(
+        title="A yes is written before it is sent",
+        sentence="A cluster that votes yes has locked the account in its log, and can commit later.",
+        source=COMMIT_PAPER,
+        without="A cluster’s leader keeps its yes only in memory, and logs nothing until the decision comes.",
+        fewest_moves=2,
+        switch_off=yes_only_in_memory,
+        goal=HALF_COMMIT_GOAL,
+        is_two_phase_commit=True,
+    ),
+    "decision-is-awaited": Rule(
+        title="A yes vote waits for the decision",
+        sentence=(
+            "A cluster that has voted yes keeps the lock until it learns the decision,"
+            " however long that takes."
+        ),
+        source=COMMIT_PAPER,
+        without="A cluster that has waited a long time aborts without the decision.",
+        fewest_moves=3,
+        switch_off=participant_ends_it_by_the_clock,
+        goal=HALF_COMMIT_GOAL,
+        is_two_phase_commit=True,
+    ),
+    "decision-on-disk": Rule(
+        title="A decision is written first",
+        sentence="The coordinator writes its decision to its log before it tells another cluster.",
+        source=COMMIT_PAPER,
+        without="The coordinator sends its decision before it is in the log.",
+        fewest_moves=4,
+        switch_off=decision_leaves_before_it_is_chosen,
+        goal=HALF_COMMIT_GOAL,
+        is_two_phase_commit=True,
+    ),
+    "frozen": Rule(
+        title="Accounts are frozen while they are copied",
+        sentence="From its freeze until the flip or a rollback, an account takes no transfer.",
+        source=MOVES_LAB,
+        without="A source goes on running transfers on the accounts that it is copying.",
+        fewest_moves=3,
+        switch_off=transfers_ignore_the_freeze,
+        goal="Make an account change its owner with a wrong balance.",
+    ),
+    "flip-is-awaited": Rule(
+        title="The destination waits for the flip",
+        sentence="A destination serves an account only after the source has logged that it gives it up.",
+        source=MOVES_LAB,
+        without="A destination serves an account as soon as it has logged the copy.",
+        fewest_moves=2,
+        switch_off=copy_is_activated_at_once,
+        goal="Make both clusters take transfers for one account, or make a linearizable read stale.",
+    ),
+    "outcomes-move": Rule(
+        title="Outcomes move with their payer",
+        sentence="The copy of an account includes the stored outcomes of the transfers that it has paid.",
+        source=MOVES_LAB,
+        without="An account moves without the stored outcomes of its transfers.",
+        fewest_moves=7,
+        switch_off=outcomes_stay_behind,
+        goal="Make one transfer run twice.",
+    ),
+}
+MOVE_RULES: Final = ("frozen", "flip-is-awaited", "outcomes-move")
+"""Those of migration."""
+BOARD_RULES: Final = {
+    name: rule for name, rule in RULES.items() if not rule.is_about_reads and name not in MOVE_RULES
+}
+"""Those that a stepped cluster can break too. Only the sandbox reads and moves accounts."""
+
+_N2_WINS: Final = "stand 2,deliver 2-3 Prepare,deliver 3-2 Promise"
+SOLUTIONS: Final = {
+    rule: moves.split(",")
+    for rule, moves in {
+        "majority-accepts": _N2_WINS,
+        "promise": f"{_N2_WINS},deliver 1-3 Accept,deliver 3-1 Accepted,deliver 2-1 Accept",
+        "earlier-values": f"deliver 1-2 Accept,deliver 2-1 Accepted,{_N2_WINS},deliver 2-1 Accept",
+        "promise-on-disk": (
+            "stand 2,deliver 2-3 Prepare crash,deliver 3-2 Promise,deliver 1-3 Accept,"
+            "deliver 3-1 Accepted,deliver 2-1 Accept"
+        ),
+        "accepted-on-disk": f"deliver 1-2 Accept crash,deliver 2-1 Accepted,{_N2_WINS},deliver 2-1 Accept",
+        "same-ballot": f"{_N2_WINS},deliver 2-3 Accept,deliver 3-2 Accepted,announce 2,deliver 2-1 Commit",
+        "highest-ballot": (
+            f"{_N2_WINS},deliver 2-3 Accept,deliver 3-2 Accepted,stand 3,"
+            "deliver 3-1 Prepare,deliver 1-3 Promise,deliver 3-2 Accept"
+        ),
+        "once": (
+            "deliver 1-2 Accept,deliver 2-1 Accepted,retry 1,deliver 1-2 Accept 2,deliver 2-1 Accepted 2"
+        ),
+        "read-confirmed": (
+            f"{_N2_WINS},deliver 2-3 Accept,deliver 3-2 Accepted,retry 2,"
+            "deliver 2-3 Accept 2,deliver 3-2 Accepted 2,read 1 1"
+        ),
+        "vote-on-disk": "deliver 1-2 TxPrepare crash,deliver 2-1 TxVote",
+        "decision-is-awaited": "deliver 1-2 TxPrepare,deliver 2-1 TxVote,wait 2",
+        "decision-on-disk": "deliver 1-2 TxPrepare,deliver 2-1 TxVote crash,deliver 1-2 TxDecision,wait 1",
+        "frozen": "pay 1 1-2 5,1,1",
+        "flip-is-awaited": "1,drop 2-1 MoveReply 2,wait 1",
+        "outcomes-move": "1,1,move 1 2,1,1,1,retry 2",
+    }.items()
+}
+
+
+class Hint(NamedTuple):
+    """Keep the first ``kept`` moves, and then make ``move``."""
+
+    kept: int
+    move: str
+
+
+def hint(rule: str, moves: list[str], breaks: Callable[[list[str]], bool]) -> Hint:
+    return hint_towards(SOLUTIONS[rule], moves, breaks)
+
+
+def hint_towards(solution: list[str], moves: list[str], wins: Callable[[list[str]], bool]) -> Hint:
+    """Go on with the moves of the solution that are still missing if that wins. Otherwise go back to it."""
+    missing = list(solution)
+    for move in moves:
+        if move in missing:
+            missing.remove(move)
+    dropped = {move.replace("drop", "deliver") for move in moves if move.startswith("drop ")}
+    is_on_board = not any(move.removesuffix(" crash") in dropped for move in missing)
+    if missing and is_on_board and wins([*moves, *missing]):
+        return Hint(len(moves), missing[0])
+    kept = 0
+    while kept < min(len(moves), len(solution) - 1) and moves[kept] == solution[kept]:
+        kept += 1
+    return Hint(kept, solution[kept])

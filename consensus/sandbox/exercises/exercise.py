@@ -1,0 +1,193 @@
+"""An exercise, and the checks that show a teacher what is wrong with one."""
+
+from __future__ import annotations
+
+import re
+from itertools import pairwise
+from typing import Final
+from urllib.parse import urlencode
+
+import msgspec
+
+from consensus.sandbox import moves as bank_moves
+from consensus.sandbox.one_value import moves as one_value_moves
+from consensus.sandbox.play import BEATS_MAX, Request, attempt, play, shape_for
+from consensus.sandbox.shape import RefusedError
+
+_CHARS_MAX: Final = {"name": 60, "title": 60, "task": 200, "level": 20}
+HINT_CHARS_MAX: Final = 200
+GRAPH: Final = ("nets", "sides", "limit")
+"""The keys of an exercise on a pass of FM."""
+
+
+class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """With nothing in ``allowed``, every move is allowed.
+
+    The ``solution`` goes on from the ``start``, as does each answer in ``must_pass`` and ``must_fail``.
+    """
+
+    name: str
+    title: str
+    task: str
+    level: str = ""
+    bank: str = ""
+    one: str = ""
+    nets: str = ""
+    sides: str = ""
+    limit: str = ""
+    rule: str = ""
+    variant: str = ""
+    start: tuple[str, ...] = ()
+    allowed: tuple[str, ...] = ()
+    goal: tuple[str, ...]
+    hints: tuple[str, ...] = ()
+    solution: tuple[str, ...]
+    must_pass: tuple[tuple[str, ...], ...] = ()
+    must_fail: tuple[tuple[str, ...], ...] = ()
+    points: float = 1
+    homework: bool = False
+
+    def request(self, moves: tuple[str, ...]) -> Request:
+        """``moves`` begin with the start. After them a bank runs on, but in One value nothing travels."""
+        return Request(
+            self.bank,
+            moves,
+            self.rule,
+            ahead=0 if self.one else BEATS_MAX + 1,
+            one=self.one,
+            start=self.start,
+            allowed=self.allowed,
+            goal=self.goal,
+            variant=self.variant,
+            nets=self.nets,
+            sides=self.sides,
+            limit=self.limit,
+        )
+
+    def published(self) -> Exercise:
+        """What students may see."""
+        shown = msgspec.structs.replace(self, must_pass=(), must_fail=())
+        return msgspec.structs.replace(shown, hints=(), solution=()) if self.homework else shown
+
+    def link_fields(self) -> dict[str, str]:
+        """All but the hints and the solution. Such a link opens in any playground."""
+        words = {name: getattr(self, name) for name in ("one", "bank", "rule", "variant", "title", "task")}
+        lists = {name: ",".join(getattr(self, name)) for name in ("start", "allowed", "goal")}
+        graph = {name: getattr(self, name) for name in GRAPH} | {"homework": "1" * self.homework}
+        return {"exercise": self.name} | (graph if self.nets else {}) | words | lists
+
+
+def fragment_of(fields: dict[str, str]) -> str:
+    return "#" + urlencode({name: value for name, value in fields.items() if value}, safe=",:")
+
+
+def check(exercise: Exercise) -> None:
+    """Raises ``RefusedError``, whose text begins with the key that is wrong."""
+    _check_words(exercise)
+    _check_kind(exercise)
+    if not exercise.goal:
+        raise RefusedError("goal: It needs a condition.")
+    request = Request(exercise.bank, one=exercise.one, ahead=0)
+    request = msgspec.structs.replace(request, **{key: getattr(exercise, key) for key in GRAPH})
+    _check_plays(next(key for key in ("one", "bank", "nets") if getattr(exercise, key)), request)
+    request = msgspec.structs.replace(request, rule=exercise.rule)
+    _check_plays("rule", request)
+    request = msgspec.structs.replace(request, variant=exercise.variant)
+    _check_plays("variant", request)
+    _check_plays("goal", msgspec.structs.replace(request, goal=exercise.goal))
+    _check_allowed(exercise)
+    _check_moves("start", request, exercise.start)
+    request = exercise.request(exercise.start)
+    _check_moves("solution", msgspec.structs.replace(request, ahead=0), exercise.solution)
+    solved = attempt(exercise.request(exercise.start + exercise.solution))
+    if not solved.is_solved:
+        raise RefusedError(f"solution: It misses the goal. {solved.reason}")
+    if attempt(msgspec.structs.replace(request, ahead=BEATS_MAX)).is_solved:
+        raise RefusedError("goal: It comes true without any move, if the student only presses Play.")
+    _check_answers(exercise)
+
+
+def warnings_on(exercise: Exercise) -> list[str]:
+    """What may be unfair in an exercise that has passed the check."""
+    beats = play(exercise.request(exercise.start + exercise.solution)).beats
+    reached = [beat.reached for beat in beats if beat.reached is not None]
+    return [
+        f"{exercise.name}: its solution meets “{first}” and “{second}” in the same instant. A right answer "
+        "may meet them the other way round, and would fail. If the order does not matter, "
+        "join them with “and”."
+        for before, after in pairwise(reached)
+        for first, second in pairwise(exercise.goal[before:after])
+    ]
+
+
+def _check_answers(exercise: Exercise) -> None:
+    for number, moves in enumerate(exercise.must_pass, 1):
+        played = attempt(exercise.request(exercise.start + moves))
+        if not played.is_solved:
+            raise RefusedError(f"must_pass: Answer {number} fails. {played.reason}")
+    for number, moves in enumerate(exercise.must_fail, 1):
+        request = exercise.request(exercise.start + moves)
+        played = attempt(request)
+        if played.is_solved:
+            raise RefusedError(f"must_fail: Answer {number} passes. {played.reason}")
+        # A mistyped answer would fail whatever the goal is.
+        if played.is_disqualified:
+            _check_plays(f"must_fail: Answer {number}", msgspec.structs.replace(request, allowed=(), ahead=0))
+
+
+def _check_kind(exercise: Exercise) -> None:
+    if sum(map(bool, (exercise.one, exercise.bank, exercise.nets))) != 1:
+        raise RefusedError("It needs either `one`, such as 5, or `bank`, such as 2x3, or `nets`.")
+    foreign = ("rule", "variant", "allowed") if exercise.nets else GRAPH
+    if key := next((key for key in foreign if getattr(exercise, key)), ""):
+        raise RefusedError(f"{key}: An exercise {'with' if exercise.nets else 'without'} `nets` has none.")
+
+
+def _check_words(exercise: Exercise) -> None:
+    if not re.fullmatch("[a-z0-9]+([-_][a-z0-9]+)*", exercise.name):
+        raise RefusedError("name: It must be small letters, digits and hyphens, such as week-3.")
+    for key, most in _CHARS_MAX.items():
+        text = getattr(exercise, key)
+        if len(text) > most or not (text or key == "level"):
+            raise RefusedError(f"{key}: It must have 1 to {most} characters.")
+    if not all(0 < len(hint) <= HINT_CHARS_MAX for hint in exercise.hints):
+        raise RefusedError(f"hints: Each must have 1 to {HINT_CHARS_MAX} characters.")
+
+
+def _check_plays(key: str, request: Request) -> None:
+    if refused := play(request).refused:
+        raise RefusedError(f"{key}: {refused}")
+
+
+def _check_allowed(exercise: Exercise) -> None:
+    if not exercise.allowed:
+        return
+    moves = one_value_moves if exercise.one else bank_moves
+    nodes = shape_for(exercise.request(())).topology.cluster_by_node
+    known = {*moves.VERBS, *(f"{verb} {node}" for verb in moves.VERBS_OF_A_NODE for node in nodes)}
+    for kind in exercise.allowed:
+        if kind not in known:
+            raise RefusedError(
+                f"allowed: “{kind[:40]}” is no kind of move. The kinds are {', '.join(moves.VERBS)}. "
+                f"The number of a node may follow {', '.join(moves.VERBS_OF_A_NODE)}."
+            )
+
+
+def _check_moves(key: str, before: Request, moves: tuple[str, ...]) -> None:
+    """A sandbox passes over two kinds of mistakes, so that the same moves play with any rules."""
+    first = len(play(before).beats) - 1
+    steps: list[str] = []
+    for number, move in enumerate(moves, 1):
+        answer = play(msgspec.structs.replace(before, moves=before.moves + moves[:number], first=first))
+        problem = answer.refused
+        if not problem:
+            old, new = answer.beats[0], answer.beats[-1]
+            first += len(answer.beats) - 1
+            steps += [step for beat in answer.beats for step in beat.steps]
+            events = new.scene["events"][len(old.scene["events"]) :] if before.one else []
+            if any(event.kind == "absent" for event in events) or new.end == "wrong":
+                problem = new.caption
+            elif move.startswith("until ") and move.removeprefix("until ") not in steps:
+                problem = "The run ends without that step."
+        if problem:
+            raise RefusedError(f"{key}: Move {number}, “{move[:60]}”, is impossible. {problem}")

@@ -1,0 +1,54 @@
+"""The stories of Learn about the partitioner."""
+
+from __future__ import annotations
+
+from functools import cache
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+
+from consensus.sandbox.stories import Question
+from consensus.text_files import strict_yaml
+
+
+class Graph(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The fields of a link."""
+
+    nets: str
+    sides: str
+    limit: str = ""
+
+
+class Beat(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The step ``at`` of the planner's run on one of the story's graphs, with another sentence.
+
+    Attributes:
+        show: what stands beside the graph, if not the step's own panels. ``nets`` hides the cut and the
+            gains, and ``open table`` the gains of the next move, so that a question may ask for them.
+        pick: the vertex whose gain is explained by its nets.
+    """
+
+    say: str
+    at: int = 0
+    graph: int = 0
+    show: Literal["", "nets", "cut", "table", "open table"] = ""
+    pick: str = ""
+    question: Question | None = None
+
+
+class GraphStory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Its card shows the first graph."""
+
+    name: str
+    title: str
+    about: str
+    graphs: list[Graph]
+    beats: list[Beat]
+    answers: list[str] = []
+
+
+@cache
+def graph_stories() -> list[GraphStory]:
+    document, _ = strict_yaml.load(Path(__file__).with_name("stories.yaml").read_text(encoding="utf-8"))
+    return msgspec.convert(document, list[GraphStory])

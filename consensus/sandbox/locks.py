@@ -1,0 +1,31 @@
+"""Who waits for whose lock. Only a leader knows that: its queues are not replicated."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from consensus.core.replica.replica import Replica
+from consensus.core.scheduler import Prepare
+from consensus.protocol.types import AccountId
+from consensus.sandbox.scene import letter_of
+
+
+class Wait(NamedTuple):
+    """``is_older``: it holds a lock in another cluster, and wait-die lets it wait because of its age."""
+
+    letter: str
+    account: AccountId
+    holder: str
+    is_older: bool
+
+
+def waits_in(leader: Replica) -> list[Wait]:
+    waits = []
+    for tx, waiter in leader.scheduler.waiters.items():
+        holders = {each.account: each.party for each in leader.scheduler.waits_for(waiter) if each.holds}
+        for account, holder in holders.items():
+            assert holder is not None
+            request = waiter.request
+            is_older = isinstance(request, Prepare) and (request.age_us, tx) < (holder.age_us, holder.tx)
+            waits.append(Wait(letter_of(*tx), account, letter_of(*holder.tx), is_older))
+    return waits

@@ -1,0 +1,278 @@
+"""The news of phase 2: a value is proposed, accepted, chosen, and then known to one node after another."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from consensus.protocol.codec import encode_batch
+from consensus.protocol.messages import paxos
+from consensus.protocol.messages.records import AcceptedValue
+from consensus.protocol.topology import Cluster
+from consensus.protocol.types import Ballot, NodeId, Slot, majority
+from consensus.protocol.vocabulary import MESSAGES
+from consensus.sandbox.bank import Bank
+from consensus.sandbox.facts import Fact, fact, held
+from consensus.sandbox.moment import Fields, Moment, News
+from consensus.sandbox.news import transactions
+from consensus.sandbox.scene import deeds_of, is_housekeeping, open_slot
+from consensus.sandbox.words import is_worth_naming, value_words
+from consensus.simulation.chosen import Choice
+
+
+def _steps(value: bytes, stage: str) -> tuple[str, ...]:
+    return tuple(f"{deed.word} {stage}" for deed in deeds_of(value))
+
+
+def proposals(moment: Moment) -> Iterator[News]:
+    elected = {node for node, fields in moment.events("paxos.leader") if fields.get("leader") == node}
+    for node, fields in moment.events("paxos.accepted"):
+        value, slot = fields["batch"], fields["s"]
+        is_own = fields["b"][1] == node and node not in elected
+        if is_own and not is_housekeeping(value) and moment.size(node) > 1:
+            is_presumed = moment.bank.replica(node).applied >= slot  # without a rule; that is the news then
+            facts = [] if is_presumed else [transactions.proposal(moment, node, slot, value)]
+            yield News(facts, node, ("proposes", node, slot, value), _steps(value, "proposed"), slot)
+
+
+# --- accepted ----------------------------------------------------------------------------------------
+
+
+def acceptances(moment: Moment) -> Iterator[News]:
+    yield from _replacements(moment)
+    replacing = dict(moment.noted("replaced"))
+    accepted = [
+        (node, fields)
+        for node, fields in moment.events("paxos.accepted")
+        if fields["b"][1] != node and node not in replacing
+    ]
+    for is_stalled in (False, True):
+        group = [(node, fields) for node, fields in accepted if (node in moment.bank.stuck) == is_stalled]
+        notable = [(node, fields) for node, fields in group if not is_housekeeping(fields["batch"])]
+        if not notable:
+            continue
+        values = {fields["s"]: fields["batch"] for _, fields in notable}
+        node, slot, ballot = notable[0][0], min(values), Ballot(*notable[0][1]["b"])
+        facts = _who_accepts_what(moment, group, is_stalled)
+        facts += _broken_promise(moment, node, ballot)
+        if not is_stalled:
+            facts += _standing(moment, node, ballot, values)
+        steps = tuple(step for value in values.values() for step in _steps(value, "accepted"))
+        key = ("accepts", frozenset(dict(notable)), value_words(*values.values()), is_stalled, slot, ballot)
+        yield News(
+            facts, node, key, steps, min((slot for each in facts for slot in each.slots), default=slot)
+        )
+
+
+def early_messages(moment: Moment) -> Iterator[News]:
+    """Only a visitor who watches the disks sees these."""
+    early = {
+        node: message
+        for node, message in moment.bank.sent_early.items()
+        if (node, message) in moment.sent(type(message))
+    }
+    for node, message in list(early.items())[:1]:
+        facts = [fact("sent_early", *early, word=MESSAGES[type(message)].noun)]
+        yield News(facts, node, ("sent early", *early, repr(message)), ("early",))
+
+
+def _who_accepts_what(moment: Moment, accepted: list[tuple[NodeId, Fields]], is_stalled: bool) -> list[Fact]:
+    by_node: dict[NodeId, dict[Slot, bytes]] = {}
+    for node, fields in accepted:
+        if is_worth_naming(fields["batch"]):
+            by_node.setdefault(node, {})[fields["s"]] = fields["batch"]
+    answering = dict(moment.sent(paxos.Accepted))
+    alike: dict[Fact, list[NodeId]] = {}
+    for node, values in by_node.items():
+        if node in moment.bank.sent_early:
+            continue  # that is told as such
+        kind = "accepts" if not is_stalled else "answers_unwritten" if node in answering else "cannot_write"
+        alike.setdefault(fact(kind, **held(values)), []).append(node)
+    return [each._replace(nodes=tuple(sorted(nodes))) for each, nodes in alike.items()]
+
+
+def _broken_promise(moment: Moment, node: NodeId, ballot: Ballot) -> list[Fact]:
+    """Only if that rule is switched off."""
+    promised = moment.bank.replica(node).acceptor.promised
+    had_promised = promised > ballot and not moment.events("paxos.ballot", node)
+    return [fact("breaks_promise", node, ballot=promised)] if had_promised else []
+
+
+def _standing(moment: Moment, node: NodeId, ballot: Ballot, values: dict[Slot, bytes]) -> list[Fact]:
+    """Why acceptances have not made their values chosen: they are too few, or they were not needed."""
+    bank, cluster = moment.bank, moment.bank.topology.cluster_by_node[node]
+    history, total = bank.acceptances[cluster.id], len(cluster.members)
+    chosen = {slot: history.chosen[slot] for slot in values if slot in history.chosen}
+    if len(chosen) == len(values):
+        earlier = {
+            slot: each.value
+            for slot, each in chosen.items()
+            if each.ballot < ballot and each.value == values[slot]
+        }
+        return [fact("chosen_before", clusters=(cluster.id,), **held(earlier))] if earlier else []
+    slot = min(values.keys() - chosen.keys())
+    value = values[slot]
+    about = {"clusters": (cluster.id,), "total": total, **held({slot: value})}
+    holders = [member for member in cluster.members if bank.value_at(member, slot) == value]
+    if len(holders) >= majority(total) and all(bank.has_written(each) for each in holders):
+        return [fact("scattered", number=len(holders), **about)]
+    return [fact("too_few", number=len(history.by(slot, ballot, value)), ballot=ballot, **about)]
+
+
+def _replacements(moment: Moment) -> Iterator[News]:
+    replaced = moment.noted("replaced")
+    if not replaced:
+        return
+    first, record = replaced[0]
+    slot, before = record.slot, moment.bank.replaced
+    rivals = [(node, its) for node, its in replaced if its.slot == slot]
+    alike: dict[Fact, list[NodeId]] = {}
+    for node, its in rivals:
+        kind = "replaces" if isinstance(its, AcceptedValue) else "corrects"
+        change = fact(kind, old=before[node, slot], **held({slot: its.value}))
+        alike.setdefault(change, []).append(node)
+    facts = [each._replace(nodes=tuple(sorted(set(nodes)))) for each, nodes in alike.items()]
+    key = (
+        "replaces",
+        slot,
+        frozenset(dict(rivals)),
+        value_words(before[first, slot]),
+        value_words(record.value),
+    )
+    yield News(facts, first, key, _steps(record.value, "accepted"), slot)
+
+
+# --- chosen: true whoever knows it, and so never the reason for a beat -----------------------------------
+
+
+def choices(bank: Bank) -> list[Fact]:
+    """The slots that were chosen since the last beat. If a node knows of one, that is its news."""
+    unknown: dict[Cluster, dict[Slot, Choice]] = {}
+    facts = []
+    for cluster, slot, choice in bank.fresh_choices:
+        first = bank.acceptances[cluster.id].chosen[slot]
+        logs = [replica.acceptor.log for replica in bank.replicas_of(cluster).values()]
+        is_known = any(
+            (entry := log.get(slot)) and entry.chosen and entry.value == choice.value for log in logs
+        )
+        if choice.value != first.value:
+            facts.append(
+                fact("chosen_twice", old=first.value, clusters=(cluster.id,), **held({slot: choice.value}))
+            )
+        elif is_worth_naming(choice.value) and not is_known and len(cluster.members) > 1:
+            unknown.setdefault(cluster, {})[slot] = choice
+    return [*facts, *(_choice(bank, cluster, by_slot) for cluster, by_slot in unknown.items())]
+
+
+def _choice(bank: Bank, cluster: Cluster, by_slot: dict[Slot, Choice]) -> Fact:
+    """Among the many rounds of several clusters, the count is left out."""
+    brief = fact(
+        "chosen_in", clusters=(cluster.id,), **held({slot: each.value for slot, each in by_slot.items()})
+    )
+    (ballot, count), *others = {(each.ballot, len(each.by)) for each in by_slot.values()}
+    if others or len(bank.topology.clusters) > 1:
+        return brief
+    return brief._replace(kind="chosen", ballot=ballot, number=count, total=len(cluster.members))
+
+
+def holdups(bank: Bank) -> list[Fact]:
+    """Gaps in a log, and the slots that a leader knows to be chosen but cannot apply yet."""
+    facts = []
+    for cluster in bank.topology.clusters:
+        if gaps := bank.acceptances[cluster.id].gaps():
+            facts.append(fact("gap", clusters=(cluster.id,), slots=tuple(gaps)))
+        for node, replica in bank.replicas_of(cluster).items():
+            log = replica.acceptor.log
+            later = range(log.watermark + 2, log.last + 1) if replica.leader is not None else ()
+            known = {slot: entry.value for slot in later if (entry := log.get(slot)) and entry.chosen}
+            if known and _are_chosen(bank, node, known):
+                facts.append(fact("cannot_apply", node, number=log.watermark + 1, **held(known)))
+    return facts
+
+
+def _are_chosen(bank: Bank, node: NodeId, values: dict[Slot, bytes]) -> bool:
+    """With a rule switched off, a node can be wrong about that."""
+    history = bank.acceptances[bank.topology.cluster_by_node[node].id]
+    return all(value in history.values_chosen(slot) for slot, value in values.items())
+
+
+# --- known -------------------------------------------------------------------------------------------
+
+
+def counts(moment: Moment) -> Iterator[News]:
+    for node, accepted in moment.received(paxos.Accepted)[-1:]:
+        replica, slot = moment.bank.nodes[node].replica, accepted.slot
+        if replica is None or replica.leader is None or open_slot(replica) != slot:
+            continue
+        proposal, size = replica.leader.in_flight[slot], moment.size(node)
+        count = len(proposal.accepted_by)
+        if count < majority(size) and not is_housekeeping(proposal.value):
+            facts = [fact("counts", node, number=count, total=majority(size), slots=(slot,))]
+            yield News(facts, node, ("counts", count, size, slot), slot=slot)
+
+
+def learning(moment: Moment) -> Iterator[News]:
+    """A leader applies slots."""
+    for node in dict(moment.events("paxos.applied")):
+        applied = {
+            fields["s"]: encode_batch(fields["batch"]) for _, fields in moment.events("paxos.applied", node)
+        }
+        values = {slot: value for slot, value in applied.items() if not is_housekeeping(value)}
+        if not moment.leads(node) or not values:
+            continue
+        named = {slot: value for slot, value in applied.items() if is_worth_naming(value)}
+        facts = [
+            *transactions.with_reason(moment, _how_it_knows(moment, node, named)),
+            *transactions.effects(moment, node),
+        ]
+        if moment.bank.replica(node).leader.view_slot in applied:
+            facts.append(fact("serves", node))
+        steps = tuple(step for value in values.values() for step in _steps(value, "chosen"))
+        yield News(facts, node, ("applies", node, max(values)), steps, min(named))
+
+
+def _how_it_knows(moment: Moment, node: NodeId, values: dict[Slot, bytes]) -> Fact:
+    wrong = {
+        slot: value for slot, value in values.items() if not _are_chosen(moment.bank, node, {slot: value})
+    }
+    if wrong:
+        return fact("presumes", node, **held(wrong))
+    if moment.size(node) == 1:
+        return fact("logs", node, **held(values))
+    answered = {accepted.slot for receiver, accepted in moment.received(paxos.Accepted) if receiver == node}
+    is_counted = all(slot in answered and (node, slot) not in moment.before.counted for slot in values)
+    return fact("learns" if is_counted else "applies", node, **held(values))
+
+
+def announcements(moment: Moment) -> Iterator[News]:
+    """Between the many rounds of several clusters, followers learn without a beat of their own."""
+    for node, commit in moment.sent(paxos.Commit) if len(moment.bank.topology.clusters) == 1 else ():
+        slot = commit.watermark
+        entry = moment.bank.replica(node).acceptor.log.get(slot)
+        if entry is not None and deeds_of(entry.value)[0].tx:
+            facts = [fact("announces", node, slots=(slot,))]
+            yield News(facts, node, ("announces", node, slot), slot=slot, about=paxos.Commit)
+
+
+def misread_announcement(moment: Moment, slot: Slot) -> list[Fact]:
+    """Without the rule ``same-ballot``: the message on which a node has taken an older value as chosen."""
+    for kind in (paxos.Commit, paxos.Accept, paxos.Heartbeat):
+        for node, message in moment.received(kind):
+            entry = moment.bank.replica(node).acceptor.log.get(slot)
+            is_wrong = entry and entry.chosen and not _are_chosen(moment.bank, node, {slot: entry.value})
+            if is_wrong and message.watermark >= slot and entry.ballot < message.ballot:
+                word = f"Accept for slot {message.slot}" if kind is paxos.Accept else MESSAGES[kind].noun
+                return [fact("trusts", node, other=message.ballot.node, slots=(slot,), word=word)]
+    return []
+
+
+def catching_up(moment: Moment) -> Iterator[News]:
+    for node, fetch in moment.sent(paxos.Fetch):
+        slots = tuple(range(fetch.first, fetch.last + 1))
+        yield News([fact("fetches", node, slots=slots)], node, ("fetches", node, slots))
+    for node, chosen in moment.sent(paxos.Chosen):
+        if slots := tuple(entry.slot for entry in chosen.entries):
+            yield News([fact("supplies", node, slots=slots)], node, ("supplies", node, slots))
+    for node, chosen in moment.received(paxos.Chosen):
+        if chosen.entries and moment.events("paxos.chosen", node) and not moment.noted("replaced"):
+            last = chosen.entries[-1].slot
+            yield News([fact("fills_log", node, slots=(last,))], node, ("fills", node, last))

@@ -1,0 +1,34 @@
+"""The log records of two-phase commit and of migrations, by the names that a database course gives them."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import Final, NamedTuple
+
+from consensus.protocol.codec import decode_batch
+from consensus.protocol.messages.entries import Finish
+from consensus.protocol.vocabulary import ENTRIES, MOVE_STEPS
+from consensus.sandbox.scene import deeds_of, letter_of
+
+END: Final = ENTRIES[Finish].label
+_OF_MOVES: Final = MOVE_STEPS.keys() - {"reserve"}
+
+
+class Record(NamedTuple):
+    """``word`` is prepare, commit, abort or end; or transfer, for one inside a cluster.
+
+    A migration's records, such as freeze, have no ``tx``.
+    """
+
+    word: str
+    tx: str
+
+
+@lru_cache(maxsize=4_096)
+def records_in(value: bytes) -> tuple[Record, ...]:
+    """Those of a slot. An end record often shares its slot with another transaction."""
+    ended = [row for entry in decode_batch(value).entries if isinstance(entry, Finish) for row in entry.rows]
+    return (
+        *(Record(deed.word, deed.tx) for deed in deeds_of(value) if deed.tx or deed.word in _OF_MOVES),
+        *(Record(END, letter_of(row.session, row.number)) for row in ended),
+    )

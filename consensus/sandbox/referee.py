@@ -1,0 +1,100 @@
+"""Follows an attempt at an exercise beat by beat, for the page and for marking alike."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from consensus.sandbox.conditions import BankAtBeat, Claim, Condition, State
+from consensus.sandbox.shape import RefusedError
+
+PASS: Final = "1"
+"""In a path, which has a move for each beat after the first, this stands for a beat that passes by itself."""
+_OTHER_START: Final = "The moves do not begin with the start of the exercise."
+_DELIVERIES: Final = ("deliver", "accept", "learn")
+_IMPLIED: Final = {"lost": "drop", "crash": "restart"}
+"""A move that ends in such a word also does what that kind of move does."""
+
+
+def is_allowed(move: str, allowed: Sequence[str], is_one_value: bool) -> bool:
+    """static/js/sandbox/allowed.js filters the menus by the same rule."""
+    words = move.split()
+    if not allowed or move == PASS:
+        return True
+    if words[-1] in _IMPLIED and _IMPLIED[words[-1]] not in allowed:
+        return False
+    return words[0] in allowed or " ".join(words[:2]) in allowed or (is_one_value and words[0] in _DELIVERIES)
+
+
+class Referee:
+    def __init__(self, start: Sequence[str], allowed: Sequence[str], goal: list[Condition]) -> None:
+        """``start`` is a path."""
+        self.start, self._allowed, self._goal = start, allowed, list(goal)
+        self.path: list[str] = []
+        self.ticks: list[int] = []
+        """The beats at which the conditions have come true."""
+        self._held = [False] * len(goal)
+        self._triggers = [claim for condition in goal for claim in condition.triggers]
+        self._levels: list[int] = []
+        self._state: State | None = None
+
+    @property
+    def has_begun(self) -> bool:
+        return self._state is not None and len(self.path) >= len(self.start)
+
+    @property
+    def is_solved(self) -> bool:
+        return len(self.ticks) == len(self._goal)
+
+    def see(self, move: str, state: State) -> None:
+        """To be called at every beat. Raises ``RefusedError`` if the exercise does not permit its move."""
+        if self._state is not None:
+            self._admit(" ".join(move.split()) or PASS, is_one_value=not isinstance(state, BankAtBeat))
+        self._state = state
+        if not self.has_begun or self.is_solved:
+            return
+        held, self._held = self._held, [condition.holds(state) for condition in self._goal]
+        fired = self._fired(state)
+        for index in range(len(self.ticks), len(self._goal)):
+            condition = self._goal[index]
+            # What was true before its turn has not come true in order.
+            if not self._held[index] or (held[index] and not condition.triggers):
+                break
+            if awaited := [claim for claim in condition.triggers if claim not in fired]:
+                self._goal[index] = condition._replace(triggers=awaited)
+                break
+            # A goal that names an event twice needs it twice.
+            fired = [claim for claim in fired if not (claim.is_event and claim in condition.triggers)]
+            self.ticks.append(len(self.path))
+
+    def _fired(self, state: State) -> list[Claim]:
+        """The triggers of this beat. Those of the start do not count."""
+        levels = [claim.level(state) for claim in self._triggers]
+        before, self._levels = self._levels or levels, levels
+        return [claim for claim, old, new in zip(self._triggers, before, levels, strict=True) if new > old]
+
+    def _admit(self, move: str, is_one_value: bool) -> None:
+        if not self.has_begun and move != self.start[len(self.path)]:
+            raise RefusedError(_OTHER_START)
+        if self.has_begun and not is_allowed(move, self._allowed, is_one_value):
+            raise RefusedError(f"The exercise does not allow the move “{move[:60]}”.")
+        self.path.append(move)
+
+    def verdict(self) -> str:
+        if not self.has_begun:
+            return _OTHER_START
+        if self.is_solved:
+            return f"The goal is reached at beat {self.ticks[-1]}."
+        after = f" after “{self._goal[len(self.ticks) - 1].text}”" if self.ticks else ""
+        missed = f"“{self._goal[len(self.ticks)].text}” does not come true{after}"
+        obstacle = self.obstacle()
+        return f"{missed}, and now it is too late: {obstacle}." if obstacle else f"{missed}."
+
+    def obstacle(self) -> str:
+        """Why the attempt can no longer succeed, as a clause. Empty if it can, or if that is not known."""
+        state = self._state
+        if state is None or not self.has_begun or self.is_solved:
+            return ""
+        if isinstance(state, BankAtBeat) and state.end == "broken":
+            return "the run has ended with the damage"
+        return next(filter(None, (each.obstacle(state) for each in self._goal[len(self.ticks) :])), "")

@@ -1,0 +1,129 @@
+"""The stories of Learn, and its chapters. A story is moves, captions and questions."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cache
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from consensus.sandbox.shape import shape_of
+from consensus.text_files import strict_yaml
+
+
+class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """``answer`` is the index of the right choice, and ``why`` says of each why it is right or wrong."""
+
+    ask: str
+    choices: list[str]
+    answer: int
+    why: list[str] = []
+
+    def __post_init__(self) -> None:
+        if self.why and len(self.why) != len(self.choices):
+            raise ValueError(f"`why` needs a sentence for each of the {len(self.choices)} choices")
+
+
+class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
+    """A story of a ``bank``, or of ``one`` value on that many nodes, where a ``rule`` may be off.
+
+    ``card`` is the beat that its card shows, and ``scenario`` one that does the same on real processes.
+    ``answers`` lists the questions of a syllabus that it answers, by which Learn's filter finds it.
+    """
+
+    name: str
+    title: str
+    about: str
+    bank: str = ""
+    one: str = ""
+    rule: str = ""
+    variant: str = ""
+    moves: list[str]
+    card: int
+    captions: dict[int, str] = {}
+    questions: dict[int, Question] = {}
+    scenario: str = ""
+    answers: list[str] = []
+
+    def __post_init__(self) -> None:
+        if bool(self.bank) == bool(self.one):
+            raise ValueError("a story needs either `bank` or `one`")
+        if self.rule and self.bank:
+            raise ValueError("only a story of one value can have a `rule`")
+
+    @property
+    def chapter(self) -> str:
+        return chapter_of(self.bank, self.moves, self.name)
+
+    @property
+    def asks(self) -> str:
+        """Its own questions, which the filter searches too."""
+        return " ".join(question.ask for question in self.questions.values())
+
+    @property
+    def query(self) -> str:
+        """Of its address. A plain move, or a plain commit with several participants, opens as a diagram."""
+        if not self.bank or not (shape := shape_of(self.bank)).is_unreplicated:
+            return ""
+        return "?view=messages" if self.chapter == "moving" or len(shape.topology.clusters) > 2 else ""
+
+
+class Chapter(NamedTuple):
+    title: str
+    about: str
+
+
+CHAPTERS: Final = {
+    "one-value": Chapter(
+        "Paxos", "Consensus on one value: how nodes agree, although messages get lost and nodes crash."
+    ),
+    "log": Chapter(
+        "Multi-Paxos", "A replicated log: an elected leader gets one transfer after another chosen."
+    ),
+    "clusters": Chapter(
+        "Two-phase commit",
+        "2PC: one transfer changes several shards, first without Paxos, then on top of it.",
+    ),
+    "wal": Chapter(
+        "Write-ahead log and locks",
+        "Recovery and concurrency control: what a crash takes, and what keeps transactions apart.",
+    ),
+    "moving": Chapter("Moving accounts", "Resharding: accounts that pay each other belong in one shard."),
+    "partitioner": Chapter(
+        "The partitioner",
+        "Hypergraph partitioning: which accounts should move, so that few transactions cross shards?",
+    ),
+}
+
+
+_OF_THE_WAL: Final = frozenset(
+    {"write-ahead", "redo", "undo", "strict-locking", "lock-conflict", "undo-a-checkpoint", "needless-death"}
+)
+"""The stories and exercises of that chapter. Their banks and moves do not tell them from the others."""
+
+
+def chapter_of(bank: str, moves: Sequence[str], name: str = "") -> str:
+    if name in _OF_THE_WAL:
+        return "wal"
+    if not bank:
+        return "one-value"
+    if any(move.startswith("move ") for move in moves):
+        return "moving"
+    return "log" if len(shape_of(bank).topology.clusters) == 1 else "clusters"
+
+
+def stories() -> list[Story]:
+    """Those of the bank."""
+    return _stories_in("stories.yaml")
+
+
+def one_value_stories() -> list[Story]:
+    return _stories_in("one_value/stories.yaml")
+
+
+@cache
+def _stories_in(file: str) -> list[Story]:
+    document, _ = strict_yaml.load((Path(__file__).parent / file).read_text(encoding="utf-8"))
+    return msgspec.convert(document, list[Story])
