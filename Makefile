@@ -112,41 +112,41 @@ bench: $(RUN) ## The bank and the floor in turn, under each load with a target: 
 	@exec $(PY) manage.py bench --against-floor $(ARGS)
 
 bench-laptop: $(RUN) ## What the bank costs a laptop, row by row: ARGS="--only idle"
-	@exec $(PY) -m consensus.cli.laptop_bench $(ARGS)
+	@exec $(PY) -m benchmarks.laptop $(ARGS)
 
 bench-rest: $(RUN) ## Transfers over REST, single and in batches: ARGS="--duration 4"
-	@exec $(PY) -m consensus.cli.rest_bench $(ARGS)
+	@exec $(PY) -m benchmarks.rest $(ARGS)
 
 bench-live: $(RUN) ## Throughput with and without a reader of /ws/live/: ARGS="--rounds 9"
-	@exec $(PY) -m consensus.cli.live_bench $(ARGS)
+	@exec $(PY) -m benchmarks.live $(ARGS)
 
 bench-loop: $(DEV) ## The longest stall of the site's event loop under large inputs, against a limit of 50 ms
 	@LOOP_WATCH=time $(PY) -m pytest -q -s tests/site/test_event_loop.py
 
 bench-sizes: $(RUN) ## Throughput by clusters, clients, accounts and slot size: ARGS="--only accounts --rounds 3"
-	@exec $(PY) -m consensus.cli.sizes_bench $(ARGS)
+	@exec $(PY) -m benchmarks.sizes $(ARGS)
 
 bench-memory: $(RUN) ## Memory of nodes and site over ten minutes of load: ARGS="--duration 100"
-	@exec $(PY) -m consensus.cli.memory_bench $(ARGS)
+	@exec $(PY) -m benchmarks.memory $(ARGS)
 
 bench-peers: $(RUN) ## The bank, PostgreSQL and etcd under the same load: ARGS="--rounds 3"
-	@exec $(PY) -m consensus.cli.peers_bench $(ARGS)
+	@exec $(PY) -m benchmarks.peers $(ARGS)
 
 bench-partition: $(RUN) ## Cuts of the partitioner, effect and time of plans: MTKAHYPAR_PYTHON=python ARGS="--only plans"
-	@exec $(PY) -m consensus.cli.partition_bench $(ARGS)
+	@exec $(PY) -m benchmarks.partition $(ARGS)
 
 bench-traces: $(RUN) ## A folder of traces in epochs, under our placement and others: ARGS="FOLDER --rounds 3"
-	@exec $(PY) -m consensus.cli.traces_bench $(ARGS)
+	@exec $(PY) -m benchmarks.traces $(ARGS)
 
 bench-redistribution: $(RUN) ## Throughput, unavailability and outcomes while accounts move
-	@exec $(PY) -m consensus.cli.redistribution_bench $(ARGS)
+	@exec $(PY) -m benchmarks.redistribution $(ARGS)
 
 bench-sandbox: $(RUN) ## How long a class waits for the sandbox, and what that costs the bank: ARGS="--visitors 60"
-	@exec $(PY) -m consensus.cli.sandbox_bench $(ARGS)
+	@exec $(PY) -m benchmarks.sandbox $(ARGS)
 
 bench-ui: $(DEV) ## Frame rate and memory of the live pages at 4,000 events a second: ARGS="--heap 300"
 	@scripts/setup.sh chromium
-	@exec $(PY) scripts/bench_ui.py $(ARGS)
+	@exec $(PY) -m benchmarks.ui $(ARGS)
 
 docs: $(DEV) ## Check links, anchors and diagrams of the documentation
 	@exec $(PY) scripts/check_docs.py
@@ -167,4 +167,4 @@ requirements: $(DEV) ## Compile requirements*.txt from pyproject.toml
 
 clean: ## Remove what was built and installed here; banks (var/) stay
 	rm -rf .venv node_modules dist staticfiles .pytest_cache .mypy_cache .ruff_cache .import_linter_cache .hypothesis
-	find bankweb consensus scripts tests -name __pycache__ -type d -prune -exec rm -rf {} +
+	find bankweb benchmarks consensus scripts tests -name __pycache__ -type d -prune -exec rm -rf {} +

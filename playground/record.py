@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import msgspec
 
-from consensus.cli.served_bank import runbank
 from consensus.client.rest import RestApi
+from consensus.supervisor.served_bank import runbank
 
 RECORDING: Final = Path(__file__).with_name("redistribution.json.gz")
 TIMEOUT_S: Final = 60.0

@@ -33,10 +33,10 @@ from typing import Any, Final
 ROOT: Final = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(ROOT))
 
-from consensus.cli.served_bank import runbank  # noqa: E402
 from consensus.client.rest import RestApi  # noqa: E402
 from consensus.protocol.faults import NODE_ACTIONS  # noqa: E402
 from consensus.redistribution.plans import compile_first  # noqa: E402
+from consensus.supervisor.served_bank import runbank  # noqa: E402
 from consensus.supervisor.temporary_bank import to_stderr  # noqa: E402
 
 HEAL_TIMEOUT_S: Final = 60.0

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import trace
 from consensus.benchmark.ycsb_file import parse_workload
-from consensus.cli import check_history_command
+from consensus.cli import check_history as check_history_command
 from consensus.course.testset import parser
 from consensus.course.testset.banks import BankSize, remarks_on
 from consensus.course.testset.errors import FaultError

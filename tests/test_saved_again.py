@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from consensus.cli import check_history_command
+from consensus.cli import check_history as check_history_command
 from consensus.simulation import schedule
 from consensus.simulation.schedule import Fault, ScheduleError
 from consensus.trace.checking import validate_recording

@@ -41,7 +41,7 @@ ForgetKeys = Callable[[int], Awaitable[None]]
 
 
 def scenario_of(request: HttpRequest) -> str:
-    """The title of the scenario that sent this request, or "" (see :mod:`consensus.cli.scenario_command`)."""
+    """The title of the scenario that sent this request, or "" (see :mod:`consensus.cli.scenario`)."""
     return unquote(request.headers.get(SCENARIO_HEADER, ""))[:SCENARIO_TITLE_MAX]
 
 

@@ -21,13 +21,15 @@ import pytest
 from consensus.benchmark.engines import postgres
 from consensus.benchmark.engines.missing import MissingError, postgres_bin_folder
 from consensus.benchmark.options import BenchOptions
-from consensus.cli import against_floor, bench_engines, bench_replay
-from consensus.cli.bench_command import add_arguments, bench_options, floor_loads
-from consensus.cli.command import UsageError
-from consensus.cli.served_bank import served_bank
+from consensus.cli.bench import against_floor
+from consensus.cli.bench import engines as bench_engines
+from consensus.cli.bench import replay as bench_replay
+from consensus.cli.bench.main import add_arguments, bench_options, floor_loads
+from consensus.cli.common.command import UsageError
 from consensus.protocol.topology_file import generate
 from consensus.protocol.types import NodeId
 from consensus.supervisor.launcher import StartError
+from consensus.supervisor.served_bank import served_bank
 from consensus.supervisor.temporary_bank import topology_of
 from tests.supervisor.small_journals import WITH_SMALL_JOURNALS
 

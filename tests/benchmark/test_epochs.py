@@ -11,10 +11,12 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from consensus.benchmark.epochs import generated, payoff, report
+from benchmarks import generated
+from benchmarks import traces as traces_bench
+from consensus.benchmark.epochs import payoff, report
 from consensus.benchmark.epochs.options import missing_partitioner
 from consensus.benchmark.epochs.record import Record
-from consensus.cli import bench_command, traces_bench
+from consensus.cli.bench import main as bench_command
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.supervisor.launcher import LocalBank

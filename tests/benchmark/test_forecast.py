@@ -10,9 +10,9 @@ from consensus.benchmark.explain import describe_load
 from consensus.benchmark.forecast import OPERATIONS_MAX, drawn_operations, forecast
 from consensus.benchmark.operations import Operation
 from consensus.benchmark.options import PRESETS, build_options
-from consensus.cli.bench_command import bench_options, main
-from consensus.cli.bench_unused import unused_options
-from consensus.cli.command import UsageError
+from consensus.cli.bench.main import bench_options, main
+from consensus.cli.bench.unused import unused_options
+from consensus.cli.common.command import UsageError
 from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.rest import SiteBackend
 from consensus.protocol.topology_file import generate
@@ -130,7 +130,7 @@ def test_a_balance_that_a_replay_raises_is_named(tmp_path, monkeypatch, capsys, 
     def no_bank(_topology):
         raise UsageError("the test ends here")
 
-    for module in ("bench_command", "bench_epochs"):
+    for module in ("bench.main", "bench.epochs"):
         monkeypatch.setattr(f"consensus.cli.{module}.private_bank", no_bank)
     file = tmp_path / "a.csv"
     file.write_text("time,from,to,amount\n0,1,2,200000\n")

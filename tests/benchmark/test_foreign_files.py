@@ -12,7 +12,7 @@ import pytest
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import table, text, trace
-from consensus.cli.bench_replay import describe_trace
+from consensus.cli.bench.replay import describe_trace
 from consensus.course.testset import parser
 from consensus.course.testset.errors import FaultError
 from consensus.redistribution.partitioner import hgr

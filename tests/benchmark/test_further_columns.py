@@ -4,7 +4,7 @@ import pytest
 
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import trace
-from consensus.cli import bench_replay
+from consensus.cli.bench import replay as bench_replay
 from consensus.protocol.topology_file import generate
 
 EXPORT = [

@@ -17,7 +17,7 @@ from consensus.benchmark.load import Share, Window
 from consensus.benchmark.metrics import Counts, Latencies, RunMetrics
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import generator_usage, run_bench
-from consensus.cli.bench_output import JsonProgressPrinter
+from consensus.cli.bench.output import JsonProgressPrinter
 from consensus.client.results import ReadValues, TxResult
 from consensus.protocol.messages.client import Submit
 from consensus.protocol.types import TxId

@@ -17,12 +17,17 @@ from urllib.request import urlopen
 
 import pytest
 
+from benchmarks import live as live_bench
+from benchmarks import memory as memory_bench
+from benchmarks import rest as rest_bench
+from benchmarks import sizes as sizes_bench
+from benchmarks.sizes import MILLION, Size
 from consensus.benchmark.options import BenchOptions
-from consensus.cli import against_floor, bulk_bench, live_bench, memory_bench, rest_bench, sizes_bench
-from consensus.cli.harness import ROUNDS_FACTOR_MAX, Figure, Group, Report, run_program
-from consensus.cli.served_bank import ServedBank, served_bank
-from consensus.cli.sizes_bench import MILLION, Size
+from consensus.cli.bench import against_floor, rest_load
+from consensus.cli.bench import bulk_rows as bulk_bench
+from consensus.cli.bench.harness import ROUNDS_FACTOR_MAX, Figure, Group, Report, run_program
 from consensus.protocol.topology import Topology
+from consensus.supervisor.served_bank import ServedBank, served_bank
 from consensus.supervisor.temporary_bank import topology_of
 
 
@@ -165,8 +170,8 @@ async def test_programs_measure_a_bank_with_its_site(monkeypatch: pytest.MonkeyP
         monkeypatch.setattr(memory_bench, "SAMPLE_INTERVAL_S", 0.2)
         await check_memory_bench(topology)
         monkeypatch.setattr(rest_bench, "LOADS", ((2, 1), (1, 20)))  # (requests in flight, transfers each)
-        keyed_loads = ((rest_bench.BATCH_PATH, 1, 20), (rest_bench.BULK_PATH, 1, 200))
-        monkeypatch.setattr(rest_bench, "KEYED_LOADS", keyed_loads)
+        keyed_loads = ((rest_load.BATCH_PATH, 1, 20), (rest_load.BULK_PATH, 1, 200))
+        monkeypatch.setattr(rest_load, "KEYED_LOADS", keyed_loads)
         monkeypatch.setattr(rest_bench, "RATE", 40.0)
         await check_rest_bench(topology)
 

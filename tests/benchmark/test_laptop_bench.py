@@ -12,10 +12,10 @@ import msgspec
 import psutil
 import pytest
 
-from consensus.benchmark.processor import Processes, calculation_ms, ended_children_s
-from consensus.cli import laptop_bench
-from consensus.cli.harness import Report, standard_topology
-from consensus.cli.live_reader import Counts
+from benchmarks import laptop as laptop_bench
+from benchmarks.live_reader import Counts
+from benchmarks.processor import Processes, calculation_ms, ended_children_s
+from consensus.cli.bench.harness import Report, standard_topology
 
 # Uses 0.12 s of CPU time, prints a line, and then waits until its input is closed.
 BUSY_PROGRAM = "import sys, time\nwhile time.process_time() < 0.12: pass\nprint(flush=True)\nsys.stdin.read()"

@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from consensus.cli import bench_command, scenario_command
+from consensus.cli import scenario as scenario_command
+from consensus.cli.bench import main as bench_command
 from consensus.protocol import topology_file
 from consensus.supervisor.experiment_lock import LOCK_HELD_VARIABLE, ExperimentLock, claim
 

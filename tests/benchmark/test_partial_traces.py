@@ -5,7 +5,7 @@ import pytest
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.trace import ParseOptions, prepare
 from consensus.benchmark.replay.transfers import Transfers
-from consensus.cli.bench_replay import describe_trace
+from consensus.cli.bench.replay import describe_trace
 
 
 def read(tmp_path, text, numbering=None, **reading):

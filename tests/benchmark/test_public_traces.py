@@ -13,9 +13,9 @@ from consensus.benchmark.replay import forms
 from consensus.benchmark.replay.table import ColumnsError
 from consensus.benchmark.replay.trace import ParseOptions, Trace, prepare
 from consensus.benchmark.replay.transfers import Transfers
-from consensus.cli import bench_replay
-from consensus.cli.bench_replay import describe_trace
-from consensus.cli.command import UsageError
+from consensus.cli.bench import replay as bench_replay
+from consensus.cli.bench.replay import describe_trace
+from consensus.cli.common.command import UsageError
 
 HOUR_S, DAY_S = 3_600, 86_400
 PAYSIM_HEADER = (

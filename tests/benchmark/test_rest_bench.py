@@ -6,10 +6,10 @@ import asyncio
 
 import pytest
 
+from benchmarks import rest as rest_bench
 from consensus.benchmark.http import Connection, HttpError, Site
-from consensus.cli import rest_bench
-from consensus.cli.harness import Report
-from consensus.cli.rest_bench import TransferGenerator
+from consensus.cli.bench.harness import Report
+from consensus.cli.bench.rest_load import TransferGenerator
 from consensus.protocol.topology_file import generate
 
 

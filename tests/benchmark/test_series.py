@@ -16,7 +16,8 @@ from consensus.benchmark.bulk_load import drawn
 from consensus.benchmark.generator import Accounts, Generator
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.parameters import PARAMETERS
-from consensus.cli import bench_command, bench_series
+from consensus.cli.bench import main as bench_command
+from consensus.cli.bench import series as bench_series
 from consensus.protocol import topology_file
 
 SMALL = ("--clusters", "2", "--nodes", "1", "--accounts", "40", "--warmup", "0")

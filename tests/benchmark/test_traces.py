@@ -23,7 +23,7 @@ from consensus.benchmark.replay import transfers
 from consensus.benchmark.replay.length import describe_length
 from consensus.benchmark.replay.table import SAMPLE_LINES
 from consensus.benchmark.replay.trace import ParseOptions, Trace, prepare
-from consensus.cli.bench_replay import describe_trace
+from consensus.cli.bench.replay import describe_trace
 
 # A file in the format of PaySim, a public data set of simulated payments.
 PAYSIM = """step,type,amount,nameOrig,oldbalanceOrg,newbalanceOrig,nameDest,oldbalanceDest,newbalanceDest,sum

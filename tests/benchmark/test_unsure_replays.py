@@ -10,7 +10,7 @@ import pytest
 
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import trace
-from consensus.cli.bench_replay import describe_reading
+from consensus.cli.bench.replay import describe_reading
 
 RENT = "rent from January to February"
 

@@ -12,7 +12,7 @@ from consensus.benchmark.operations import branches
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.ycsb import Ycsb
 from consensus.benchmark.ycsb_file import read_workload
-from consensus.cli.bench_command import bench_options, with_workload
+from consensus.cli.bench.main import bench_options, with_workload
 from consensus.protocol.topology_file import generate
 from tests.benchmark.test_command import parse_bench_arguments
 

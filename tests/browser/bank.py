@@ -10,10 +10,10 @@ from pathlib import Path
 import msgspec
 from playwright.sync_api import Browser, sync_playwright
 
-from consensus.cli.served_bank import runbank
 from consensus.protocol.topology import Timings
 from consensus.protocol.topology_file import dump, generate, with_ports
 from consensus.supervisor import ports
+from consensus.supervisor.served_bank import runbank
 from tests.programs import NO_BROWSER, find_browser
 
 ROOT = Path(__file__).resolve().parents[2]

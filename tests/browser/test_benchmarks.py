@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
+from benchmarks.generated import generate
 from consensus.benchmark.engines import ETCD, PAXOS, POSTGRES, TITLES
 from consensus.benchmark.engines.missing import missing_engines
-from consensus.benchmark.epochs.generated import generate
 from tests.browser.bank import running_bank
 from tests.browser.conftest import Visitor
 from tests.browser.map import expect_state

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect
 
-from consensus.benchmark.epochs import generated
+from benchmarks import generated
 from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import api_get

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import WebSocket
 
-from consensus.cli.live_reader import ACK_EVERY, PAGES
+from benchmarks.live_reader import ACK_EVERY, PAGES
 from tests.browser.conftest import Visitor
 
 WATCHED_S = 16

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from consensus.cli import init_command
+from consensus.cli import init as init_command
 from consensus.client.admin_client import AdminClient
 from consensus.client.formation import FormationError, form
 from tests.node.cluster import SECRET, Bank, topology

@@ -18,7 +18,9 @@ from random import Random
 import pytest
 
 from bankweb import program
-from consensus.cli import grow_command, replace_command, topology_edit
+from consensus.cli import grow as grow_command
+from consensus.cli import replace as replace_command
+from consensus.cli.common import topology_edit
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, OperatorError

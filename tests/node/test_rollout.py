@@ -13,7 +13,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from consensus.cli.grow_command import with_new_cluster
+from consensus.cli.grow import with_new_cluster
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.formation import FormationError, form

@@ -15,8 +15,8 @@ from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 
 from websockets.asyncio.client import connect
 
-from consensus.cli import served_bank
 from consensus.client.rest import RestApi
+from consensus.supervisor import served_bank
 from consensus.supervisor.folder import DataFolder
 from tests.children import children_running
 

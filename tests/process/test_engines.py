@@ -13,7 +13,7 @@ from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.benchmark.smallbank import SHARES
 from consensus.benchmark.stream import CONDITION_FAILED
-from consensus.cli import bench_engines
+from consensus.cli.bench import engines as bench_engines
 from consensus.supervisor.temporary_bank import topology_of
 
 

@@ -20,8 +20,8 @@ import psutil
 import pytest
 from websockets.sync.client import connect
 
-from consensus.cli import served_bank
 from consensus.protocol import topology_file
+from consensus.supervisor import served_bank
 from consensus.supervisor.folder import DataFolder
 from tests.process.growing import (
     ADDING_S,

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from consensus.cli.replace_command import with_node_replaced
+from consensus.cli.replace import with_node_replaced
 from consensus.client import BankClient
 from consensus.client.admin_client import AdminClient
 from consensus.client.history import check_files
@@ -143,7 +143,7 @@ async def test_an_upgrade_node_by_node_ends_with_true_statements_and_the_old_bac
             assert since.told[account] - books.told[account] <= lines <= since.told[account]
             assert {gap.cause for gap in gaps} == {"upgrade"}
 
-        code = "import sys, pathlib; from consensus.cli.backup_command import save; f, b = sys.argv[1:]"
+        code = "import sys, pathlib; from consensus.cli.backup import main as save; f, b = sys.argv[1:]"
         code += "; sys.exit(save({'file': pathlib.Path(f), 'bank': b, 'topology': None}))"
         arguments = (tmp_path / "backup.zip", bank.data_dir)
         old = await asyncio.create_subprocess_exec(sys.executable, "-c", code, *arguments, cwd=released)

@@ -12,7 +12,7 @@ import pytest
 
 from consensus import project
 from consensus.benchmark.replay.trace import prepare
-from consensus.cli import history_command
+from consensus.cli import history as history_command
 from consensus.client.bank import BankClient
 from tests.waiting import until
 

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import requests
 
-from consensus.cli.served_bank import clean_environment
+from consensus.supervisor.served_bank import clean_environment
 from tests.process.served import ROOT, runbank, until
 
 PAYMENTS, ACCOUNTS = 1_000, 90

@@ -101,7 +101,7 @@ def test_a_hang_up_stops_a_server_cleanly(tmp_path, name):
 CLEANING_UP = """
 import asyncio, os, signal, sys
 from bankweb import program
-from consensus.cli import command
+from consensus.cli.common import command
 from consensus.supervisor.temporary_bank import temporary_folder
 
 async def work():
@@ -139,7 +139,7 @@ def test_a_command_cleans_up_after_its_terminal_has_closed(tmp_path):
 
 ENDED_BY_THE_SITE = """
 import asyncio, pathlib, signal, sys
-from consensus.cli import command
+from consensus.cli.common import command
 from consensus.supervisor.experiment_lock import ask_to_end, claimed, commands
 
 async def work(folder):

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from consensus.cli.replace_command import with_node_replaced
+from consensus.cli.replace import with_node_replaced
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.protocol.topology import Topology

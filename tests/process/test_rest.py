@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from consensus.cli import bench_command
+from consensus.cli.bench import main as bench_command
 from consensus.client import connect
 from tests.benchmark.test_command import parse_bench_arguments
 from tests.process.served import RunningBank, runbank, until

@@ -12,10 +12,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from consensus.cli import served_bank
 from consensus.client.errors import ClientError, IncompleteError
 from consensus.client.site_clusters import Clusters
-from consensus.supervisor import control_socket
+from consensus.supervisor import control_socket, served_bank
 from consensus.supervisor.folder import DataFolder
 from tests.compatibility.record_bank import (
     ADDING_KEY,

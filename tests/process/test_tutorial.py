@@ -11,9 +11,9 @@ import venv
 
 import pytest
 
-from consensus.cli.served_bank import clean_environment
 from consensus.supervisor import ports
 from consensus.supervisor.folder import DataFolder
+from consensus.supervisor.served_bank import clean_environment
 from tests.process.served import RunningBank
 from tests.programs import ROOT, skip_or_fail
 from tests.waiting import until_blocking

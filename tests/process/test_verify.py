@@ -18,8 +18,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from consensus.cli import verify_command
-from consensus.cli.verify_command import build_verdict_document
+from consensus.cli import verify as verify_command
+from consensus.cli.verify import build_verdict_document
 from consensus.protocol.topology import Timings
 from consensus.verification.checker.history import AccountState, Event
 from consensus.verification.nemesis import payers, run, schedule

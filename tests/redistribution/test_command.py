@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from consensus.cli import partition_command
+from consensus.cli import partition as partition_command
 from consensus.redistribution.partitioner import hmetis, mtkahypar_engine
 from consensus.redistribution.partitioner.empty_blocks import filled
 from consensus.redistribution.partitioner.hypergraph import block_weights, costs, limits

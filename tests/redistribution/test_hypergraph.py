@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 from hypothesis import strategies as st
 
-from consensus.cli import partition_bench
+from benchmarks import partition as partition_bench
 from consensus.redistribution.partitioner import hmetis
 from consensus.redistribution.partitioner.hypergraph import costs, imbalances, limits
 from tests.hypothesis_samples import sampled

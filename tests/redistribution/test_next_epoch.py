@@ -6,7 +6,7 @@ import sys
 import numpy as np
 import pytest
 
-from consensus.benchmark.epochs.generated import generate
+from benchmarks.generated import generate
 from consensus.redistribution.next_epoch.newcomers import UNPLACED, open_newcomers
 from consensus.redistribution.next_epoch.planner import Options, plan_epoch
 from consensus.redistribution.partitioner.idle import Room

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from consensus.cli.command import UsageError
-from consensus.cli.scenario_command import _read_scenario_file
+from consensus.cli.common.command import UsageError
+from consensus.cli.scenario import _read_scenario_file
 from consensus.scenarios.actions import Actions
 from consensus.scenarios.parser import parse
 from consensus.scenarios.scenario import ACTIONS, FOLDER, LESSON, ScenarioError, read, scenarios

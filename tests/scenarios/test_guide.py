@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from consensus.cli.scenario_command import LineReader, TerminalGuide
+from consensus.cli.scenario import LineReader, TerminalGuide
 from consensus.scenarios.questions import Answer, Choice, PreparedQuestion
 from consensus.scenarios.runner import WaitingStep
 

@@ -4,8 +4,8 @@ import argparse
 
 import pytest
 
-from consensus.cli import scenario_command
-from consensus.cli.command import HISTORY_ENDS
+from consensus.cli import scenario as scenario_command
+from consensus.cli.common.command import HISTORY_ENDS
 from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.rest import SiteBackend
 

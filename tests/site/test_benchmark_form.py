@@ -20,8 +20,8 @@ import pytest
 
 from consensus.benchmark.engines.missing import MissingError
 from consensus.benchmark.options import PRESETS
-from consensus.cli.bench_command import bench_options
-from consensus.cli.bench_replay import accounts_of
+from consensus.cli.bench.main import bench_options
+from consensus.cli.bench.replay import accounts_of
 from tests.benchmark.test_command import parse_bench_arguments
 from tests.site.fakes import Site, until
 

@@ -13,8 +13,10 @@ from django.utils.html import strip_tags
 
 from bankweb.lab import service
 from bankweb.redistribution import partitions
-from consensus.cli import backup_command, judged_program, topology_edit
-from consensus.cli.command import UsageError
+from consensus.cli import backup as backup_command
+from consensus.cli import restore
+from consensus.cli.common import judged_program, topology_edit
+from consensus.cli.common.command import UsageError
 
 NAME = "Ann's $HOME; a *"
 
@@ -68,7 +70,7 @@ async def test_backup_and_restore_hint_at_their_own_bank(tmp_path, monkeypatch, 
     saved = capsys.readouterr()
     assert words(saved.out.partition("state: ")[2])[-4:] == ["restore", str(tmp_path / NAME), *bank]
     assert "4.2 kB" in saved.out
-    await backup_command._restore(options)
+    await restore._restore(options)
     for notice in (saved.err, capsys.readouterr().err):
         assert words(notice.split("`")[1])[-4:] == ["history", "FILE", *bank]
 

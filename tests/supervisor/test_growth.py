@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from consensus.cli import init_command
+from consensus.cli import init as init_command
 from consensus.client.admin_client import AdminClient
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology

@@ -24,7 +24,7 @@ import yaml
 from cryptography import x509
 
 from consensus import project
-from consensus.cli import secret_command
+from consensus.cli import secret as secret_command
 from consensus.client.formation import form
 from consensus.node import health_file
 from consensus.protocol import topology_file

@@ -6,7 +6,7 @@ from datetime import datetime
 
 import pytest
 
-from consensus.cli import history_command
+from consensus.cli import history as history_command
 from consensus.client.errors import HistoryError, OperatorError
 from consensus.client.history_export import HEADER, LINES_MAX, Export
 from consensus.node import history as node_history

@@ -5,8 +5,8 @@ from random import Random
 import pytest
 
 from consensus.benchmark.options import BenchOptions
-from consensus.cli import hub_bench
-from consensus.cli.harness import Report, standard_topology
+from consensus.cli.bench import hub_rows as hub_bench
+from consensus.cli.bench.harness import Report, standard_topology
 from tests.virtual.bank import Setup, on_virtual_bank
 
 

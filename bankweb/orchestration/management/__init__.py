@@ -25,10 +25,10 @@ FOLDER: Final = Path(__file__).with_name("commands")
 class Row(NamedTuple):
     """A command. ``run`` gets its module and the options, and returns the exit status."""
 
-    module: str
     help: str
     run: Callable[[Any, Options], int] = lambda module, options: module.main(options)
-    add_arguments: str = "add_arguments"
+    module: str = ""
+    """Its module in ``consensus.cli``, if that is not named after the command."""
 
 
 def _bankshell(module: Any, options: Options) -> int:
@@ -51,94 +51,70 @@ def _page_writer(options: Options) -> Callable[[Path, Path], None]:
 
 COMMANDS: Final = {
     "backup": Row(
-        "backup_command",
         "Save the state of a running bank in one file. The bank keeps serving transfers. A backup does not "
         "hold the history of transfers, which the command `history` exports.",
-        lambda module, options: module.save(options),
     ),
     "bankshell": Row(
-        "bankshell_command",
         "A shell on a private bank, or with --site on the bank behind a running site.",
         _bankshell,
     ),
     "bench": Row(
-        "bench_command",
         "Measure throughput and latency of a bank, optionally against a baseline without consensus.",
+        module="bench.main",
     ),
     "certificates": Row(
-        "certificates_command",
         "Make the certificates and the secret of a bank over several hosts. Each host gets a folder to copy "
         "there. Run the command again with the same --output to renew the certificates.",
     ),
     "check-history": Row(
-        "check_history_command",
         "Check a recorded history of the bank: strict serializability, conservation, acknowledgements.",
         lambda module, options: module.main(argparse.Namespace(**options)),
     ),
-    "grow": Row("grow_command", "Add a cluster to a bank on several hosts. The bank stays available."),
+    "grow": Row("Add a cluster to a bank on several hosts. The bank stays available."),
     "history": Row(
-        "history_command",
         "Export all transfers of a running bank as a table, and name any gaps. The command runs at a low "
         "priority, and the bank keeps serving transfers.",
     ),
     "init": Row(
-        "init_command",
         "Bootstrap a multi-host bank. Run it once, when every node is running and has no data.",
     ),
     "judge": Row(
-        "judge_command",
         "Grade a bank implementation, written in any language, on test sets.",
         lambda module, options: module.main(options, _page_writer(options)),
     ),
     "maelstrom": Row(
-        "maelstrom_command",
         "Run nodes that were written for Maelstrom, and judge them.",
         lambda module, options: module.main(options, default_data_folder(), _page_writer(options)),
     ),
     "mark": Row(
-        "mark_command",
         "Mark the links that students have handed in for an exercise. Without answers, check the exercise.",
     ),
     "partition": Row(
-        "partition_command",
         "Partition a hypergraph (hMETIS format) with the partitioner that places accounts.",
     ),
-    "redistribute": Row(
-        "redistribute_command", "Plan and carry out a redistribution of the bank behind a site."
-    ),
-    "replace": Row(
-        "replace_command", "Replace nodes whose machine or disk is lost. The bank stays available."
-    ),
+    "redistribute": Row("Plan and carry out a redistribution of the bank behind a site."),
+    "replace": Row("Replace nodes whose machine or disk is lost. The bank stays available."),
     "report": Row(
-        "report_command",
         "Run the fifteen cases of the course's report form on private banks, and check the results.",
     ),
     "restore": Row(
-        "backup_command",
         "Replace a running bank's state with a backup. All changes since the backup are lost, and so is "
         "the whole history of transfers, unless the command `history` has exported it.",
-        lambda module, options: module.restore(options),
-        "add_restore_arguments",
     ),
     "rollout": Row(
-        "rollout_command",
         "Restart the nodes one by one, for an upgrade or a changed topology. The bank stays available.",
     ),
     "scenario": Row(
-        "scenario_command",
         "Run a scenario on a private bank of real processes. Without a name, list the scenarios.",
     ),
     "secret": Row(
-        "secret_command",
         "Make or update the Kubernetes Secret of a bank, from the values of its Helm chart. Each run renews "
         "the certificates.",
     ),
     "testset": Row(
-        "testset_command",
         "Run the test sets of a course CSV file on a private bank and print outcomes, balances and views.",
     ),
     "verify": Row(
-        "verify_command",
         "Run a private bank of real processes under faults, and check the history of its clients.",
     ),
 }
@@ -163,13 +139,14 @@ class _Finder(PathEntryFinder, Loader):
         return self._files.find_spec(fullname, target)
 
     def exec_module(self, module: ModuleType) -> None:
-        row = COMMANDS[module.__name__.rpartition(".")[2]]
-        code = import_module(f"consensus.cli.{row.module}")
+        name = module.__name__.rpartition(".")[2]
+        row = COMMANDS[name]
+        code = import_module(f"consensus.cli.{row.module or name.replace('-', '_')}")
 
         class Command(LightCommand):
             __module__ = module.__name__  # call_command() takes the name of a command's instance from here
             help = row.help
-            add_arguments = staticmethod(getattr(code, row.add_arguments))
+            add_arguments = staticmethod(code.add_arguments)
 
             def run(self, options: Options) -> int:
                 return row.run(code, options)

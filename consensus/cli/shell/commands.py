@@ -13,9 +13,9 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Column, Table
 
+from consensus.cli.common.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.cli.shell import payments, steering
 from consensus.cli.shell.backend import Backend, BackendError, Transfer
-from consensus.cli.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.results import COMMITTED, UNKNOWN
 from consensus.client.site_clusters import ClusterState, Redistribution

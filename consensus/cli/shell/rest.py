@@ -19,7 +19,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from consensus.cli.command import HISTORY_ENDS
+from consensus.cli.common.command import HISTORY_ENDS
 from consensus.cli.shell.backend import (
     PROGRESS_EVERY_S,
     RESTORED,

@@ -5,5 +5,5 @@
 * ``people``, ``export``: whose each row is, and which of its cells are answers.
 * ``marking``, ``results``: each student's best attempts, and their points.
 * ``gradebook``: writes the points into the course system's own file.
-* ``page``: all that for the playground, as ``consensus.cli.mark_command`` does it for the shell.
+* ``page``: all that for the playground, as ``consensus.cli.mark`` does it for the shell.
 """

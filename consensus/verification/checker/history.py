@@ -27,7 +27,7 @@ ACKNOWLEDGED: Final = "committed"
 FOREVER_NS: Final = 2**62
 """End time of an operation without a known outcome."""
 UNVERSIONED: Final = -1
-"""Stands in for the version if an answer has none. Only the ``linearizability`` module accepts it."""
+"""Stands in for the version if an answer has none. Only the tests' search for an order accepts it."""
 _DELTA_MAX: Final = 2**62
 _DESCRIBED_ACCOUNTS_MAX: Final = 8
 

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import msgspec
 
-from consensus.cli.served_bank import clean_environment
 from consensus.client.rest import RestApi
 from consensus.protocol.topology_file import dump, generate, with_ports
 from consensus.supervisor.folder import DataFolder
 from consensus.supervisor.ports import free_ports
 from consensus.supervisor.process import Child
+from consensus.supervisor.served_bank import clean_environment
 from tests.browser.bank import LONG_TIMEOUTS, ROOT
 from tests.process.served import until
 

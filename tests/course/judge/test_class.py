@@ -15,9 +15,9 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
-from consensus.cli import judge_command
-from consensus.cli.command import table_console
-from consensus.cli.judge_command import show_all
+from consensus.cli import judge as judge_command
+from consensus.cli.common.command import table_console
+from consensus.cli.judge import show_all
 from consensus.course.judge import limits
 from consensus.course.judge.isolation import why_unavailable
 from consensus.course.judge.judging import Judged

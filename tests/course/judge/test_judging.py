@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from consensus.cli import judge_command
+from consensus.cli import judge as judge_command
 from consensus.course.judge import program as judged_program
 from consensus.course.judge import set_run
 

@@ -14,10 +14,10 @@ from typing import Any
 import psutil
 import pytest
 
-from consensus.cli import bench_command
-from consensus.cli.bench_command import bench_options
-from consensus.cli.bench_engines import check
-from consensus.cli.command import UsageError
+from consensus.cli.bench import main as bench_command
+from consensus.cli.bench.engines import check
+from consensus.cli.bench.main import bench_options
+from consensus.cli.common.command import UsageError
 from consensus.course.judge import load_engine, program
 from consensus.course.judge.load_engine import LoadLedger
 from tests.benchmark.test_command import parse_bench_arguments
@@ -145,7 +145,7 @@ def test_program_that_fails_midway_aborts_the_run_with_a_plain_message(
     assert (
         message.startswith("bench: my-bank: it ")
         and expected_text in message
-        and "bench_command.py" not in message
+        and "bench/main.py" not in message
     )
 
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from consensus.cli import judge_command
+from consensus.cli import judge as judge_command
 from consensus.course.judge import set_run
 from consensus.course.judge.marks import SetMarks
 from consensus.course.judge.program import now_us

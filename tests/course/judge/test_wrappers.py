@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from consensus.cli import judge_command
+from consensus.cli import judge as judge_command
 from consensus.course.judge import set_run
 
 NAIVE_BANKS = Path(__file__).parent / "naive"

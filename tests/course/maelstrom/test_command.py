@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from consensus.cli import maelstrom_command
+from consensus.cli import maelstrom as maelstrom_command
 from consensus.course.maelstrom import run, verdict
 from consensus.course.maelstrom.workloads.list_order import MODELS
 

@@ -13,7 +13,7 @@ from urllib.parse import quote
 import openpyxl
 import pytest
 
-from consensus.cli import mark_command
+from consensus.cli import mark as mark_command
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.marking import mark
 from consensus.sandbox.exercises.exercise import Exercise, fragment_of

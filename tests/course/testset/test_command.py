@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 from django.core.management import call_command
 
-from consensus.cli import testset_tables as tables
-from consensus.cli.command import UsageError, table_console
-from consensus.cli.testset_command import select_sets
+from consensus.cli.common import testset_tables as tables
+from consensus.cli.common.command import UsageError, table_console
+from consensus.cli.testset import select_sets
 from consensus.course.testset.parser import parse
 from consensus.course.testset.report import CommandResult, SetReport
 from tests.supervisor.small_journals import WITH_SMALL_JOURNALS

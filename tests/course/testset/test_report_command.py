@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from consensus.cli import report_command
+from consensus.cli import report as report_command
 from consensus.course.report import runner
 
 VALID_CSV = "Set Number,Transactions,Live Nodes\n1,(21),[n1]\n"

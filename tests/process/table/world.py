@@ -16,8 +16,8 @@ from typing import Any
 import requests
 from msgspec.structs import replace
 
-from consensus.cli.grow_command import with_new_cluster
-from consensus.cli.replace_command import with_node_replaced
+from consensus.cli.grow import with_new_cluster
+from consensus.cli.replace import with_node_replaced
 from consensus.client import connect
 from consensus.client.admin_client import AdminClient
 from consensus.protocol import topology_file

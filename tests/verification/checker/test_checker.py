@@ -20,7 +20,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from consensus.cli import check_history_command
+from consensus.cli import check_history as check_history_command
 from consensus.verification.checker import version_order
 from consensus.verification.checker.history import (
     UNVERSIONED,
@@ -33,8 +33,8 @@ from consensus.verification.checker.history import (
     write,
 )
 from consensus.verification.checker.judge import judge
-from consensus.verification.checker.linearizability import linearizable
 from tests.verification.checker.histories import genesis, random_correct_history, successful_op, to_history
+from tests.verification.checker.linearizability import linearizable
 
 TRANSFER_LEGS = [(0, -5), (1, 5)]
 COMMITTED_TRANSFER = successful_op("t1", 10, 20, TRANSFER_LEGS, {0: (1, 95), 1: (1, 105)})

@@ -1,0 +1,116 @@
+"""Sends transfers with keys over REST, for ``make bench`` and ``make bench-rest``."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import random
+import secrets
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from consensus.benchmark.http import Connection, Site
+from consensus.benchmark.metrics import Latencies
+from consensus.cli.bench.harness import Figure, Group
+from consensus.protocol.topology import Topology
+
+SINGLE_PATH: Final = "/api/transactions/"
+BATCH_PATH: Final = "/api/transactions/batch/"
+BULK_PATH: Final = "/api/transactions/bulk/"
+KEYED_LOADS: Final = ((BATCH_PATH, 2, 1_000), (BATCH_PATH, 1, 10_000), (BULK_PATH, 2, 50_000))
+"""Closed-loop loads with Idempotency-Keys: (path, requests in flight, transfers per request)."""
+BULK_RATIO_MIN: Final = 5.0
+CROSS_SHARE: Final = 0.2
+OK: Final = 200
+
+
+class LoadResult(NamedTuple):
+    tps: float
+    latency: dict[str, float | None]
+    failed: int
+
+
+class TransferGenerator:
+    def __init__(self, topology: Topology, seed: int, cross_share: float = CROSS_SHARE) -> None:
+        self._rng = random.Random(seed)
+        self._cross_share = cross_share
+        self._account_ranges = [
+            (cluster.first_account, cluster.last_account) for cluster in topology.clusters
+        ]
+
+    def next(self) -> dict[str, int]:
+        rng = self._rng
+        cluster_count = len(self._account_ranges)
+        sender_cluster = rng.randrange(cluster_count)
+        receiver_cluster = sender_cluster
+        if cluster_count > 1 and rng.random() < self._cross_share:
+            receiver_cluster = (sender_cluster + rng.randrange(1, cluster_count)) % cluster_count
+        sender = rng.randint(*self._account_ranges[sender_cluster])
+        receiver = rng.randint(*self._account_ranges[receiver_cluster])
+        if sender == receiver:
+            return self.next()
+        return {"sender": sender, "receiver": receiver, "amount": rng.randint(1, 10)}
+
+
+async def keyed_loop(
+    site: Site, path: str, bodies: list[bytes], clients: int, duration_s: float
+) -> LoadResult:
+    """Keep ``clients`` requests in flight, each with a new key. The time runs until the last is answered."""
+    latencies, failed_requests, committed_transfers = Latencies(), 0, 0
+    next_body, start_s = itertools.cycle(bodies).__next__, time.monotonic()
+
+    async def send_requests(connection: Connection) -> None:
+        nonlocal failed_requests, committed_transfers
+        while (sent_s := time.monotonic()) < start_s + duration_s:
+            status, response_body = await connection.post(path, next_body(), secrets.token_hex(16))
+            latencies.add((time.monotonic() - sent_s) * 1e3)
+            failed_requests += status != OK
+            # The status of a transfer, but not the key in a bulk's counts.
+            committed_transfers += response_body.count(b'"committed"') - response_body.count(b'"committed":')
+
+    await run_on_connections(site, clients, send_requests)
+    return LoadResult(committed_transfers / (time.monotonic() - start_s), latencies.report(), failed_requests)
+
+
+def bulk_group(site: Site, topology: Topology, duration_s: float, seed: int = 1) -> Group:
+    """Bulks against batches. Both send the same transfers, encoded beforehand."""
+    generator = TransferGenerator(topology, seed)
+    transfers = [generator.next() for _ in range(2 * max(size for _, _, size in KEYED_LOADS))]
+
+    def load(path: str, clients: int, size: int) -> Callable[[int], Awaitable[LoadResult]]:
+        requests: list[Any] = [transfers[start : start + size] for start in range(0, len(transfers), size)]
+        if path == BULK_PATH:
+            requests = [{f"{name}s": [row[name] for row in rows] for name in rows[0]} for rows in requests]
+        bodies = [*map(msgspec.json.encode, requests)]
+        return lambda round_number: keyed_loop(site, path, bodies, clients, duration_s)
+
+    return Group("Bulks over REST", {_keyed_label(*each): load(*each) for each in KEYED_LOADS}, _bulk_figures)
+
+
+def _keyed_label(path: str, clients: int, size: int) -> str:
+    return f"{'bulks' if path == BULK_PATH else 'batches'} of {size:,} with keys, {clients} at once"
+
+
+def _bulk_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
+    *batch_rates, bulk_rate = (results[_keyed_label(*each)].tps for each in KEYED_LOADS)
+    details = {"bulks per second": bulk_rate, "batches per second": max(batch_rates)}
+    details["failed"] = sum(result.failed for result in results.values())
+    ratio = bulk_rate / max(*batch_rates, 1.0)
+    name = "bulks over REST, with keys, 20 % across, over batch/"
+    yield Figure(name, ratio, BULK_RATIO_MIN, is_minimum=True, details=details)
+
+
+async def run_on_connections(
+    site: Site, count: int, work: Callable[[Connection], Coroutine[Any, Any, None]]
+) -> None:
+    connections = [await Connection.open(site) for _ in range(count)]
+    try:
+        async with asyncio.TaskGroup() as group:
+            for connection in connections:
+                group.create_task(work(connection))
+    finally:
+        for connection in connections:
+            await connection.close()

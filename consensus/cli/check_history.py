@@ -1,0 +1,58 @@
+"""``manage.py check-history``: checks a recorded history of client operations for consistency violations."""
+
+from __future__ import annotations
+
+import argparse
+import gc
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TextIO
+
+import msgspec
+
+from consensus.cli.common.command import EXIT_FAILED, EXIT_USAGE, print_json
+from consensus.spreadsheets import NoTextError
+from consensus.text_files import DECOMPRESSION_ERRORS, open_as_text, strict_json, whole_lines
+from consensus.verification.checker.history import HistoryError, parse
+from consensus.verification.checker.judge import judge
+
+NAME = "check-history"
+LINE_CHARS_MAX = 64 << 20
+"""The first line lists every account."""
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("file", type=Path, help="the history, one JSON line per event")
+    parser.add_argument("--json", action="store_true", help="one JSON document on standard output")
+
+
+def _strict_lines(file: TextIO) -> Iterator[str]:
+    for line_number, line in enumerate(whole_lines(file, LINE_CHARS_MAX), 1):
+        try:
+            if not line.isspace():
+                strict_json.decode(line)
+        except msgspec.DecodeError as error:
+            raise HistoryError(f"line {line_number}: {error}") from error
+        yield line
+
+
+def main(arguments: argparse.Namespace) -> int:
+    """The exit status is 1 if a violation was found, and 2 if the file is not a history."""
+    # A large history creates a million objects that all stay alive. Garbage collection would free nothing and
+    # take half of the run time.
+    gc.disable()
+    try:
+        with open_as_text(arguments.file) as file:
+            verdict = judge(parse(_strict_lines(file)))
+    except (HistoryError, NoTextError, *DECOMPRESSION_ERRORS) as error:
+        sys.stderr.write(f"{NAME}: {arguments.file}: {error}\n")
+        return EXIT_USAGE
+    finally:
+        gc.enable()
+    if arguments.json:
+        print_json(verdict.to_json())
+    else:
+        report_lines = verdict.text_lines()
+        sys.stdout.write("\n".join(report_lines) + "\n")
+    return 0 if verdict.ok else EXIT_FAILED
