@@ -9,7 +9,8 @@ test-set runs, and bulks came with 0.3. Names, clips and the progress of ``trans
 and convoys with 0.6. One convoy is in the saved recording. Another is still prepared in the backup, and when
 the bank stops. The history came with 0.7. Since 0.8, the bank has an added cluster, a drained one, and the
 position of an export. Since 0.9, it has started over before all that, and it has a stored sample of traffic.
-Beside the folder lies a ``start-over.json``, with which the bank would start over again.
+Beside the folder lies a ``start-over.json``, with which the bank would start over again. Since 0.10, it
+has the keys, references and unfinished payments of ``released_payments.py``.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.supervisor import start_over
 from consensus.supervisor.folder import DataFolder
+from tests.compatibility.released_payments import leave_unfinished, look_up, pay_under_keys
 from tests.process.growing import wait_until_ready
 from tests.process.served import ROOT, RunningBank, runbank, until
 from tests.process.test_redistribution import send_community_transfers
@@ -48,6 +50,7 @@ from tests.process.test_redistribution import send_community_transfers
 ACCOUNTS = 240
 PASSWORD = "a-password-of-0.1"
 ADDING_KEY = "key-fourth"
+DISCARDED_KEY = "key-discarded"
 LESSON = """\
 title: A stored lesson
 about: One transfer.
@@ -128,7 +131,7 @@ def pay_and_start_over(bank: RunningBank) -> str:
     """Returns the id of a transfer in the bank that was discarded."""
     status, paid = pay_rent(bank)
     assert (status, paid["outcome"]) == (200, "committed"), paid
-    Clusters(bank.url).add("key-discarded")
+    Clusters(bank.url).add(DISCARDED_KEY)
     wait_until_ready(bank, 4)
     old_bank, _ = until(lambda: identity(bank), "the site knows the bank")
     status, new = bank.rest("POST", "reset/", {"start_over": old_bank})
@@ -324,6 +327,12 @@ def _experiments_are_done(bank: RunningBank) -> bool:
     )
 
 
+def lengthen_timeouts(path: Path) -> None:
+    """A convoy whose vote is held back must stay prepared."""
+    text = path.read_text(encoding="utf-8").replace("twopc_ms: 500", "twopc_ms: 120000")
+    path.write_text(re.sub(r"client_deadline_ms: \d+", "client_deadline_ms: 180000", text), encoding="utf-8")
+
+
 def main(archive: Path) -> None:
     with tempfile.TemporaryDirectory() as temp_dir:
         data_dir = Path(temp_dir) / "bank"
@@ -334,9 +343,6 @@ def main(archive: Path) -> None:
         # Keep the journal segments small, and checkpoint often enough that the archive has a checkpoint.
         topology_yaml = topology_yaml.replace("segment_bytes: 8388608", "segment_bytes: 262144")
         topology_yaml = topology_yaml.replace("checkpoint_slots: 10000", "checkpoint_slots: 40")
-        # A convoy whose vote is held back must stay prepared.
-        topology_yaml = topology_yaml.replace("twopc_ms: 500", "twopc_ms: 120000")
-        topology_yaml = re.sub(r"client_deadline_ms: \d+", "client_deadline_ms: 180000", topology_yaml)
         config_path = Path(temp_dir) / "nodes.yaml"
         config_path.write_text(topology_yaml, encoding="utf-8")
         with runbank(data_dir, "--config", str(config_path)) as bank:
@@ -344,6 +350,10 @@ def main(archive: Path) -> None:
         # While it runs from a file of the user's, a bank takes no further cluster.
         with runbank(data_dir) as bank:
             discarded = pay_and_start_over(bank)
+            unfinished = leave_unfinished(bank, data_dir)
+        lengthen_timeouts(data_dir / "nodes.yaml")
+        with runbank(data_dir) as bank:
+            wait_until_ready(bank, 3)
             first = topology_file.load(data_dir / "nodes.yaml")
             tx_ids = [*create_data(bank), discarded]
             add_and_drain(bank)
@@ -353,11 +363,12 @@ def main(archive: Path) -> None:
             status, body = bank.rest("POST", "recordings/", {})
             assert status in (200, 201), body
             responses = {"bulk": send_bulk(bank), "many": transfer_many(data_dir)}
+            responses |= {"unfinished": unfinished, "keyed": pay_under_keys(bank), "found": look_up(bank)}
             responses |= fetch_names_and_clip(bank, send_by_hand(bank, data_dir))
             responses |= fetch_rest_answers(bank, tx_ids)
             responses["convoy"] = fetch_convoy(bank, responses["recording"], members)
             # They have paid singly, in a batch, in bulks or by hand, and take no part in the prepared convoy.
-            payers = {1, 3, 6, 7, 10, 40, 41, 50} - {hub, *partners}
+            payers = {1, 3, 6, 7, 10, 40, 41, 50, 55} - {hub, *partners}
             responses["statements"] = fetch_statements(bank, sorted(payers))
             responses["clusters"] = fetch_clusters(bank)
             until(lambda: bank.rest("GET", "map/now/")[1]["headline"]["of"] == "last_traffic", "a rest")

@@ -27,6 +27,7 @@ from consensus.history.blocks import checked
 from consensus.storage.history import Marks
 from tests.compatibility.record_bank import (
     ADDING_KEY,
+    DISCARDED_KEY,
     PASSWORD,
     STORED_COLLECTIONS,
     export_since_position,
@@ -41,7 +42,9 @@ from tests.compatibility.record_bank import (
     send_bulk,
     transfer_many,
 )
+from tests.compatibility.released_payments import check_that_the_rest_is_paid_once, look_up, pay_under_keys
 from tests.process.growing import wait_until_ready
+from tests.process.releases import COMMITS
 from tests.process.served import ROOT, RunningBank, runbank, until
 
 
@@ -138,7 +141,7 @@ def check_benchmark_pages(bank: RunningBank, runs: list[Any]) -> None:
 
 
 @pytest.mark.timeout(240)
-@pytest.mark.parametrize("release", ["0.1", "0.2", "0.3", "0.4", "0.5", "0.6", "0.7", "0.8", "0.9"])
+@pytest.mark.parametrize("release", COMMITS)
 def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> None:
     with tarfile.open(ROOT / "tests" / "data" / f"release-{release}.tar.xz") as archive:
         archive.extractall(tmp_path)
@@ -167,6 +170,10 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
         if "many" in before:
             repeated["many"] = transfer_many(data_dir, before["many"]["progress"])
             repeated |= fetch_names_and_clip(bank, before["by hand"])
+        if "keyed" in before:
+            repeated |= {"found": look_up(bank), "keyed": pay_under_keys(bank)}
+            status, refusal = bank.rest("POST", "clusters/", None, **{"Idempotency-Key": DISCARDED_KEY})
+            assert status == 409, refusal
         if "statements" in before:
             repeated["statements"] = fetch_statements(bank, before["statements"])
         if "clusters" in before:
@@ -181,6 +188,8 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
         check_benchmark_pages(bank, after["benchmarks"])
         status, audit = bank.rest("GET", "audit/?totals=1")
         assert (status, audit["total"]) == (200, audit["expected"])
+        if unfinished := before.pop("unfinished", None):
+            check_that_the_rest_is_paid_once(bank, data_dir, unfinished)
         if release != "0.1":
             assert bank.rest("POST", "transactions/", transfer)[1]["outcome"] == "committed"
             restore = [sys.executable, "manage.py", "restore", data_dir / "backup.zip", "--bank", data_dir]
@@ -214,8 +223,9 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
 
 
 @pytest.mark.timeout(240)
-def test_starting_over_is_completed_if_release_0_9_has_decided_it(tmp_path: Path) -> None:
-    with tarfile.open(ROOT / "tests/data/release-0.9.tar.xz") as archive:
+@pytest.mark.parametrize("release", ["0.9", "0.10"])
+def test_starting_over_is_completed_if_a_release_has_decided_it(release: str, tmp_path: Path) -> None:
+    with tarfile.open(ROOT / f"tests/data/release-{release}.tar.xz") as archive:
         archive.extractall(tmp_path)
     data_dir = tmp_path / "bank"
     record = (tmp_path / "start-over.json").rename(data_dir / "start-over.json")

@@ -23,7 +23,13 @@ from consensus.sandbox.shape import RefusedError
 from consensus.sandbox.stories import one_value_stories, stories
 from consensus.sandbox.variants import VARIANTS
 from tests.sandbox.one_value.runs import random_move
-from tests.sandbox.sandbox_moves import random_migration, random_puzzle, random_recovery, random_request
+from tests.sandbox.sandbox_moves import (
+    random_disk_moves,
+    random_migration,
+    random_puzzle,
+    random_recovery,
+    random_request,
+)
 
 
 def state_of(bank):
@@ -115,6 +121,7 @@ if __name__ == "__main__":
     links += [random_one_value_link(seed, f"p{seed % 3 + 1}") for seed in range(60, 90)]
     variants = (*VARIANTS, ",".join(VARIANTS))
     links += [link_of(random_recovery(seed, variant)) for variant in variants for seed in range(12)]
+    links += [link_of(random_disk_moves(seed)) for seed in range(40)]
     recorded = {line[:3] for path in sys.argv[1:] for line in read(path)}
     for link in dict.fromkeys(links):
         if link not in recorded:
