@@ -1,7 +1,7 @@
 """Mutations of the protocol within one cluster.
 
 Each mutation patches the code to break one rule that an implementer might forget. The tests then check that
-the simulation notices. Defect numbers refer to the table of defects in ``docs/testing.md``.
+the simulation notices. Defect numbers refer to the table of defects in ``tests/defects.md``.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Mutations of the migration protocol, which moves accounts from a source cluster to a destination.
 
 Each mutation patches the code to break one rule, so that a test can check that the defect is detected.
-Defect numbers refer to the table in docs/testing.md.
+Defect numbers refer to the table in tests/defects.md.
 """
 
 from __future__ import annotations

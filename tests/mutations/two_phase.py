@@ -1,7 +1,7 @@
 """Mutations of two-phase commit.
 
 Each mutation patches the code to break one rule, so that a test can check that the defect is detected.
-Defect numbers refer to the table in docs/testing.md.
+Defect numbers refer to the table in tests/defects.md.
 
 Defect 22 has no mutation. In that defect, an undo record stores the old balance instead of the change to it.
 But accounts stay locked until the decision, so both kinds of record have the same effect.

@@ -123,7 +123,7 @@ def test_runs_with_migrations_detect_mutation(mutation: Mutation, monkeypatch: p
 
 
 def test_scenario_detects_second_commit_of_a_finished_transaction(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Random runs rarely trigger defect 35 of docs/testing.md.
+    """Random runs rarely trigger defect 35 of tests/defects.md.
 
     It needs a deposed leader, a second transaction that stays open, and a late message.
     """
@@ -137,7 +137,7 @@ def test_scenario_detects_second_commit_of_a_finished_transaction(monkeypatch: p
 def test_scenario_detects_participant_that_never_asks_for_the_decision(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """This form of defect 20 of docs/testing.md needs a client that gives up and a lost decision.
+    """This form of defect 20 of tests/defects.md needs a client that gives up and a lost decision.
 
     Otherwise the attempt is rolled back even if the participant never asks.
     """

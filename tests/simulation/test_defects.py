@@ -1,4 +1,4 @@
-"""One small single-cluster scenario per known defect. The numbers are those of docs/testing.md.
+"""One small single-cluster scenario per known defect. The numbers are those of tests/defects.md.
 
 Defect 37 (a node that lost its disk votes) is in tests/core/paxos/test_learner.py. In addition to the
 assertions here, the cluster checks its invariants at every step. Accounts start with a balance of 100.

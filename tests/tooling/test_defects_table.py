@@ -1,4 +1,4 @@
-"""The table of defects in docs/testing.md is complete, and everything that it names exists.
+"""The table of defects in tests/defects.md is complete, and everything that it names exists.
 
 Each row has a defect's number, its description, its tests and its mutations. A *mutation* is a function that
 removes a rule that prevents the defect, so that a test can check that the defect is then detected.
@@ -14,12 +14,11 @@ from pathlib import Path
 import pytest
 
 TESTS_DIR = Path(__file__).parents[1]
-PAGE_TEXT = (TESTS_DIR.parent / "docs" / "testing.md").read_text(encoding="utf-8")
-SECTION = PAGE_TEXT.split("\n## Defects\n", 1)[1].split("\n## ", 1)[0]
+PAGE_TEXT = (TESTS_DIR / "defects.md").read_text(encoding="utf-8")
 ROWS = {
     int(number): (re.findall(r"`([^`]+)`", tests), re.findall(r"`([^`]+)`", mutations))
     for number, tests, mutations in re.findall(
-        r"^\| (\d+) \| [^|]+ \| ([^|]*) \| ([^|]*) \|$", SECTION, re.MULTILINE
+        r"^\| (\d+) \| [^|]+ \| ([^|]*) \| ([^|]*) \|$", PAGE_TEXT, re.MULTILINE
     )
 }
 """(tests, mutations) by defect number. Each test or mutation is written as ``path::function``."""
@@ -66,7 +65,7 @@ def names_used_by_tests() -> set[str]:
 
 def test_every_defect_number_appears_once() -> None:
     assert list(ROWS) == list(range(1, DEFECT_COUNT + 1))
-    assert len(re.findall(r"^\| \d+ \|", SECTION, re.MULTILINE)) == DEFECT_COUNT
+    assert len(re.findall(r"^\| \d+ \|", PAGE_TEXT, re.MULTILINE)) == DEFECT_COUNT
 
 
 @pytest.mark.parametrize("number", ROWS)

@@ -1,4 +1,4 @@
-"""How long a user of a healthy bank may have to wait. docs/testing.md lists these bounds."""
+"""How long a user of a healthy bank may have to wait."""
 
 import time
 from collections import Counter

@@ -1,7 +1,7 @@
 """Patches that each remove one safety rule of Paxos, two-phase commit or migration from the core.
 
 Tests use them, and so does the site's stepping page, on which a visitor can see why each rule is needed.
-"Defect 1" and the like refer to the table of defects in docs/testing.md.
+"Defect 1" and the like refer to the table of defects in tests/defects.md.
 """
 
 from __future__ import annotations

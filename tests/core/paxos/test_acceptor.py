@@ -211,7 +211,7 @@ def test_a_slot_too_far_ahead_is_neither_accepted_nor_acknowledged() -> None:
 
 
 def test_a_proposal_too_far_ahead_binds_the_node_to_its_ballot() -> None:
-    """Defect 45 in docs/testing.md: the old leader's Accept arrives after the node has learned the slot."""
+    """Defect 45 in tests/defects.md: the old leader's Accept arrives after the node has learned the slot."""
     acceptor = make_acceptor()
     assert acceptor.on_accept(3, Accept(B2, 1 + AHEAD_SLOTS_MAX, 1, b"later"))
     assert take_outputs(acceptor).persist == [Append(Promised(B2), 0)]
@@ -226,7 +226,7 @@ def test_a_proposal_too_far_ahead_binds_the_node_to_its_ballot() -> None:
 
 
 def test_watermark_marks_as_chosen_only_values_accepted_in_its_ballot() -> None:
-    """Defect 6 in docs/testing.md: the new leader's Accept for slot 2 is lost.
+    """Defect 6 in tests/defects.md: the new leader's Accept for slot 2 is lost.
 
     If the acceptor ignored the ballot of the watermark, it would treat the stale value in slot 2 as chosen.
     """

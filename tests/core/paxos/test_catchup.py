@@ -133,7 +133,7 @@ def test_fetch_is_not_retried_once_the_values_arrive_another_way() -> None:
 
 
 def test_answer_contains_only_chosen_values() -> None:
-    """Defect 7 in docs/testing.md: a value that is merely accepted might never be chosen."""
+    """Defect 7 in tests/defects.md: a value that is merely accepted might never be chosen."""
     catchup = make_catchup(chosen_up_to=3)
     catchup.acceptor.log.accept(4, B2, b"accepted")
     catchup.acceptor.log.accept(5, B2, b"accepted")

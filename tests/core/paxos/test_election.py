@@ -317,7 +317,7 @@ def test_chosen_values_in_promises_are_learned_and_not_proposed_again() -> None:
 
 
 def test_candidate_behind_its_quorum_catches_up_before_it_leads() -> None:
-    """Defect 34 in docs/testing.md: otherwise it proposes no-ops for slots chosen and truncated elsewhere."""
+    """Defect 34 in tests/defects.md: else it proposes no-ops for slots chosen and truncated elsewhere."""
     paxos = election_in_prepare_phase()
     sync_journal(paxos)
     paxos.on_promise(3, make_promise(SlotValue(4, B1, False, b"tail"), watermark=3))

@@ -276,7 +276,7 @@ def test_acceptance_also_shows_that_a_follower_is_alive() -> None:
 
 
 def test_a_leader_whose_disk_stalls_steps_down() -> None:
-    """Defect 31 in docs/testing.md: it would keep sending heartbeats although it cannot sync its journal."""
+    """Defect 31 in tests/defects.md: it would keep sending heartbeats although it cannot sync its journal."""
     paxos = make_leader()
     paxos.propose(b"v")
     assert pass_time(paxos, 190, acking=(2, 3))

@@ -1,4 +1,4 @@
-"""When a node that lost its disk may vote again (defect 37 in docs/testing.md).
+"""When a node that lost its disk may vote again (defect 37 in tests/defects.md).
 
 A ``Flight`` is a message in transit. ``cluster.intercept`` sees each one, and drops it by returning False.
 Node 1 is the first leader.

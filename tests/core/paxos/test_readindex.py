@@ -6,7 +6,7 @@ from consensus.core.paxos.reads import ReadIndex
 
 
 def test_a_read_joins_only_a_round_started_after_it_arrived() -> None:
-    """Defect 33 in docs/testing.md: an earlier round does not prove leadership at the time of the read."""
+    """Defect 33 in tests/defects.md: an earlier round does not prove leadership at the time of the read."""
     reads = ReadIndex()
     reads.start(1)
     reads.add(0, "late for round 1")
