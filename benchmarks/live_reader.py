@@ -23,6 +23,7 @@ import uvloop
 from websockets.asyncio.client import ClientConnection, connect
 
 from consensus.client.rest import RestApi
+from consensus.percentiles import percentile
 
 ACK_EVERY: Final = 10
 FRAME_BYTES_MAX: Final = 64 << 20
@@ -85,8 +86,7 @@ class Counts:
 
     @property
     def age_ms(self) -> float:
-        ages = sorted(self._ages_ms)
-        return ages[int(0.95 * len(ages))] if ages else 0.0
+        return percentile(sorted(self._ages_ms), 95) if self._ages_ms else 0.0
 
 
 async def read(url: str, level: int, sockets: int = 1, page: str | None = None) -> Counts:

@@ -26,6 +26,7 @@ from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.cli.bench.harness import Figure, Group, Report, run_program, standard_topology
 from consensus.client.admin_client import AdminClient
+from consensus.percentiles import percentile
 from consensus.redistribution.mover import AccountMove, MoveBatch, Mover
 from consensus.redistribution.partitioner.traffic import Traffic
 from consensus.redistribution.plans import Placement, compile_first, gather, make_plan
@@ -166,7 +167,7 @@ def figures(moved: dict[str, Any], results: Mapping[str, Any]) -> Iterator[Figur
         target=1.0,
         details=shares,
     )
-    p99_ms = float(np.percentile(unavailable_ms, 99)) if unavailable_ms else 0.0
+    p99_ms = percentile(sorted(unavailable_ms), 99) if unavailable_ms else 0.0
     yield Figure(
         "unavailability of an account, p99 ms",
         p99_ms,

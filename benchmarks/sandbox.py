@@ -15,13 +15,14 @@ from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 from http.client import HTTPConnection
 from itertools import count
-from statistics import median, quantiles
+from statistics import median
 from typing import Any, Final
 from urllib.parse import parse_qs, urlencode, urlsplit
 
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.cli.bench.harness import Figure, Group, Report, run_program, standard_topology
+from consensus.percentiles import percentile
 from consensus.supervisor.served_bank import served_bank
 
 TARGET_MS: Final = 100.0
@@ -126,7 +127,7 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
 
 def _figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     def waiting(name: str, waits_ms: list[float], target: float | None) -> Figure:
-        p95 = quantiles(waits_ms, n=20, method="inclusive")[-1]
+        p95 = percentile(sorted(waits_ms), 95)
         return Figure(f"{name}, p95 in ms", p95, target, details={"median": median(waits_ms)})
 
     tps, waits_ms = results["both"]

@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 from playwright.sync_api import Browser, CDPSession, Page
 
 from benchmarks.retelling import ReplayProxy
+from consensus.percentiles import percentile
 from tests.browser.bank import chromium, running_bank
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -181,7 +182,7 @@ def measure_frames(page: Page, session: CDPSession, title: str, seconds: float) 
     script_total_s = metrics_after["ScriptDuration"] - metrics_before["ScriptDuration"]
     script_ms = 1e3 * script_total_s / max(1, len(frame_gaps_ms))
     frames_per_s = 1e3 * len(frame_gaps_ms) / sum(frame_gaps_ms)
-    gap_p95_ms = frame_gaps_ms[int(0.95 * len(frame_gaps_ms))]
+    gap_p95_ms = percentile(frame_gaps_ms, 95)
     return [
         Measurement(title, "frames per second", FPS_MIN, frames_per_s, least=True),
         Measurement(title, "95th percentile between frames, ms", FRAME_GAP_P95_MS_MAX, gap_p95_ms),

@@ -21,6 +21,7 @@ from django.conf import settings
 from bankweb.benchmarks.models import Benchmark
 from bankweb.file_ages import own_files
 from bankweb.rest.problems import Problem, invalid
+from consensus.atomic import replacing
 from consensus.benchmark.explain import counted
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.options import DEFAULT_BANK_SIZES
@@ -95,19 +96,15 @@ def store_data(data: bytes, parameters: dict[str, Any]) -> tuple[str, Trace]:
     name = f"{hashlib.sha256(data).hexdigest()[:16]}.csv"
     stored_path = path(name)
     stored_path.parent.mkdir(parents=True, exist_ok=True)
-    temporary_path = stored_path.with_suffix(f".{time.monotonic_ns()}.part")
-    try:
-        temporary_path.write_bytes(data)
+    with replacing(stored_path, stored_path.with_suffix(f".{time.monotonic_ns()}.part")) as draft:
+        draft.write_bytes(data)
         try:
-            trace = _parse_trace(temporary_path, name, parameters)
+            return name, _parse_trace(draft, name, parameters)
         except Problem as problem:
-            if "columns" in problem.extra:
-                temporary_path.replace(stored_path)
-            raise
-        temporary_path.replace(stored_path)
-    finally:
-        temporary_path.unlink(missing_ok=True)
-    return name, trace
+            if "columns" not in problem.extra:
+                raise
+            question = problem  # the file is kept until the user has chosen its columns
+    raise question
 
 
 def _parse_trace(file: Path, name: str, parameters: dict[str, Any]) -> Trace:

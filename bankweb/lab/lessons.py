@@ -8,13 +8,14 @@ Files are read on each use, so changes take effect immediately.
 from __future__ import annotations
 
 import re
-import tempfile
+import secrets
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from django.conf import settings
 
 from bankweb.rest.problems import Problem, invalid
+from consensus.atomic import replacing
 from consensus.scenarios.parser import BYTES_MAX, parse
 from consensus.scenarios.scenario import scenarios
 from consensus.scenarios.steps import Scenario, ScenarioError
@@ -77,15 +78,9 @@ def save(file_name: str, data: bytes) -> str:
         raise Problem("overloaded", f"there are {LESSONS_MAX} lessons; delete one first")
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
-        # Write a temporary file and rename it, so that readers never see a partly written lesson.
-        with tempfile.NamedTemporaryFile(dir=path.parent, suffix=".new", delete=False) as file:
-            temporary_path = Path(file.name)
-            try:
-                file.write(data)
-                file.flush()
-                temporary_path.replace(path)
-            finally:
-                temporary_path.unlink(missing_ok=True)
+        with replacing(path, path.with_suffix(f".{secrets.token_hex(4)}.new")) as draft:
+            draft.touch(0o600)
+            draft.write_bytes(data)
     except OSError as error:
         raise Problem("unavailable", f"the lesson could not be stored: {error.strerror}") from error
     return name

@@ -21,6 +21,7 @@ from bankweb.file_ages import newest_first, own_files, surplus
 from bankweb.ledger import steps
 from bankweb.observatory import recordings
 from bankweb.store import StoreError
+from consensus.atomic import replacing
 from consensus.trace.events import TraceError
 from consensus.trace.reader import Recording
 
@@ -76,11 +77,7 @@ def cut(tx: str, recording_path: Path, first_us: int, last_us: int) -> None:
         "events": list(islice(recording.between(start_us, last_us + AFTERMATH_US), EVENTS_MAX)),
     }
     _folder().mkdir(exist_ok=True)
-    temporary_path = path_of(tx).with_suffix(".part")
-    try:
-        temporary_path.write_bytes(gzip.compress(msgspec.json.encode(clip), recordings.COMPRESSION_LEVEL))
-        temporary_path.replace(path_of(tx))
-    finally:
-        temporary_path.unlink(missing_ok=True)
+    with replacing(path_of(tx), path_of(tx).with_suffix(".part")) as draft:
+        draft.write_bytes(gzip.compress(msgspec.json.encode(clip), recordings.COMPRESSION_LEVEL))
     for path in surplus(_paths(), CLIPS_MAX, BYTES_MAX):
         path.unlink(missing_ok=True)

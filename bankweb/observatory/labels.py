@@ -14,9 +14,11 @@ from typing import Any, Final
 
 import msgspec
 
+from consensus.atomic import replacing
 from consensus.trace.contents import END_OF_TIME_US, FAULT_KINDS, NOTABLE_EVENTS_MAX, Contents, contents_of
 from consensus.trace.reader import Recording
 from consensus.trace.recorder import SEGMENT_SUFFIX
+from consensus.wording import printable
 
 _log = logging.getLogger(__name__)
 
@@ -69,8 +71,7 @@ def rename(path: Path, name: str) -> None:
 
 def cleaned(name: str) -> str:
     """``name`` as one line without control characters, cut to :data:`NAME_MAX` characters."""
-    printable_name = "".join(char if char.isprintable() else " " for char in name)
-    return " ".join(printable_name.split())[:NAME_MAX]
+    return printable(name)[:NAME_MAX]
 
 
 def contents(path: Path) -> Contents:
@@ -117,13 +118,8 @@ def _update_label(path: Path, **fields: Any) -> None:
 
 
 def _write(path: Path, label: Label) -> None:
-    label_file = file_of(path)
-    temporary_file = label_file.with_suffix(".part")
-    try:
-        temporary_file.write_bytes(msgspec.json.encode(label))
-        temporary_file.replace(label_file)
-    finally:
-        temporary_file.unlink(missing_ok=True)
+    with replacing(file_of(path), file_of(path).with_suffix(".part")) as draft:
+        draft.write_bytes(msgspec.json.encode(label))
 
 
 def name_of(label: Label, header: dict[str, Any]) -> str:

@@ -33,6 +33,7 @@ from msgspec.structs import asdict
 
 from bankweb.file_ages import newest_first, own_files, surplus
 from bankweb.observatory import labels, schemas
+from consensus.atomic import replacing
 from consensus.trace import blocks, checking, index_file, transactions
 from consensus.trace import fold as folding
 from consensus.trace.events import TraceError
@@ -408,17 +409,13 @@ def _write(stem: str, lines: Iterable[bytes], free_bytes: int, no_room: FullErro
     """Write a recording to a temporary file, and rename it once it is complete."""
     folder().mkdir(parents=True, exist_ok=True)
     path = folder() / f"{stem[:70]}-{secrets.token_hex(3)}{SEGMENT_SUFFIX}"
-    temporary_path = path.with_suffix(".part")
-    try:
-        with temporary_path.open("xb") as file:
+    with replacing(path, path.with_suffix(".part")) as draft:
+        with draft.open("xb") as file:
             for _ in blocks.write_gzip_members(lines, file):  # writes one line per iteration
                 if file.tell() > free_bytes:
                     raise no_room
-        if temporary_path.stat().st_size > free_bytes:
+        if draft.stat().st_size > free_bytes:
             raise no_room
-        temporary_path.rename(path)
-    finally:
-        temporary_path.unlink(missing_ok=True)
     return path
 
 

@@ -26,7 +26,7 @@ from bankweb.orchestration.forms import LinkForm
 from bankweb.orchestration.nodes import bank_identity, cluster_rows
 from bankweb.rest.problems import Problem
 from bankweb.store import StoreError
-from consensus.protocol.naming import numbered
+from consensus.wording import numbered
 
 RETURN_AFTER_S: Final = 20
 """Without scripts, a page cannot tell when the site is back."""

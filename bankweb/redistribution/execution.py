@@ -26,8 +26,8 @@ from bankweb.redistribution.planning import trace
 from bankweb.redistribution.records import ABORTED, DONE, DRAIN, FAILED, FILL, MOVE, PAUSED, PLAN, RUNNING
 from bankweb.redistribution.traffic import FEW_MAX, ask, gatherer, loads, now_ms, without_ambient
 from bankweb.runs.jobs import CRASHED
-from consensus.protocol.naming import numbered
 from consensus.redistribution.mover import AccountMove, BankResetError, MoveBatch, Mover
+from consensus.wording import numbered
 
 SAMPLE_S: Final = 1.0
 SERIES_MAX: Final = 600

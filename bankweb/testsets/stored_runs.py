@@ -19,6 +19,7 @@ from django.conf import settings
 
 from bankweb.testsets.files import Sizes
 from bankweb.testsets.predictions import Guess
+from consensus.atomic import replacing
 from consensus.course.testset.parser import TestSet
 from consensus.course.testset.parser_process import Frame, append_frame, split_into_frames
 from consensus.course.testset.report import CommandResult, SetReport
@@ -87,13 +88,9 @@ def _path(number: int) -> Path:
 def store_new_run(run: StoredRun, sets: list[TestSet]) -> None:
     path = _path(run.number)
     path.parent.mkdir(parents=True, exist_ok=True)
-    temporary_path = path.with_suffix(".new")
-    temporary_path.unlink(missing_ok=True)  # a crash may have left one
-    try:
-        _append(temporary_path, [run, *map(StoredSets, split_into_frames(sets))])
-        os.replace(temporary_path, path)
-    finally:
-        temporary_path.unlink(missing_ok=True)
+    with replacing(path, path.with_suffix(".new")) as draft:
+        draft.unlink(missing_ok=True)  # a crash may have left one
+        _append(draft, [run, *map(StoredSets, split_into_frames(sets))])
 
 
 def store_result(number: int, ended: StoredResult) -> None:

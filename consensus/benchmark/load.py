@@ -23,9 +23,9 @@ from consensus.client.bank import BankClient
 from consensus.client.errors import SecretError
 from consensus.client.outage import SECRET_REFUSED
 from consensus.client.routing import Directory
-from consensus.protocol.naming import numbered
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
+from consensus.wording import numbered
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.transfers import Transfers

@@ -12,6 +12,7 @@ import msgspec
 from hdrh.histogram import HdrHistogram
 
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, ReadValues, TxResult
+from consensus.percentiles import rank
 
 LATENCY_US_MAX: Final = 600_000_000
 BIN_S: Final = 0.1
@@ -96,9 +97,8 @@ class Latencies:
         ascending_us = iter(sorted(latency_us for latency_us, count in counts.items() if count))
         latency_us, cumulative_count, values_ms = 0, 0, []
         for percentile in wanted:
-            # Round first: 99.9 % of 1,000 must be 999, despite floating-point error.
-            rank = max(1, math.ceil(round(percentile * total / 100, 6)))
-            while cumulative_count < rank:
+            wanted_rank = rank(total, percentile)
+            while cumulative_count < wanted_rank:
                 latency_us = next(ascending_us)
                 cumulative_count += counts[latency_us]
             values_ms.append(latency_us / 1e3)

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from consensus.cli.common.command import EXIT_FAILED, EXIT_USAGE, UsageError, print_json, require_writable
-from consensus.protocol.naming import numbered
 from consensus.redistribution.partitioner import K_MAX, hmetis, mtkahypar_engine
 from consensus.redistribution.partitioner.compiled import Ids
 from consensus.redistribution.partitioner.empty_blocks import empty_blocks, filled
@@ -25,6 +24,7 @@ from consensus.redistribution.partitioner.hypergraph import (
     limits,
 )
 from consensus.redistribution.partitioner.portfolio import partition, rounds
+from consensus.wording import numbered
 
 EPSILON: Final = 0.03
 ENGINES: Final = ("portfolio", "mtkahypar")

@@ -20,10 +20,10 @@ from consensus.client.operator import CALL_TIMEOUT_S, Operator
 from consensus.client.outage import SECRET_REFUSED
 from consensus.protocol.faults import ENDING
 from consensus.protocol.messages.control import RESTORES_FROM
-from consensus.protocol.naming import numbered
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
+from consensus.wording import numbered
 
 POLL_S: Final = 0.01
 RESET_TIMEOUT_S: Final = 15.0

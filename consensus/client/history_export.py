@@ -20,8 +20,8 @@ from consensus.client.outage import SECRET_REFUSED
 from consensus.client.statement import time_of
 from consensus.history.blocks import Block, Transfer
 from consensus.history.holdings import CAUSES, Cause, Span
-from consensus.protocol.naming import numbered
 from consensus.protocol.types import ClusterId, Slot
+from consensus.wording import numbered
 
 HEADER: Final = b"time,sender,receiver,amount,id\n"
 PATIENCE_S: Final = 10.0

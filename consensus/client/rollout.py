@@ -14,8 +14,8 @@ from typing import Final
 
 from consensus.client.admin_client import AdminClient, Status, leaders_in
 from consensus.client.errors import OperatorError
-from consensus.protocol.naming import numbered
 from consensus.protocol.types import NodeId
+from consensus.wording import numbered
 
 TITLE: Final = "A restart of all nodes"
 RESTART_TIMEOUT_S: Final = 60.0

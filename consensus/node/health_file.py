@@ -12,6 +12,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
+from consensus.atomic import replacing
+
 INTERVAL_S: Final = 1.0
 _log = logging.getLogger(__name__)
 
@@ -29,11 +31,10 @@ def readiness(status: dict[str, Any]) -> str:
 
 async def keep(path: Path, status: Callable[[], dict[str, Any]]) -> None:
     """Runs on the event loop, so the file grows old if the loop hangs."""
-    new_path = path.with_name(f"{path.name}.new")
     while True:
         await asyncio.sleep(INTERVAL_S)  # first, so that a new process has dialled its peers
         try:
-            new_path.write_text(f"{int(time.time())} {readiness(status())}\n", encoding="utf-8")
-            new_path.replace(path)
+            with replacing(path, path.with_name(f"{path.name}.new")) as draft:
+                draft.write_text(f"{int(time.time())} {readiness(status())}\n", encoding="utf-8")
         except OSError as error:
             _log.error("--health-file: %s", error)

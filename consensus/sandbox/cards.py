@@ -14,7 +14,8 @@ from consensus.sandbox.client import Request
 from consensus.sandbox.locks import waits_in
 from consensus.sandbox.moment import Moment
 from consensus.sandbox.scene import SESSION, Mark
-from consensus.sandbox.words import listed, reason_words
+from consensus.sandbox.words import reason_words
+from consensus.wording import listed
 
 CARDS_MAX: Final = 4
 _DEADLINE_NEAR: Final = 0.9

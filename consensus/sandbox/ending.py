@@ -15,7 +15,7 @@ from consensus.sandbox.facts import Fact, fact
 from consensus.sandbox.news.migrations import whereabouts
 from consensus.sandbox.scene import letter_of
 from consensus.sandbox.variants import COOPERATIVE, PeerRow
-from consensus.sandbox.words import listed
+from consensus.wording import listed
 
 _Doubts = dict[PeerRow, dict[ClusterId, Prepared]]
 """For each attempt, the participants that are in doubt about it."""

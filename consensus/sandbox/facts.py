@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 from consensus.protocol.types import BALLOT_NONE, Ballot, ClusterId, NodeId, Slot
 from consensus.protocol.vocabulary import CAPTIONS, MOVE_STEPS
 from consensus.sandbox import words
+from consensus.wording import listed, numbered
 
 _PROPOSES: Final = "{nodes} proposes {values} for {slots}"
 _NOT_KNOWN: Final = "though no node knows it yet"
@@ -334,15 +335,15 @@ class _Wording:
 _WORDINGS: Final[dict[str, Callable[[Fact], str]]] = {
     "nodes": lambda fact: words.nodes_words(fact.nodes),
     "other": lambda fact: f"n{fact.other}",
-    "cluster": lambda fact: words.listed(fact.clusters),
-    "clusters": lambda fact: words.numbered("cluster", fact.clusters),
+    "cluster": lambda fact: listed(fact.clusters),
+    "clusters": lambda fact: numbered("cluster", fact.clusters),
     "ends": lambda fact: _WORDINGS["clusters" if fact.clusters else "nodes"](fact),
     "slots": lambda fact: words.slots_words(fact.slots),
     "values": lambda fact: words.value_words(*fact.values),
     "old": lambda fact: words.value_words(fact.old),
     "ballot": lambda fact: words.ballot_words(fact.ballot),
-    "txs": lambda fact: words.listed(fact.txs),
-    "accounts": lambda fact: words.numbered("account", fact.accounts),
+    "txs": lambda fact: listed(fact.txs),
+    "accounts": lambda fact: numbered("account", fact.accounts),
     "payer": lambda fact: f"account {fact.accounts[0]}",
     "payee": lambda fact: f"account {fact.accounts[1]}",
     "number": lambda fact: f"{fact.number:,}",

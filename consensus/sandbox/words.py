@@ -8,6 +8,7 @@ from typing import Final
 from consensus.protocol.types import NodeId, Slot
 from consensus.protocol.vocabulary import ABORT, COMMIT, LOCK, NO_OP, TRANSFER
 from consensus.sandbox.scene import Deed, deeds_of, is_housekeeping
+from consensus.wording import listed, numbered
 
 REASONS: Final = {
     "insufficient_funds": "too little money",
@@ -20,18 +21,8 @@ REASONS: Final = {
 }
 
 
-def listed(items: Iterable[object]) -> str:
-    *others, last = dict.fromkeys(map(str, items))
-    return f"{', '.join(others)} and {last}" if others else last
-
-
 def nodes_words(nodes: Iterable[NodeId]) -> str:
     return listed(f"n{node}" for node in sorted(nodes))
-
-
-def numbered(noun: str, numbers: Sequence[int]) -> str:
-    """``slot 2``, or ``slots 2 and 3``."""
-    return f"{noun}{'s' if len(numbers) > 1 else ''} {listed(numbers)}"
 
 
 def slots_words(slots: Iterable[Slot]) -> str:

@@ -262,7 +262,7 @@ class Search:
         for local_id in local_ids:
             unneeded_mask |= self._stale_messages(local_id, may_restart)
         # A wrongly omitted Accept could hide a violation, so deliver it to verify that it has no effect.
-        for message_id in _bits(sent_mask & unneeded_mask & self._accept_mask):
+        for message_id in bits(sent_mask & unneeded_mask & self._accept_mask):
             _, target, _ = self._messages[message_id]
             try:
                 has_effect = self._move(local_ids[target - 1], message_id, crash=False) is not None
@@ -271,7 +271,7 @@ class Search:
             if has_effect:
                 unneeded_mask ^= 1 << message_id
         # Also omit a request if its sender no longer needs the answer.
-        for message_id in _bits(sent_mask & self._question_mask & ~unneeded_mask):
+        for message_id in bits(sent_mask & self._question_mask & ~unneeded_mask):
             source, target, message = self._messages[message_id]
             if is_answer_unneeded(message, local_states[target - 1], local_states[source - 1], may_restart):
                 unneeded_mask |= 1 << message_id
@@ -320,7 +320,7 @@ class Search:
         sent_mask = state[3]
         for local_state in local_states:
             node = local_state.node
-            for message_id in _bits(sent_mask & self._messages_to[node]):
+            for message_id in bits(sent_mask & self._messages_to[node]):
                 for crash in crash_options:
                     yield Step(node, message_id, crash)
             has_campaigned = local_state.budget.campaigns > 0
@@ -395,7 +395,7 @@ class Search:
         check_chosen(self._node_states[state[node - 1]], chosen)
 
     def _chosen_values(self, vote_mask: int) -> dict[Slot, bytes]:
-        votes = [self._votes[vote_id] for vote_id in _bits(vote_mask)]
+        votes = [self._votes[vote_id] for vote_id in bits(vote_mask)]
         chosen, is_chosen_in_two_ballots = find_chosen_values(votes, MAJORITY)
         self.found.chosen += is_chosen_in_two_ballots
         if self._scope.checks_order:
@@ -439,7 +439,7 @@ def meaning_of(message: Message) -> object:
     return encode(message)
 
 
-def _bits(mask: int) -> Iterator[int]:
+def bits(mask: int) -> Iterator[int]:
     while mask:
         bit = mask & -mask  # the lowest bit that is set
         mask ^= bit

@@ -34,13 +34,13 @@ from consensus.core.replica.recovery import genesis
 from consensus.core.replica.transfer import OutgoingTransfer
 from consensus.protocol import topology_hosts
 from consensus.protocol.messages.control import FEATURE_LEVEL, RESTORES_FROM
-from consensus.protocol.naming import numbered
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import backup_file
 from consensus.supervisor.backup_file import FORMAT, METADATA_FILE, Backup, BackupError, Contents, Cut
 from consensus.supervisor.consistent_cut import POLL_S, CutError, take_cut
 from consensus.supervisor.folder import write_durably
+from consensus.wording import numbered
 
 __all__ = [
     "FORMAT",

@@ -21,9 +21,9 @@ from typing import Any, Final, NamedTuple
 from consensus.client.admin_client import Ask, Status
 from consensus.core.bank import audit
 from consensus.core.bank.audit import AuditReport
-from consensus.protocol.naming import numbered
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId, majority
+from consensus.wording import numbered
 
 CUT_TIMEOUT_S: Final = 5.0
 POLL_S: Final = 0.01

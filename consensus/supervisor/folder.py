@@ -18,6 +18,7 @@ from typing import BinaryIO, Final
 from msgspec.structs import replace
 
 from consensus import bank_folder
+from consensus.atomic import replacing
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
@@ -220,17 +221,12 @@ def write_durably(path: Path, text: str | bytes, mode: int = 0o644) -> None:
 def replaced_durably(path: Path, mode: int = 0o644) -> Iterator[BinaryIO]:
     """A hidden file that takes the place of ``path`` if the block ends without an exception."""
     files = Files()
-    temporary_path = path.with_name(f".{path.name}.{secrets.token_hex(4)}.new")
-    fd = os.open(temporary_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
-    try:
+    with replacing(path, path.with_name(f".{path.name}.{secrets.token_hex(4)}.new")) as draft:
+        fd = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)
         with os.fdopen(fd, "wb") as file:
             yield file
             file.flush()
             files.sync(file.fileno())
-        temporary_path.replace(path)
-    except BaseException:
-        temporary_path.unlink(missing_ok=True)
-        raise
     files.sync_folder(path.parent)
 
 

@@ -30,7 +30,6 @@ from consensus.client.errors import ClientError
 from consensus.client.formation import FormationError, form
 from consensus.client.rollout import RolloutError, rollout
 from consensus.protocol import topology_file
-from consensus.protocol.naming import numbered
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import nodes_by_host, with_new_cluster
 from consensus.protocol.types import ClusterId, NodeId
@@ -39,6 +38,7 @@ from consensus.supervisor.added_clusters import AddedCluster
 from consensus.supervisor.folder import cause_of
 from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.process import Report
+from consensus.wording import numbered
 
 _log = logging.getLogger(__name__)
 

@@ -14,7 +14,6 @@ from typing import Any, Final, Self
 from consensus import project
 from consensus.client.errors import OperatorError
 from consensus.client.operator import Operator
-from consensus.protocol.naming import numbered
 from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import ports
@@ -22,6 +21,7 @@ from consensus.supervisor.folder import DataFolder, FolderError
 from consensus.supervisor.forking import ForkServer
 from consensus.supervisor.process import Child, never_raising, start_program
 from consensus.supervisor.process_lifetime import CAN_ADOPT_ORPHANS, keep_exit_statuses
+from consensus.wording import numbered
 
 SECRET_VARIABLE: Final = "PAXOS_BANK_SECRET"
 PROJECT: Final = project.folder()

@@ -17,13 +17,13 @@ from typing import Any, Final
 import msgspec
 
 from consensus import project, renamed
-from consensus.protocol.naming import numbered
 from consensus.protocol.types import NodeId
 from consensus.supervisor import control_socket
 from consensus.supervisor.folder import DataFolder, FolderError
 from consensus.supervisor.growth import Growth
 from consensus.supervisor.launcher import PROJECT, READY_TIMEOUT_S, LocalBank, StartError, Status
 from consensus.supervisor.process import Child, Report, StartupProgress, never_raising
+from consensus.wording import numbered
 
 DISK_FAILURE: Final = 3
 _POLL_S: Final = 0.1

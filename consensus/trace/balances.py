@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from consensus.protocol.types import NodeId
+from consensus.wording import listed
 
 CHANGES_SHOWN: Final = 3
 
@@ -134,5 +135,4 @@ def _describe_balances(balance_by_node: Mapping[NodeId, int]) -> str:
 
 
 def names(nodes: Sequence[NodeId]) -> str:
-    *all_but_last, last = [f"n{node}" for node in nodes]
-    return f"{', '.join(all_but_last)} and {last}" if all_but_last else last
+    return listed(f"n{node}" for node in nodes)

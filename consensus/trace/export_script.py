@@ -25,6 +25,7 @@ from consensus.protocol.types import KEPT_PREFIX
 from consensus.trace.copy_on_write import State
 from consensus.trace.events import TraceError, TraceEvent
 from consensus.trace.schema import Arguments, mismatch
+from consensus.wording import printable
 
 _USER_TX_PREFIX: Final = KEPT_PREFIX.hex()
 """A transaction id starts with its session id in hex, so the ids of users' transfers start with this."""
@@ -107,7 +108,7 @@ def _time_text(ts: int) -> str:
 
 
 def _title_comment(header: dict[str, Any]) -> str:
-    run_name = "".join(char if char.isprintable() else " " for char in header["run"])
+    run_name = printable(header["run"])
     return f"# {run_name}, {datetime.fromtimestamp(header['t0'] / 1e6, UTC):%Y-%m-%d %H:%M:%S} UTC\n"
 
 

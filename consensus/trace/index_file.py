@@ -17,6 +17,8 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from consensus.atomic import replacing
+
 _log = logging.getLogger(__name__)
 T = TypeVar("T")
 
@@ -56,15 +58,11 @@ def load(file: Path, stamp: tuple[int, int], kind: type[T]) -> T | None:
 
 def save(file: Path, stamp: tuple[int, int], value: Any) -> None:
     """Store ``value`` as the index of ``file``. ``stamp`` is the same as for :func:`load`."""
-    temporary_path = path_of(file).with_suffix(f".{os.getpid()}-{threading.get_ident()}.part")
+    path, body = path_of(file), msgspec.msgpack.encode((VERSION, *stamp, value))
     try:
-        try:
-            body = msgspec.msgpack.encode((VERSION, *stamp, value))
-            temporary_path.write_bytes(_checksum(body) + body)
-            if file.exists():  # the recorder may have deleted the file by now
-                temporary_path.replace(path_of(file))
-        finally:
-            temporary_path.unlink(missing_ok=True)
+        with replacing(path, path.with_suffix(f".{os.getpid()}-{threading.get_ident()}.part")) as draft:
+            draft.write_bytes(_checksum(body) + body)
+            file.stat()  # raises if the recorder has deleted the file by now
     except OSError as error:
         _log.info("the index of %s is not stored: %s", file.name, error)
 

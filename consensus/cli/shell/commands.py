@@ -22,7 +22,8 @@ from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement_words import describe_gap, remarks
 from consensus.course.testset.parser import LEVELS, TestSet
 from consensus.course.testset.prints import balances_text
-from consensus.course.testset.report import SetReport, percentile
+from consensus.course.testset.report import SetReport
+from consensus.percentiles import percentile
 from consensus.protocol.messages.client import Level
 from consensus.text_files import account_ranges
 

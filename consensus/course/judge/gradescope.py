@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from consensus.atomic import replacing
 from consensus.course.judge.hidden import FIRST_NUMBER as FIRST_HIDDEN_SET
 from consensus.course.judge.judging import Judged
 
@@ -18,12 +19,8 @@ def write_results(path: Path, judged: Judged) -> None:
         path.write_bytes(data)
         return
     path = path.resolve()
-    draft = path.with_name(f".{path.name}.new")
-    try:
+    with replacing(path, path.with_name(f".{path.name}.new")) as draft:
         draft.write_bytes(data)
-        draft.replace(path)
-    finally:
-        draft.unlink(missing_ok=True)
 
 
 def results(judged: Judged) -> dict[str, Any]:

@@ -28,6 +28,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import KEPT_PREFIX
 from consensus.trace import events as trace
 from consensus.trace.recorder import write_recording
+from consensus.wording import printable
 
 EVENTS_MAX: Final = 50_000
 """Beyond this many events, only captions are recorded. A final caption says how many events were left out."""
@@ -45,8 +46,7 @@ class SetRecording(Witness):
     def __init__(self, program: str, topology: Topology, live: Iterable[int], marks: SetMarks) -> None:
         self._topology = topology
         self._marks = marks
-        program_name = "".join(char if char.isprintable() else " " for char in Path(program).name)
-        self._title = f"Set {marks.number} of {program_name[:NAME_MAX]}"
+        self._title = f"Set {marks.number} of {printable(Path(program).name)[:NAME_MAX]}"
         self._began_us = self._last_answer_us = now_us()
         self._events: list[dict[str, Any]] = []
         self._requests: list[dict[str, Any]] = []

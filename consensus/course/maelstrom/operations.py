@@ -9,6 +9,7 @@ from typing import Any, Final, Literal, Protocol
 import msgspec
 
 from consensus.course.judge.remarks import Remarks
+from consensus.percentiles import percentile
 from consensus.verification.checker.history import FOREVER_NS
 from consensus.verification.checker.verdict import Anomaly
 
@@ -76,8 +77,8 @@ def compact_json(value: Any) -> str:
 def quantiles_ms(durations_ns: Iterable[int]) -> dict[str, float]:
     ordered = sorted(durations_ns)
     return {
-        name: round(ordered[min(len(ordered) - 1, int(share * len(ordered)))] / 1e6, 2)
-        for name, share in (("median", 0.5), ("p95", 0.95), ("p99", 0.99), ("max", 1.0))
+        name: round(percentile(ordered, percent) / 1e6, 2)
+        for name, percent in (("median", 50), ("p95", 95), ("p99", 99), ("max", 100))
     }
 
 

@@ -18,6 +18,7 @@ import msgspec
 from consensus.course.maelstrom.network import Message
 from consensus.trace import blocks
 from consensus.trace import events as trace
+from consensus.wording import printable
 
 FIRST_NON_NODE_NUMBER: Final = 1_000
 PARTICIPANTS_MAX: Final = 120
@@ -107,7 +108,3 @@ class Recording:
             writer.write(msgspec.json.encode(self._header) + b"\n")
             for sequence, line in enumerate(self._encoded_events, 1):
                 writer.write(b'{"q":%d,%b\n' % (sequence, line[1:]))  # "q" goes in after the opening brace
-
-
-def printable(text: str) -> str:
-    return "".join(char if char.isprintable() else " " for char in text)

@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+from consensus.percentiles import percentile
 from consensus.protocol.types import AccountId
 
 
@@ -104,9 +105,3 @@ def performance(commands: list[CommandResult], busy_s: float) -> dict[str, Any]:
         }
     throughput_tps = round(success_count / busy_s, 1) if busy_s > 0 else 0.0
     return {"throughput_tps": throughput_tps, "latency_ms": latency_ms}
-
-
-def percentile(ordered: list[float], percent: int) -> float:
-    """The nearest-rank percentile of ``ordered``, which must be sorted in ascending order."""
-    rank = -(-len(ordered) * percent // 100)  # division that rounds up; the smallest value has rank 1
-    return ordered[max(rank, 1) - 1]

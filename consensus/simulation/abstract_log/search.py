@@ -14,8 +14,8 @@ from consensus.simulation.abstract_log.checks import check_bank, check_replies
 from consensus.simulation.abstract_log.leader import Applied, LeaderState
 from consensus.simulation.abstract_log.scopes import Scope
 from consensus.simulation.abstract_log.story import tell
-from consensus.simulation.abstract_log.world import OUTSIDE, State, Step, World, bits, remember, union
-from consensus.simulation.exhaustive import PROGRESS_EVERY, Found
+from consensus.simulation.abstract_log.world import OUTSIDE, State, Step, World, remember, union
+from consensus.simulation.exhaustive import PROGRESS_EVERY, Found, bits
 from consensus.simulation.small_world import ViolationError
 
 

@@ -15,7 +15,8 @@ from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.client import ResolveRequest, Submit, reason_name
 from consensus.protocol.types import CONVOY_SUFFIX
 from consensus.simulation.abstract_log.leader import Proposal
-from consensus.simulation.abstract_log.world import OUTSIDE, Raised, Revived, State, Step, Told, World, bits
+from consensus.simulation.abstract_log.world import OUTSIDE, Raised, Revived, State, Step, Told, World
+from consensus.simulation.exhaustive import bits
 
 _MOVE_STEPS = {value: name.lower() for name, value in vars(migration.Step).items() if name.isupper()}
 

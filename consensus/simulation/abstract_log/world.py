@@ -34,6 +34,7 @@ from consensus.simulation.abstract_log.leader import (
 )
 from consensus.simulation.abstract_log.scopes import ACCOUNTS, BALANCE, Request, Scope
 from consensus.simulation.config import topology_of
+from consensus.simulation.exhaustive import bits
 
 OUTSIDE: Final = 0
 """Stands for the client and the operator, where a cluster's id is expected."""
@@ -88,13 +89,6 @@ class State(NamedTuple):
     network: int
     elections: int
     timeouts: int
-
-
-def bits(mask: int) -> Iterator[int]:
-    while mask:
-        lowest = mask & -mask
-        mask ^= lowest
-        yield lowest.bit_length() - 1
 
 
 def union(masks: Iterator[int]) -> int:

@@ -1,10 +1,10 @@
-"""How messages name several nodes or clusters."""
+"""How messages list things, and show text that came from outside."""
 
 from __future__ import annotations
 
 import pytest
 
-from consensus.protocol.naming import numbered
+from consensus.wording import numbered, printable
 
 
 @pytest.mark.parametrize(
@@ -12,3 +12,7 @@ from consensus.protocol.naming import numbered
 )
 def test_ids_are_listed_as_in_a_sentence(ids: list[int], words: str) -> None:
     assert numbered("cluster", ids) == words
+
+
+def test_foreign_text_becomes_one_line_without_control_characters() -> None:
+    assert printable(" Ada\n\x1b[2J\tLovelace\u202e ") == "Ada [2J Lovelace"

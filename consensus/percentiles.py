@@ -1,0 +1,15 @@
+"""The rule for every percentile of measured values: the nearest rank, so each is a value that occurred."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+
+def rank(count: int, percent: float) -> int:
+    """The smallest of ``count`` values has rank 1."""
+    return max(1, math.ceil(round(percent * count / 100, 6)))  # 99.9 % of 1,000 must be 999 in floats, too
+
+
+def percentile(ascending: Sequence[float], percent: float) -> float:
+    return ascending[rank(len(ascending), percent) - 1]

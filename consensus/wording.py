@@ -1,0 +1,22 @@
+"""How messages for people list things, and show text that came from outside."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+
+def listed(items: Iterable[object]) -> str:
+    """Such as "a, b and c", without repetitions. There must be at least one item."""
+    *others, last = dict.fromkeys(map(str, items))
+    return f"{', '.join(others)} and {last}" if others else last
+
+
+def numbered(noun: str, ids: Iterable[int]) -> str:
+    """Such as "cluster 4" or "nodes 1, 2 and 7"."""
+    ordered = sorted(set(ids))
+    return f"{noun}{'s' if len(ordered) > 1 else ''} {listed(ordered)}"
+
+
+def printable(text: str) -> str:
+    """The text as one line, without the control characters that a terminal would obey."""
+    return " ".join("".join(char if char.isprintable() else " " for char in text).split())
