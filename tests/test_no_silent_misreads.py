@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import json
-from argparse import Namespace
 
 import msgspec
 import pytest
@@ -205,7 +204,7 @@ def test_nesting_is_counted_outside_strings(levels, text):
 def test_history_and_schedule_are_refused(tmp_path, capsys, line, facts):
     path = tmp_path / "file"
     path.write_bytes(line)
-    assert check_history_command.main(Namespace(file=path, json=False)) == 2
+    assert check_history_command.main({"file": path, "json": False}) == 2
     assert facts in capsys.readouterr().err
     with pytest.raises(schedule.ScheduleError):
         schedule.load(path)

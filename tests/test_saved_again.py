@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import gzip
 import io
 import json
@@ -43,7 +42,7 @@ def test_resaved_history_gets_the_same_verdict(
     file_format: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def check_history() -> Any:
-        status = check_history_command.main(argparse.Namespace(file=path, json=True))
+        status = check_history_command.main({"file": path, "json": True})
         output = capsys.readouterr()
         assert status == 0, output.err
         return json.loads(output.out)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from django.apps import AppConfig
 
-import bankweb.orchestration.management  # noqa: F401  (lets Django find the table of commands)
+import bankweb.orchestration.management  # noqa: F401  (lets Django find the commands)
 
 
 class OrchestrationConfig(AppConfig):

@@ -1,4 +1,8 @@
-"""``paxos-bank backup FILE``: saves the whole state of a running bank."""
+"""Save the state of a running bank in one file.
+
+The bank keeps serving transfers. A backup does not hold the history of transfers, which the command `history`
+exports.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``manage.py bankshell``: an interactive shell for a temporary bank, or for the bank of a running site."""
+"""A shell on a private bank, or with --site on the bank behind a running site."""
 
 from __future__ import annotations
 

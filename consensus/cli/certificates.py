@@ -1,4 +1,7 @@
-"""``paxos-bank certificates``: creates a certificate authority and a folder of credentials per host."""
+"""Make the certificates and the secret of a bank over several hosts.
+
+Each host gets a folder to copy there. Run the command again with the same --output to renew the certificates.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``manage.py check-history``: checks a recorded history of client operations for consistency violations."""
+"""Check a recorded history of the bank: strict serializability, conservation, acknowledgements."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import gc
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TextIO
+from typing import Any, TextIO
 
 import msgspec
 
@@ -37,20 +37,20 @@ def _strict_lines(file: TextIO) -> Iterator[str]:
         yield line
 
 
-def main(arguments: argparse.Namespace) -> int:
+def main(options: dict[str, Any]) -> int:
     """The exit status is 1 if a violation was found, and 2 if the file is not a history."""
     # A large history creates a million objects that all stay alive. Garbage collection would free nothing and
     # take half of the run time.
     gc.disable()
     try:
-        with open_as_text(arguments.file) as file:
+        with open_as_text(options["file"]) as file:
             verdict = judge(parse(_strict_lines(file)))
     except (HistoryError, NoTextError, *DECOMPRESSION_ERRORS) as error:
-        sys.stderr.write(f"{NAME}: {arguments.file}: {error}\n")
+        sys.stderr.write(f"{NAME}: {options['file']}: {error}\n")
         return EXIT_USAGE
     finally:
         gc.enable()
-    if arguments.json:
+    if options["json"]:
         print_json(verdict.to_json())
     else:
         report_lines = verdict.text_lines()

@@ -1,4 +1,7 @@
-"""``paxos-bank grow``: adds a cluster to the topology of a running bank."""
+"""Add a cluster to a bank on several hosts.
+
+The bank stays available.
+"""
 
 from __future__ import annotations
 

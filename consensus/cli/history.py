@@ -1,4 +1,7 @@
-"""``paxos-bank history FILE``: exports the transfers of a running bank as a table."""
+"""Export all transfers of a running bank as a table, and name any gaps.
+
+The command runs at a low priority, and the bank keeps serving transfers.
+"""
 
 from __future__ import annotations
 

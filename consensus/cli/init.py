@@ -1,4 +1,7 @@
-"""``paxos-bank init``: bootstraps (*forms*) a multi-host bank from running nodes that have no data yet."""
+"""Bootstrap a multi-host bank.
+
+Run it once, when every node is running and has no data.
+"""
 
 from __future__ import annotations
 

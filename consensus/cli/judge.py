@@ -1,4 +1,4 @@
-"""``manage.py judge``: grades a user's bank implementation, written in any language."""
+"""Grade a bank implementation, written in any language, on test sets."""
 
 from __future__ import annotations
 

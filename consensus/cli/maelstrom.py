@@ -1,4 +1,4 @@
-"""``manage.py maelstrom``: runs nodes that were written for Maelstrom, and judges their behavior."""
+"""Run nodes that were written for Maelstrom, and judge them."""
 
 from __future__ import annotations
 

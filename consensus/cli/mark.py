@@ -1,4 +1,7 @@
-"""``manage.py mark``: marks the links that students have handed in for exercises."""
+"""Mark the links that students have handed in for an exercise.
+
+Without answers, check the exercise.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,4 @@
-"""``manage.py partition FILE.hgr``: partitions a hypergraph into k blocks, and prints the costs.
-
-The output file has one line per vertex, with the number of that vertex's block.
-"""
+"""Partition a hypergraph (hMETIS format) with the partitioner that places accounts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``manage.py redistribute``: asks a running site to move accounts so that fewer transfers cross clusters."""
+"""Plan and carry out a redistribution of the bank behind a site."""
 
 from __future__ import annotations
 

@@ -1,7 +1,9 @@
-"""``paxos-bank replace NODE...``: replaces permanently lost nodes in the topology file.
+"""Replace nodes whose machine or disk is lost.
 
-A replacement has the lost node's id, but the next life. The other nodes ignore messages from earlier lives.
+The bank stays available.
 """
+
+# A replacement has the lost node's id, but the next life. The other nodes ignore messages from earlier lives.
 
 from __future__ import annotations
 

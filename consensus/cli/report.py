@@ -1,4 +1,4 @@
-"""``manage.py report``: runs the fifteen test cases of a report form, and fills in the results."""
+"""Run the fifteen cases of the course's report form on private banks, and check the results."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""``paxos-bank restore FILE``: replaces the whole state of a running bank with a backup."""
+"""Replace a running bank's state with a backup.
+
+All changes since the backup are lost, and so is the whole history of transfers, unless the command `history`
+has exported it.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""``paxos-bank rollout``: restarts all nodes one by one, for an upgrade or a changed topology."""
+"""Restart the nodes one by one, for an upgrade or a changed topology.
+
+The bank stays available.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""``manage.py scenario NAME``: runs a scenario on a temporary bank or on the live bank."""
+"""Run a scenario on a private bank of real processes.
+
+Without a name, list the scenarios.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,10 @@
-"""``paxos-bank secret``: makes or updates the Kubernetes Secret that the pods of the Helm chart need.
+"""Make or update the Kubernetes Secret of a bank, from the values of its Helm chart.
 
-The Secret holds ``hosts.tgz``, an archive of the folder that :mod:`consensus.supervisor.certificates` writes,
-without the authority. ``config/kubernetes/pod.sh`` unpacks it.
+Each run renews the certificates.
 """
+
+# The Secret holds ``hosts.tgz``, an archive of the folder that :mod:`consensus.supervisor.certificates`
+# writes, without the authority. ``config/kubernetes/pod.sh`` unpacks it.
 
 from __future__ import annotations
 

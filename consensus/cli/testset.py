@@ -1,4 +1,4 @@
-"""``manage.py testset FILE``: runs test sets on a temporary bank and prints the results."""
+"""Run the test sets of a course CSV file on a private bank and print outcomes, balances and views."""
 
 from __future__ import annotations
 

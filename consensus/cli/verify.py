@@ -1,9 +1,8 @@
-"""``manage.py verify``: injects faults into a temporary bank, and checks what its clients observed.
+"""Run a private bank of real processes under faults, and check the history of its clients."""
 
-The bank runs as real processes, together with its Django site. Some clients connect to the nodes, and others
-make payments through the site's REST API. Their requests and answers form the *history*, which is checked for
-anomalies such as a lost update.
-"""
+# The bank runs as real processes, together with its Django site. Some clients connect to the nodes, and
+# others make payments through the site's REST API. Their requests and answers form the *history*, which is
+# checked for anomalies such as a lost update.
 
 from __future__ import annotations
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import redirect_stdout
 from io import StringIO
 from typing import Any
 
@@ -35,8 +36,8 @@ def test_the_real_code_passes(scope: Scope) -> None:
 
 
 def test_the_command_searches_a_scope() -> None:
-    stdout = StringIO()
-    call_command("simulate", exhaustive="two-transfers", json=True, stdout=stdout)
+    with redirect_stdout(StringIO()) as stdout, pytest.raises(SystemExit, match="0"):
+        call_command("simulate", exhaustive="two-transfers", json=True)
     found = json.loads(stdout.getvalue())
     assert (found["scope"], found["violation"]) == ("two-transfers", "")
     assert found["states"] > 10_000
@@ -44,9 +45,8 @@ def test_the_command_searches_a_scope() -> None:
 
 def test_the_command_tells_the_steps_of_a_finding(monkeypatch: pytest.MonkeyPatch) -> None:
     two_phase.late_copies_are_committed(monkeypatch)
-    stdout = StringIO()
-    with pytest.raises(SystemExit, match="1"):
-        call_command("simulate", exhaustive="two-transfers", stdout=stdout)
+    with redirect_stdout(StringIO()) as stdout, pytest.raises(SystemExit, match="1"):
+        call_command("simulate", exhaustive="two-transfers")
     verdict, *steps = stdout.getvalue().splitlines()
     assert "has run twice" in verdict
     assert len(steps) < 20

@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from bankweb.orchestration.management.commands.simulate import Command
+from bankweb.program import run_bank_command
 from consensus.simulation import schedule
 from consensus.simulation.config import Config, draw_config, topology_of
 from consensus.simulation.invariants import Violation
@@ -73,7 +73,11 @@ def _simulate_in_subprocess(*options: str, hash_seed: str) -> dict[str, list[dic
 
 def _simulate_in_process(*options: str) -> None:
     """Run ``manage.py simulate --json`` in this process. It prints its result to stdout."""
-    Command().run_from_argv(["manage.py", "simulate", "--json", *options])
+    try:
+        run_bank_command(["manage.py", "simulate", "--json", *options])
+    except SystemExit as end:
+        if end.code:
+            raise
 
 
 @pytest.mark.long
@@ -97,7 +101,7 @@ def test_command_prints_the_expected_json_fields(tmp_path: Path, capsys: pytest.
 
 def test_a_violation_is_printed_before_its_schedule_is_shrunk(monkeypatch, capsys) -> None:
     printed = []
-    monkeypatch.setattr(Command, "_store_failure", lambda self, run: "")
+    monkeypatch.setattr("bankweb.orchestration.management._link_to_run", lambda run: "")
     monkeypatch.setattr(
         "consensus.simulation.run.shrink", lambda *arguments: printed.append(capsys.readouterr().err) or []
     )

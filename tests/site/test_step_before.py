@@ -7,6 +7,7 @@ import html
 import json
 import re
 from collections.abc import Iterator
+from contextlib import redirect_stdout
 from io import StringIO
 from typing import Any
 from urllib.parse import urlencode
@@ -40,9 +41,8 @@ def fresh_players(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 async def simulate(**options: Any) -> str:
     """Run the ``simulate`` command, which must find a violation, and return its output."""
-    stdout = StringIO()
-    with pytest.raises(SystemExit) as exit_info:
-        await asyncio.to_thread(call_command, "simulate", stdout=stdout, stderr=StringIO(), jobs=1, **options)
+    with redirect_stdout(StringIO()) as stdout, pytest.raises(SystemExit) as exit_info:
+        await asyncio.to_thread(call_command, "simulate", jobs=1, **options)
     assert exit_info.value.code == 1
     return stdout.getvalue()
 

@@ -77,7 +77,10 @@ def test_topology_command_writes_the_file_and_lists_the_nodes_of_each_host(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "nodes.yaml"
-    call_command("topology", "--hosts", ",".join(HOSTS), "--site", "https://bank1.example:8000", output=path)
+    with pytest.raises(SystemExit, match="0"):
+        call_command(
+            "topology", "--hosts", ",".join(HOSTS), "--site", "https://bank1.example:8000", output=path
+        )
     topology = load(path)
     assert topology.init
     assert topology.sites == ("https://bank1.example:8000",)

@@ -1,7 +1,6 @@
-"""``manage.py bench``: puts a load on a bank, and reports throughput and latency.
+"""Measure throughput and latency of a bank, optionally against a baseline without consensus."""
 
-In this module, ``options`` is the parsed command line, and ``bench`` is the load that it describes.
-"""
+# In this module, ``options`` is the parsed command line, and ``bench`` is the load that it describes.
 
 from __future__ import annotations
 

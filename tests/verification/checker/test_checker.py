@@ -11,7 +11,6 @@ it has no legs. A *leg* is a pair of an account and its balance change.
 from __future__ import annotations
 
 import json
-from argparse import Namespace
 from pathlib import Path
 from random import Random
 
@@ -281,8 +280,8 @@ def test_check_history_command_reports_the_verdict_in_output_and_exit_code(
     _, stale_read_events = PLANTED_ANOMALIES["stale read"]
     write(stale_read_path, [genesis(3), *stale_read_events])
     assert len(read(valid_path).operations) == 1
-    assert check_history_command.main(Namespace(file=valid_path, json=True)) == 0
+    assert check_history_command.main({"file": valid_path, "json": True}) == 0
     assert json.loads(capsys.readouterr().out)["verdict"] == "ok"
-    assert check_history_command.main(Namespace(file=stale_read_path, json=False)) == 1
+    assert check_history_command.main({"file": stale_read_path, "json": False}) == 1
     assert "precedes the next by real time" in capsys.readouterr().out
-    assert check_history_command.main(Namespace(file=tmp_path / "none", json=False)) == 2
+    assert check_history_command.main({"file": tmp_path / "none", "json": False}) == 2

@@ -1,0 +1,18 @@
+"""Print the folder with the systemd units for the nodes and the site."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from typing import Any
+
+from consensus import project
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    """It has none."""
+
+
+def main(options: dict[str, Any]) -> int:
+    sys.stdout.write(f"{project.folder() / 'config' / 'systemd'}\n")
+    return 0
