@@ -26,6 +26,7 @@ from consensus.sandbox.boards.rules import RULES, switched_off
 from consensus.simulation import exhaustive
 from consensus.simulation.abstract_log.scopes import SCOPES as LOG_SCOPES
 from consensus.simulation.abstract_log.search import LogSearch
+from consensus.simulation.breadth_first import Found
 from consensus.simulation.run import STEPS, Run, record, report, run_seeds
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import ScheduleError, load
@@ -206,7 +207,7 @@ def _search_exhaustively(scope_name: str, as_json: bool, disabled_rule: str, lin
     return EXIT_FAILED if has_violation else 0
 
 
-def _search(scope: str, disabled_rule: str) -> tuple[exhaustive.Found, StepBefore | None]:
+def _search(scope: str, disabled_rule: str) -> tuple[Found, StepBefore | None]:
     """The site's board has no abstract log, so a violation there gets no link."""
     with switched_off(disabled_rule):
         if scope in LOG_SCOPES:
@@ -216,7 +217,7 @@ def _search(scope: str, disabled_rule: str) -> tuple[exhaustive.Found, StepBefor
     return result, step_before(search, disabled_rule) if result.violation else None
 
 
-def _print_search_progress(progress: exhaustive.Found) -> None:
+def _print_search_progress(progress: Found) -> None:
     if progress.states % PROGRESS_EVERY_STATES == 0:
         to_stderr(
             f"{progress.scope}: {progress.states:,} states, {progress.transitions:,} transitions so far"

@@ -22,14 +22,11 @@ Invariants of every state:
 
 from __future__ import annotations
 
-from array import array
-from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 import msgspec
 
-from consensus import renamed
 from consensus.protocol.codec import encode
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.paxos import (
@@ -45,6 +42,7 @@ from consensus.protocol.messages.paxos import (
 )
 from consensus.protocol.quorums import quorums_of
 from consensus.protocol.types import Ballot, NodeId, Slot
+from consensus.simulation.breadth_first import BreadthFirstSearch, Found, Step, bits
 from consensus.simulation.config import topology_of
 from consensus.simulation.small_world import (
     EventEffect,
@@ -61,8 +59,6 @@ from consensus.simulation.small_world import ViolationError as ViolationError
 
 NODES: Final = (1, 2, 3)
 MAJORITY: Final = quorums_of(len(NODES)).acceptances
-PROGRESS_EVERY: Final = 10_000
-TOLD_EVERY: Final = PROGRESS_EVERY  # its name in an earlier release
 State = tuple[int, int, int, int, int]
 """The ids of the three local states, then a bit set of sent message ids, then a bit set of vote ids."""
 SET_BYTES: Final = 128
@@ -112,42 +108,6 @@ SCOPES: Final = {
 }
 
 
-class Found(msgspec.Struct):
-    """The result of a search. ``violation`` is the broken invariant, if any; ``way`` is the path to it."""
-
-    scope: str
-    states: int = 0
-    transitions: int = 0
-    node_states: int = 0
-    messages: int = 0
-    chosen: int = 0
-    """Number of distinct sets of votes in which some slot is chosen in two ballots."""
-    violation: str = ""
-    way: list[str] = []
-
-
-class Step(NamedTuple):
-    """One step of a node.
-
-    ``event`` is the id of an arriving message, or "campaign", "commit" (the leader announces chosen slots) or
-    "restart". If ``crash`` is set, the node crashes before the step's records reach its disk.
-    """
-
-    node: NodeId
-    event: int | str
-    crash: bool
-
-
-class Event(NamedTuple):
-    """A :class:`Step` on the path to a violation. For an arrival, it has the message and its sender."""
-
-    node: NodeId
-    name: str
-    crash: bool
-    source: NodeId = 0
-    message: Message | None = None
-
-
 class Move(NamedTuple):
     """The effect of a step: the id of the new local state, and bit sets of the new messages and votes."""
 
@@ -156,27 +116,25 @@ class Move(NamedTuple):
     votes: int
 
 
-class Search:
-    """A breadth-first search within one :class:`Scope`.
+class Search(BreadthFirstSearch[State]):
+    """The search within one :class:`Scope`.
 
-    ``on_progress`` is called with the result so far, every :data:`PROGRESS_EVERY` states. If ``forgetful`` is
-    set, states omit the messages and votes that can have no further effect.
+    If ``forgetful`` is set, states omit the messages and votes that can have no further effect. Besides
+    receiving and restarting, a node may "campaign", and a leader may "commit": announce the chosen slots.
     """
 
-    @renamed.arguments(told="on_progress")
+    _violation = ViolationError
+
     def __init__(
         self, scope: Scope, on_progress: Callable[[Found], None] = lambda found: None, forgetful: bool = True
     ) -> None:
-        self.found = Found(scope.name)
+        super().__init__(scope.name, on_progress)
         self.forgetful = forgetful
-        self.way: list[Event] = []
         self._scope = scope
-        self._on_progress = on_progress
         self._topology = topology_of(nodes=3, accounts=1, balance=1)
         self._node_states: list[NodeSnapshot] = []
         self._local_ids: dict[object, int] = {}
         self._move_cache: list[dict[tuple[int | str, bool], Move | None]] = []
-        self._messages: list[tuple[NodeId, NodeId, Message]] = []
         self._message_ids: dict[tuple[NodeId, NodeId, object], int] = {}
         self._messages_to = dict.fromkeys(NODES, 0)
         self._question_mask = 0
@@ -186,65 +144,32 @@ class Search:
         self._votes: list[Vote] = []
         self._vote_ids: dict[Vote, int] = {}
         self._chosen_cache: dict[int, dict[Slot, bytes]] = {}
-        self._predecessors, self._arrival_steps = array("L", [0]), array("L", [0])
-        """For each state, in the order of visits: its predecessor, and the id of the step between the two."""
-        self._step_ids: dict[Step, int] = {}
         self._relevant_votes_cache: dict[tuple[tuple[Ballot, ...], int], int] = {}
 
     # --- searching -------------------------------------------------------------------------
 
-    def run(self) -> Found:
-        result = self.found
+    def _first_state(self) -> State:
         # Local states are told apart by a key. If nodes can restart, that key must also cover the disk.
         keys_include_disk = self._scope.restarts > 0
         start_moves = [
             self._intern(node, begin(node, self._topology, self._scope.asks, keys_include_disk))
             for node in NODES
         ]
-        initial_state: State = (
+        return (
             start_moves[0].local,
             start_moves[1].local,
             start_moves[2].local,
             start_moves[0].sent | start_moves[1].sent | start_moves[2].sent,
             start_moves[0].votes | start_moves[1].votes | start_moves[2].votes,
         )
-        seen_hashes = {hash_of_state(initial_state)}
-        queue = deque([initial_state])
-        while queue:
-            state = queue.popleft()
-            visit_number = result.states
-            result.states += 1
-            for step in self._possible_steps(state):
-                try:
-                    move = self._move(state[step.node - 1], step.event, step.crash)
-                    if move is None:
-                        continue
-                    result.transitions += 1
-                    next_state = self._next_state(state, step.node, move)
-                    state_hash = hash_of_state(next_state)
-                    if state_hash in seen_hashes:
-                        continue
-                    self._check(next_state, step.node)
-                except (ViolationError, AssertionError) as error:
-                    result.violation = str(error) or "an assertion of the core"
-                    steps = [*self._path_to(visit_number), step]
-                    result.way = list(map(self._describe, steps))
-                    self.way = list(map(self._as_event, steps))
-                    return self._summary()
-                seen_hashes.add(state_hash)
-                self._predecessors.append(visit_number)
-                self._arrival_steps.append(self._step_ids.setdefault(step, len(self._step_ids)))
-                queue.append(next_state)
-            if result.states % PROGRESS_EVERY == 0:
-                self._on_progress(self._summary())
-        return self._summary()
 
-    def _summary(self) -> Found:
-        self.found.node_states = len(self._node_states)
-        self.found.messages = len(self._messages)
-        return self.found
+    def _key(self, state: State) -> int:
+        return hash_of_state(state)
 
-    def _next_state(self, state: State, node: NodeId, move: Move) -> State:
+    def _after(self, state: State, step: Step) -> State | None:
+        node = step.node
+        if (move := self._move(state[node - 1], step.event, step.crash)) is None:
+            return None
         *local_ids, sent_mask, vote_mask = state
         local_ids[node - 1] = move.local
         sent_mask |= move.sent
@@ -379,6 +304,7 @@ class Search:
             if vote_id == len(self._votes):
                 self._votes.append(vote)
             vote_mask |= 1 << vote_id
+        self.found.node_states, self.found.messages = len(self._node_states), len(self._messages)
         return Move(local_id, sent_mask, vote_mask)
 
     # --- invariants ------------------------------------------------------------------------
@@ -402,32 +328,6 @@ class Search:
             check_primary_order(votes, chosen, MAJORITY)
         return chosen
 
-    # --- description -----------------------------------------------------------------------
-
-    def _describe(self, step: Step) -> str:
-        if isinstance(step.event, int):
-            source, _, message = self._messages[step.event]
-            event_text = f"{type(message).__name__} from node {source}: {message}"
-        else:
-            event_text = step.event
-        crash_text = ", then crashes before syncing its disk" if step.crash else ""
-        return f"node {step.node}: {event_text}{crash_text}"
-
-    def _as_event(self, step: Step) -> Event:
-        if isinstance(step.event, int):
-            source, _, message = self._messages[step.event]
-            return Event(step.node, "message", step.crash, source, message)
-        return Event(step.node, step.event, step.crash)
-
-    def _path_to(self, visit_number: int) -> list[Step]:
-        """The steps to a state. States are numbered in the order of their visits, from 0."""
-        step_by_id = list(self._step_ids)
-        steps: list[Step] = []
-        while visit_number:
-            steps.append(step_by_id[self._arrival_steps[visit_number]])
-            visit_number = self._predecessors[visit_number]
-        return steps[::-1]
-
 
 def meaning_of(message: Message) -> object:
     """A key that is equal for messages with the same effect.
@@ -437,13 +337,6 @@ def meaning_of(message: Message) -> object:
     if isinstance(message, Commit | Heartbeat | NewViewNotice):
         return (message.ballot, message.watermark)
     return encode(message)
-
-
-def bits(mask: int) -> Iterator[int]:
-    while mask:
-        bit = mask & -mask  # the lowest bit that is set
-        mask ^= bit
-        yield bit.bit_length() - 1
 
 
 def spent(source: NodeId, message: Message, target: NodeSnapshot, again: bool) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from consensus.sandbox.boards.counterexample import create_search, step_before
 from consensus.sandbox.boards.play import play
 from consensus.sandbox.boards.rules import switched_off
-from consensus.simulation.exhaustive import Found
+from consensus.simulation.breadth_first import Found
 
 STATES_MAX = 60_000
 

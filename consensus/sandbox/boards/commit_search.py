@@ -11,7 +11,6 @@ once and cached. Node states and messages are numbered in the order of their dis
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
@@ -20,7 +19,7 @@ from consensus.protocol.types import NodeId
 from consensus.sandbox.boards.cluster import BrokenError
 from consensus.sandbox.boards.two_clusters import TwoClusters, check_payment
 from consensus.sandbox.boards.unwritten_votes import unwritten_votes
-from consensus.simulation.exhaustive import PROGRESS_EVERY, Event, Found
+from consensus.simulation.breadth_first import BreadthFirstSearch, Event, Found, Step, bits
 from consensus.simulation.manual_cluster import Flight
 from consensus.simulation.small_world import OMITTED_MESSAGE_TYPES
 
@@ -54,7 +53,7 @@ class NodeState(NamedTuple):
     payment: str
 
 
-class Step(NamedTuple):
+class Transition(NamedTuple):
     """A transition of one node: the id of its new state, and a bit mask of the messages that it sends."""
 
     node_state_id: int
@@ -63,98 +62,57 @@ class Step(NamedTuple):
 
 State = tuple[int, int, int]
 """A state of the whole system: the ids of both nodes' states, and a bit mask of all messages sent so far."""
-_NO_MESSAGE: Final = -1
-"""The message id of an event that is not the arrival of a message."""
 
 
-class CommitSearch:
-    """One search. ``on_progress`` is called with the result so far, every :data:`PROGRESS_EVERY` states."""
+class CommitSearch(BreadthFirstSearch[State]):
+    _violation = BrokenError
 
     def __init__(
         self, on_progress: Callable[[Found], None] = lambda result: None, budget: Budget = BUDGET
     ) -> None:
-        self.found = Found(NAME)
-        self.way: list[Event] = []
-        self._on_progress = on_progress
+        super().__init__(NAME, on_progress)
         self._budget = budget
         self._node_states: list[NodeState] = []
         self._node_state_ids: dict[object, int] = {}
-        self._step_cache: dict[tuple[int, str, int, bool], Step] = {}
-        self._messages: list[Flight] = []
+        self._transitions: dict[tuple[int, Step], Transition] = {}
         self._message_ids: dict[tuple[NodeId, NodeId, bytes], int] = {}
 
-    def run(self) -> Found:
-        result = self.found
+    def _first_state(self) -> State:
         start_1, start_2 = (self._replay_and_number(node, (), Budget(waits=0, restarts=0)) for node in NODES)
-        initial_state: State = (
-            start_1.node_state_id,
-            start_2.node_state_id,
-            start_1.sent_mask | start_2.sent_mask,
-        )
-        predecessors: dict[State, tuple[State, Event] | None] = {initial_state: None}
-        queue = deque([initial_state])
-        while queue:
-            state = queue.popleft()
-            result.states += 1
-            for message_id, event in self._possible_events(state):
-                try:
-                    next_state = self._apply_event(state, message_id, event)
-                    if next_state != state:
-                        result.transitions += 1
-                    if next_state in predecessors:
-                        continue
-                    state_id_1, state_id_2, _ = next_state
-                    check_payment(
-                        self._node_states[state_id_1].payment, self._node_states[state_id_2].payment
-                    )
-                except (BrokenError, AssertionError) as error:
-                    result.violation = str(error) or "an assertion of the core"
-                    self.way = [*_path_to(predecessors, state), event]
-                    result.way = list(map(_describe, self.way))
-                    return self._update_result()
-                predecessors[next_state] = (state, event)
-                queue.append(next_state)
-            if result.states % PROGRESS_EVERY == 0:
-                self._on_progress(self._update_result())
-        return self._update_result()
+        return start_1.node_state_id, start_2.node_state_id, start_1.sent_mask | start_2.sent_mask
 
-    def _update_result(self) -> Found:
-        self.found.node_states = len(self._node_states)
-        self.found.messages = len(self._messages)
-        return self.found
+    def _check(self, state: State, node: NodeId) -> None:
+        check_payment(self._node_states[state[0]].payment, self._node_states[state[1]].payment)
 
-    def _possible_events(self, state: State) -> Iterator[tuple[int, Event]]:
-        state_id_1, state_id_2, sent_mask = state
-        for node_state_id in (state_id_1, state_id_2):
+    def _possible_steps(self, state: State) -> Iterator[Step]:
+        *node_state_ids, sent_mask = state
+        for node_state_id in node_state_ids:
             node, _, used, _ = self._node_states[node_state_id]
             may_restart = used.restarts < self._budget.restarts
-            crash_choices = (False, True) if may_restart else (False,)
-            for message_id, (source, target, message) in enumerate(self._messages):
-                if target == node and (sent_mask >> message_id) & 1:
-                    for crash in crash_choices:
-                        yield message_id, Event(node, "message", crash, source, message)
+            for message_id in bits(sent_mask):
+                _, target, _ = self._messages[message_id]
+                if target == node:
+                    for crash in (False, True) if may_restart else (False,):
+                        yield Step(node, message_id, crash)
             if used.waits < self._budget.waits:
-                yield _NO_MESSAGE, Event(node, "wait", crash=False)
+                yield Step(node, "wait", crash=False)
             if may_restart:
-                yield _NO_MESSAGE, Event(node, "restart", crash=False)
+                yield Step(node, "restart", crash=False)
 
-    def _apply_event(self, state: State, message_id: int, event: Event) -> State:
+    def _after(self, state: State, step: Step) -> State | None:
         state_id_1, state_id_2, sent_mask = state
-        node_state_id = state_id_1 if event.node == 1 else state_id_2
-        cache_key = (node_state_id, event.name, message_id, event.crash)
-        step = self._step_cache.get(cache_key)
-        if step is None:
-            _, history, used, _ = self._node_states[node_state_id]
-            is_restart = event.crash or event.name == "restart"
-            is_wait = event.name == "wait"
-            used = Budget(used.waits + is_wait, used.restarts + is_restart)
-            step = self._step_cache[cache_key] = self._replay_and_number(event.node, (*history, event), used)
-        sent_mask |= step.sent_mask
-        if event.node == 1:
-            return (step.node_state_id, state_id_2, sent_mask)
-        return (state_id_1, step.node_state_id, sent_mask)
+        key = (state[step.node - 1], step)
+        if key not in self._transitions:
+            node, history, used, _ = self._node_states[state[step.node - 1]]
+            is_restart = step.crash or step.event == "restart"
+            used = Budget(used.waits + (step.event == "wait"), used.restarts + is_restart)
+            self._transitions[key] = self._replay_and_number(node, (*history, self._as_event(step)), used)
+        new_id, sent = self._transitions[key]
+        node_state_ids = (new_id, state_id_2) if step.node == 1 else (state_id_1, new_id)
+        then = (*node_state_ids, sent_mask | sent)
+        return None if then == state else then
 
-    def _replay_and_number(self, node: NodeId, history: tuple[Event, ...], used: Budget) -> Step:
+    def _replay_and_number(self, node: NodeId, history: tuple[Event, ...], used: Budget) -> Transition:
         """Replay ``history`` on ``node``, and return the transition that the last event makes.
 
         The resulting state and the last event's messages get ids if they are new.
@@ -173,7 +131,8 @@ class CommitSearch:
             if message_id == len(self._messages):  # a new message
                 self._messages.append(flight)
             sent_mask |= 1 << message_id
-        return Step(node_state_id, sent_mask)
+        self.found.node_states, self.found.messages = len(self._node_states), len(self._messages)
+        return Transition(node_state_id, sent_mask)
 
 
 class _OneNode(TwoClusters):
@@ -216,20 +175,3 @@ class _OneNode(TwoClusters):
             tuple(sorted(participant._deciding)),
             tuple(unwritten_votes(participant)),
         )
-
-
-def _path_to(predecessors: dict[State, tuple[State, Event] | None], state: State) -> list[Event]:
-    events: list[Event] = []
-    while (predecessor := predecessors[state]) is not None:
-        state, event = predecessor
-        events.append(event)
-    return events[::-1]
-
-
-def _describe(event: Event) -> str:
-    description = event.name
-    if event.message is not None:
-        description = f"{type(event.message).__name__} from node {event.source}: {event.message}"
-    if event.crash:
-        description += ", then crashes before syncing its disk"
-    return f"node {event.node}: {description}"

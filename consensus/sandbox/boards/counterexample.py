@@ -18,7 +18,8 @@ from consensus.sandbox.boards.play import begin, play
 from consensus.sandbox.boards.rules import switched_off
 from consensus.sandbox.boards.searched_cluster import SearchedCluster
 from consensus.sandbox.boards.two_clusters import TwoClusters
-from consensus.simulation.exhaustive import SCOPES, Event, Found, Search
+from consensus.simulation.breadth_first import Event, Found
+from consensus.simulation.exhaustive import SCOPES, Search
 
 MOVE_NAMES = {"campaign": "stand", "commit": "announce", "restart": "restart", "wait": "wait"}
 

@@ -15,7 +15,7 @@ from consensus.simulation.abstract_log.leader import Applied, LeaderState
 from consensus.simulation.abstract_log.scopes import Scope
 from consensus.simulation.abstract_log.story import tell
 from consensus.simulation.abstract_log.world import OUTSIDE, State, Step, World, remember, union
-from consensus.simulation.exhaustive import PROGRESS_EVERY, Found, bits
+from consensus.simulation.breadth_first import PROGRESS_EVERY, Found, bits
 from consensus.simulation.small_world import ViolationError
 
 

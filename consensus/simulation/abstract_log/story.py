@@ -16,7 +16,7 @@ from consensus.protocol.messages.client import ResolveRequest, Submit, reason_na
 from consensus.protocol.types import CONVOY_SUFFIX
 from consensus.simulation.abstract_log.leader import Proposal
 from consensus.simulation.abstract_log.world import OUTSIDE, Raised, Revived, State, Step, Told, World
-from consensus.simulation.exhaustive import bits
+from consensus.simulation.breadth_first import bits
 
 _MOVE_STEPS = {value: name.lower() for name, value in vars(migration.Step).items() if name.isupper()}
 

@@ -33,8 +33,8 @@ from consensus.simulation.abstract_log.leader import (
     takes_a_number,
 )
 from consensus.simulation.abstract_log.scopes import ACCOUNTS, BALANCE, Request, Scope
+from consensus.simulation.breadth_first import bits
 from consensus.simulation.config import topology_of
-from consensus.simulation.exhaustive import bits
 
 OUTSIDE: Final = 0
 """Stands for the client and the operator, where a cluster's id is expected."""
