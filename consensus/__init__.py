@@ -3,7 +3,3 @@
 Importable without Django. ``core`` is the replicated bank as a pure function. ``node`` runs it over sockets
 and disks, and ``simulation`` runs it in virtual time.
 """
-
-from consensus import renamed
-
-renamed.install()

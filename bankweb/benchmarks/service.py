@@ -19,8 +19,6 @@ from django.dispatch import Signal
 from django.urls import reverse
 
 from bankweb.benchmarks import replays
-from bankweb.benchmarks.course import INTERVAL_MIN_S as INTERVAL_MIN_S  # "X as X" re-exports X
-from bankweb.benchmarks.course import MEASUREMENTS_MAX as MEASUREMENTS_MAX
 from bankweb.benchmarks.course import Course
 from bankweb.benchmarks.marks import Marker
 from bankweb.benchmarks.models import Benchmark, records

@@ -22,7 +22,8 @@ from bankweb.identity.lost_access import access_changed
 from bankweb.identity.sign_in import person_of_key
 from bankweb.identity.socket_gate import CLOSE_NOT_SIGNED_IN
 from bankweb.observatory import bank_identity
-from bankweb.observatory.live import Browser, live_feed
+from bankweb.observatory.browser import Browser
+from bankweb.observatory.live import live_feed
 from bankweb.sockets import BusySocket
 from bankweb.tasks import start
 from consensus.trace.events import SAMPLED_PER_S

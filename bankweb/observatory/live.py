@@ -53,9 +53,7 @@ import msgspec
 
 from bankweb.observatory import bank_identity, checks
 from bankweb.observatory.backpressure import Backpressure
-from bankweb.observatory.browser import FRAMES_AHEAD_MAX as FRAMES_AHEAD_MAX
-from bankweb.observatory.browser import QUEUE_FRAMES_MAX as QUEUE_FRAMES_MAX
-from bankweb.observatory.browser import Browser as Browser
+from bankweb.observatory.browser import Browser
 from bankweb.observatory.recordings import AlwaysOn
 from bankweb.orchestration import disks, growth, processes
 from bankweb.orchestration.bank import topology

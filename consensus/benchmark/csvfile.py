@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 from consensus.benchmark.epochs import report
-from consensus.text_files.downloads import FORMULA_PREFIXES as FORMULA_PREFIXES
 from consensus.text_files.downloads import csv_text
 
 SCALAR_FIELDS = (

@@ -13,7 +13,8 @@ from typing import Final, NamedTuple
 
 from consensus.benchmark.explain import percent
 from consensus.benchmark.operations import AccountSnapshot, Operation
-from consensus.benchmark.options import ANYBODY, TRANSFERS, BenchOptions
+from consensus.benchmark.options import ANYBODY, BenchOptions
+from consensus.benchmark.parameters import TRANSFERS
 from consensus.benchmark.population import Population
 from consensus.client.admin_client import Ask
 from consensus.protocol.shard_map import ShardMap

@@ -8,24 +8,15 @@ from typing import Any, Final
 import msgspec
 
 from consensus.benchmark import ycsb
-from consensus.benchmark.distribution import DISTRIBUTIONS as DISTRIBUTIONS  # "X as X" re-exports X
-from consensus.benchmark.distribution import SKEWNESS as SKEWNESS
-from consensus.benchmark.distribution import UNIFORM as UNIFORM
-from consensus.benchmark.distribution import ZIPF as ZIPF
 from consensus.benchmark.generator import LoadError, Mix
-from consensus.benchmark.pace import ARRIVALS as ARRIVALS
-from consensus.benchmark.pace import POISSON as POISSON
-from consensus.benchmark.parameters import BANK, BULK_IN_FLIGHT_MAX, PARAMETERS
-from consensus.benchmark.parameters import CLIENTS_MAX as CLIENTS_MAX
-from consensus.benchmark.parameters import GENERATORS_MAX as GENERATORS_MAX
-from consensus.benchmark.parameters import LEVELS as LEVELS
-from consensus.benchmark.parameters import MIXES as MIXES
-from consensus.benchmark.parameters import POPULATIONS as POPULATIONS
-from consensus.benchmark.parameters import PRESETS as PRESETS
-from consensus.benchmark.parameters import RETRIES as RETRIES
-from consensus.benchmark.parameters import RETRIES_MAX as RETRIES_MAX
-from consensus.benchmark.parameters import SMALLBANK as SMALLBANK
-from consensus.benchmark.parameters import TRANSFERS as TRANSFERS
+from consensus.benchmark.parameters import (
+    BANK,
+    BULK_IN_FLIGHT_MAX,
+    PARAMETERS,
+    POPULATIONS,
+    PRESETS,
+    TRANSFERS,
+)
 from consensus.protocol.messages.client import Level
 
 LOAD_PARAMETERS: Final = {parameter.field: parameter for parameter in PARAMETERS if parameter.field}

@@ -6,8 +6,6 @@ import random
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from consensus.benchmark.due import COLUMNS as COLUMNS  # "X as X" re-exports X
-from consensus.benchmark.due import REPLAY_ROWS_MAX as REPLAY_ROWS_MAX
 from consensus.benchmark.due import Due
 
 POISSON: Final = "poisson"

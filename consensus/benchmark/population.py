@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING
 from consensus.benchmark.generator import Accounts, Generator, LoadError
 from consensus.benchmark.operations import Operation, branches
 from consensus.benchmark.options import ANYBODY, BenchOptions
-from consensus.benchmark.options import SMALLBANK as SMALLBANK  # "X as X" re-exports X
-from consensus.benchmark.options import TRANSFERS as TRANSFERS
 from consensus.benchmark.stream import Client, OperationSource, StepClient, Stream
 from consensus.benchmark.workloads import WORKLOADS
 from consensus.protocol.shard_map import ShardMap
@@ -47,7 +45,7 @@ class Population:
             return lambda stream: StepClient(stream, operations)
         if self._options.population == "communities":
             return lambda stream: Client(
-                stream, self._community_source(cluster, seed, stream.bank_client.directory.cluster_of)
+                stream, self._community_source(cluster, seed, stream.bank_client.directory.owner)
             )
         assert self._options.population == ANYBODY, self._options.population
         generator = Generator(self._accounts, cluster, self._mix, str(seed))

@@ -13,8 +13,7 @@ from typing import Any, Final
 from consensus import project
 from consensus.cli.common import command, topology_edit
 from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.topology_hosts import nodes_by_host
-from consensus.protocol.topology_hosts import with_new_cluster as with_new_cluster
+from consensus.protocol.topology_hosts import nodes_by_host, with_new_cluster
 from consensus.protocol.topology_keys import TopologyError
 
 NAME: Final = "grow"

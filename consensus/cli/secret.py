@@ -24,11 +24,10 @@ import yaml
 
 from consensus import project
 from consensus.cli.common.command import EXIT_FAILED, EXIT_USAGE, UsageError, print_error
-from consensus.cli.grow import with_new_cluster
 from consensus.net.tls import CA_FILE
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
-from consensus.protocol.topology_hosts import ALL_INTERFACES, generate_hosts
+from consensus.protocol.topology_hosts import ALL_INTERFACES, generate_hosts, with_new_cluster
 from consensus.storage.files import Files
 from consensus.supervisor import certificates
 from consensus.supervisor.certificates import AUTHORITY, CLIENT, TOPOLOGY_FILE

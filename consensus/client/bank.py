@@ -13,7 +13,6 @@ from typing import Any, Final, Self, TypeVar
 from msgspec.structs import replace
 
 from consensus.client import checks
-from consensus.client.arguments import INT_MAX as INT_MAX  # ``X as X`` re-exports a name
 from consensus.client.arguments import (
     check_flat,
     check_integer,
@@ -79,7 +78,6 @@ from consensus.protocol.types import (
     payer_of,
     transfer_legs,
 )
-from consensus.protocol.types import LEGS_MAX as LEGS_MAX
 
 T = TypeVar("T")
 

@@ -26,11 +26,6 @@ class Directory(ShardMap):
         self._fallback_clusters = (topology.clusters[0].id,)
         """Holds the one cluster to ask if none of the accounts exists."""
 
-    # Aliases for compatibility with an earlier release.
-    learn = ShardMap.update_all
-    forget = ShardMap.clear
-    cluster_of = ShardMap.owner
-
     def add_cluster(self, cluster: ClusterId) -> None:
         super().add_cluster(cluster)
         self._cluster_tuples[cluster] = (cluster,)

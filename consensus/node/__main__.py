@@ -31,7 +31,6 @@ if "NPY_DISABLE_CPU_FEATURES" not in os.environ:  # NumPy refuses both variables
 from consensus import bank_folder, signals
 from consensus.net import control, descriptors
 from consensus.net.reconnect import Target
-from consensus.net.secret import SECRET_VARIABLE as SECRET_VARIABLE  # programs import it from here
 from consensus.net.secret import SecretMissingError, shared_secret
 from consensus.net.sockets import is_local
 from consensus.net.tls import CertificateError, ServerCertificate

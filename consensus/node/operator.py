@@ -32,7 +32,6 @@ from consensus.node.engine import Engine
 from consensus.node.faults import Faults
 from consensus.node.history import History, Refused
 from consensus.node.membership import Membership
-from consensus.node.sampling import SAMPLED_PER_S
 from consensus.node.telemetry import Telemetry
 from consensus.protocol import codec, topology_hosts
 from consensus.protocol.faults import LINK_ARGUMENTS, NODE_ACTIONS, LinkFault, Tampering
@@ -43,6 +42,7 @@ from consensus.protocol.types import NodeId
 from consensus.storage.breakable_files import BreakableFiles
 from consensus.storage.errors import StorageError
 from consensus.storage.folder import NodeFolder
+from consensus.trace.events import SAMPLED_PER_S
 
 FIRST_INCARNATION: Final = 1
 NOT_FORMED: Final = (

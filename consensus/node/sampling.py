@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from consensus.core.tracing import in_sample
 from consensus.protocol.types import KEPT_PREFIX, TxId, parse_tx_id
-from consensus.trace.events import SAMPLED_PER_S as SAMPLED_PER_S
+from consensus.trace.events import SAMPLED_PER_S
 
 SAMPLE_LEVEL: Final = 1
 """Watchers of this level get the sample. Kept transactions go to all watchers."""

@@ -19,22 +19,13 @@ from consensus.net.wire import LamportClock, Wire
 from consensus.node.access_stats import Heat
 from consensus.node.message_trace import MessageTrace
 from consensus.node.reply_trace import ReplyTrace
-from consensus.node.sampling import (
-    SAMPLE_LEVEL,
-    SAMPLED_PER_S,
-    ClassLimits,
-    KeptLimit,
-    Sampler,
-    class_of,
-    is_kept,
-    level_of,
-)
+from consensus.node.sampling import SAMPLE_LEVEL, ClassLimits, KeptLimit, Sampler, class_of, is_kept, level_of
 from consensus.protocol import codec
 from consensus.protocol.messages.control import Telemetry as TelemetryMessage
 from consensus.protocol.types import ClusterId, NodeId, parse_tx_id
 from consensus.trace.electiontrace import KINDS as ELECTION_EVENTS
 from consensus.trace.electiontrace import ElectionTrace
-from consensus.trace.events import HEAT_WINDOW_US
+from consensus.trace.events import HEAT_WINDOW_US, SAMPLED_PER_S
 from consensus.trace.slottrace import SlotTrace
 
 HZ_MAX: Final = 50.0

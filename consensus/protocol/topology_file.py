@@ -27,7 +27,6 @@ from consensus.protocol.topology_keys import (
     Key,
     TopologyError,
 )
-from consensus.protocol.types import BALANCE_MAX as BALANCE_MAX  # re-exported for existing programs
 from consensus.spreadsheets import NoTextError, decode_file
 from consensus.text_files import strict_yaml
 

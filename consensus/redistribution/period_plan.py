@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 import numpy as np
+from msgspec import UNSET
 
 from consensus.redistribution.next_epoch.planner import EPOCHS_KEPT, Options, plan_epoch
 from consensus.redistribution.partitioner import planner, planning, quick
@@ -37,8 +38,10 @@ def answer(request: Request) -> dict[str, Any]:
     periods = periods_of(sample, request.period)
     options = Options(
         k,
-        load_slack=UNLIMITED_SLACK if request.load_limit is None else request.load_limit,
-        is_load_slack_set=not request.is_load_epsilon_default,
+        load_slack=UNLIMITED_SLACK
+        if request.load_epsilon is None
+        else Limit.of(request.load_epsilon).fraction,
+        is_load_slack_set=request.load_epsilon is not UNSET,
         max_moves=request.max_moves,
         seed=request.seed,
     )
@@ -49,7 +52,7 @@ def answer(request: Request) -> dict[str, Any]:
         replace(Sample.joined(periods), reads=sample.reads),
         current,
         k,
-        Limit(request.account_limit, is_set=not request.is_epsilon_default),
+        Limit.of(request.epsilon),
         max_moves=request.max_moves,
         locked=request.locked,
         groups=newer_groups(groups, request.earlier_groups),
@@ -63,7 +66,7 @@ def answer(request: Request) -> dict[str, Any]:
         0.0, 0.0, expected.unmoved_pct, expected.cross_shard_pct, predicted._replace(window=expected.held_out)
     )
     newest = periods[-1]
-    refusal = trial.refusal(before, planner.Options(k, load_epsilon=request.load_limit), newest)
+    refusal = trial.refusal(before, planner.Options(k, load_epsilon=request.load_epsilon), newest)
     if not refusal and not options.is_load_slack_set and groups.max() >= 0:
         held_out = newest.select(np.arange(newest.count) >= newest.count - expected.held_out)
         refusal = trial.net_refusal(before, held_out, room, target)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from consensus import project, renamed
+from consensus import project
 from consensus.client.admin_client import Ask
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
@@ -40,8 +40,6 @@ INTERPRETED_TRANSACTIONS_MAX: Final = 100
 """Up to this many transactions, plain Python finishes sooner than the compiled code would load."""
 QUICK_TRANSACTIONS_MAX: Final = 1_000_000
 """Up to this many, the quick method finishes sooner than the partitioner would compile."""
-IDLE_ACCOUNTS_MAX: Final = 10_000
-"""Unused, and kept for programs written for earlier releases."""
 _PLANNING: Final = "consensus.redistribution.partitioner.planning"
 _BY_PERIODS: Final = "consensus.redistribution.period_plan"
 _INTERPRETED: Final = {"NUMBA_DISABLE_JIT": "1"}
@@ -137,14 +135,6 @@ class Placement(ShardMap):
         others.blocks = np.array(new_blocks, dtype=np.int32)[self.blocks]
         return others
 
-    def begin(self) -> None:
-        """Old name of :meth:`clear`."""
-        self.clear()
-
-    def moved(self, account: AccountId, cluster: ClusterId, epoch: int) -> None:
-        """Old name of :meth:`update`."""
-        self.update(account, cluster, epoch)
-
     async def read(self, node: NodeId, ask: Ask) -> bool:
         """Apply the account moves from ``node``'s shard map. Returns False if the node did not answer."""
         cursor: int | None = 0
@@ -197,7 +187,6 @@ async def warm() -> None:
         raise PlanError(f"the partitioner was not compiled: {stderr[-500:].decode('utf-8', 'replace')}")
 
 
-@renamed.arguments(tell="report")
 async def compile_first(report: Callable[[str], None]) -> None:
     """Compile the partitioner up front, so that compiling does not slow down the work that follows.
 
@@ -211,7 +200,6 @@ async def compile_first(report: Callable[[str], None]) -> None:
         await warm()
 
 
-@renamed.arguments(heard="on_event")
 async def make_plan(
     sample: Sample,
     placement: Placement,

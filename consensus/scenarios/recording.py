@@ -141,10 +141,6 @@ class BankRecording:
                 if last_kind == "link.cut":
                     self.add_event("link.heal", a=fields["n"], b=target)
 
-    def heard(self, node: NodeId, status: dict[str, Any], told: list[dict[str, Any]]) -> None:
-        """Old name of :meth:`add_report`."""
-        self.add_report(node, status, told)
-
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]]) -> None:
         for event in self._member_steps.added_to(events):
             if event["k"].startswith("node."):

@@ -10,7 +10,6 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from consensus import renamed
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
@@ -152,7 +151,6 @@ OnBegin = Callable[[Step, int], None]
 """Called with a step and its start time (microseconds since 1970)."""
 
 
-@renamed.arguments(told="on_done", begins="on_begin")
 async def play(
     name: str,
     scenario: Scenario,

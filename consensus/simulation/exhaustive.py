@@ -47,6 +47,7 @@ from consensus.simulation.config import topology_of
 from consensus.simulation.small_world import (
     EventEffect,
     NodeSnapshot,
+    ViolationError,
     Vote,
     act,
     begin,
@@ -55,7 +56,6 @@ from consensus.simulation.small_world import (
     check_primary_order,
     find_chosen_values,
 )
-from consensus.simulation.small_world import ViolationError as ViolationError
 
 NODES: Final = (1, 2, 3)
 MAJORITY: Final = quorums_of(len(NODES)).acceptances

@@ -45,8 +45,14 @@ from consensus.protocol.types import (
     payer_of,
 )
 from consensus.simulation.model_migration import ModelMigration, MoveEntry
-from consensus.simulation.model_state import OPEN_SPAN as OPEN_SPAN  # re-exported for compatibility
-from consensus.simulation.model_state import Held, ModelError, ModelSession, ModelState, Snapshot, Verdict
+from consensus.simulation.model_state import (
+    Held,
+    ModelError,
+    ModelSession,
+    ModelState,
+    Snapshot,
+    Verdict,
+)
 from consensus.simulation.whole_bank import Part, WholeBank, WholeBankError
 
 

@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from consensus import renamed
 from consensus.core.bank.audit import AuditReport, total
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, SessionId, TxId
@@ -94,7 +93,6 @@ class WholeBank:
     def prepared(self, cluster: ClusterId, tx: TxId, part: Part) -> None:
         self._prepared_parts.setdefault(tx, {})[cluster] = part
 
-    @renamed.arguments(own="coordinator", at="attempt_slot")
     def decided(
         self,
         coordinator: ClusterId,
@@ -180,7 +178,6 @@ class WholeBank:
                             f"{tx} has run twice: see clusters {first_cluster} and {cluster}"
                         )
 
-    @renamed.arguments(own="cluster")
     def record_eviction(self, cluster: ClusterId, session: SessionId, numbers: Iterable[int]) -> None:
         """Record that ``cluster`` evicted a session whose outcomes the client may still ask for.
 
@@ -241,7 +238,6 @@ class WholeBank:
                 if number > report.number
             }
 
-    @renamed.arguments(balances="total_balance")
     def at_rest(self, total_balance: int) -> None:
         self._check_aborts()
         if self._unapplied_changes:

@@ -14,7 +14,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from consensus import renamed
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.supervisor import added_clusters, ports
@@ -31,7 +30,6 @@ class Sizes(NamedTuple):
     balance: int | None = None
 
 
-@renamed.arguments(told="report")
 def choose(
     folder: DataFolder, config: Path | None, sizes: Sizes, report: Callable[[str], None] = lambda _: None
 ) -> Topology:

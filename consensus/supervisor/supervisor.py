@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
-from consensus import project, renamed
+from consensus import project
 from consensus.protocol.types import NodeId
 from consensus.supervisor import control_socket
 from consensus.supervisor.folder import DataFolder, FolderError
@@ -62,7 +62,6 @@ class SupervisedProcess:
         report: called with a line of text on each crash. If it raises, the error is only logged.
     """
 
-    @renamed.arguments(told="report")
     def __init__(self, child: Child, spawn: Callable[[], None], report: Report) -> None:
         self.child = child
         self.should_run = True
@@ -241,7 +240,6 @@ class Supervisor:
             only through that file.
     """
 
-    @renamed.arguments(told="report")
     def __init__(
         self,
         bank: LocalBank,

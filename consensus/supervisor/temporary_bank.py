@@ -11,7 +11,6 @@ from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 
-from consensus import renamed
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.supervisor import capacity
@@ -56,7 +55,6 @@ def temporary_folder(prefix: str = "paxos-bank-") -> Iterator[Path]:
         yield Path(folder)
 
 
-@renamed.arguments(told="report")
 @asynccontextmanager
 async def private_bank(
     topology: Topology,

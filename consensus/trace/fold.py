@@ -28,7 +28,6 @@ from consensus.trace.events import (
     SCHEMA_VERSION,
     TraceEvent,
 )
-from consensus.trace.events import NODE_STATUS as NODE_STATUS
 
 FEED_MAX: Final = 100
 """Maximum length of the *feed*, the list of recent notable events that pages show."""

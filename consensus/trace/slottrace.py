@@ -110,11 +110,6 @@ class OpenSlot:
         ("accepted", peer) has yet to pass between the two nodes, and ("commit", peer) has yet to be sent.
         """
 
-    @property
-    def heard(self) -> int:
-        """An alias of ``chosen_by``, for programs written for an earlier release."""
-        return self.chosen_by
-
 
 class SlotTrace:
     """Records the events and messages of one node's open slots.

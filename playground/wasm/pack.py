@@ -48,6 +48,6 @@ def main() -> None:
                 needed_library.writestr(ZipInfo(f"{name}c"), compiled(whole_library.read(name), name))
             elif root and name.endswith(".py"):
                 archive.writestr(ZipInfo(cache_from_source(name)), compiled(Path(path).read_bytes(), name))
-                archive.writestr(ZipInfo(name), "")  # consensus.renamed needs the file, but not its text
+                archive.writestr(ZipInfo(name), "")  # Python reads a cache only if its source exists
             elif root:
                 archive.writestr(ZipInfo(name), Path(path).read_bytes())

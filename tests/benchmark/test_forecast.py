@@ -9,7 +9,8 @@ import pytest
 from consensus.benchmark.explain import describe_load
 from consensus.benchmark.forecast import OPERATIONS_MAX, drawn_operations, forecast
 from consensus.benchmark.operations import Operation
-from consensus.benchmark.options import PRESETS, build_options
+from consensus.benchmark.options import build_options
+from consensus.benchmark.parameters import PRESETS
 from consensus.cli.bench.main import bench_options, main
 from consensus.cli.bench.unused import unused_options
 from consensus.cli.common.command import UsageError

@@ -16,7 +16,8 @@ import pytest
 from consensus.benchmark import smallbank, ycsb
 from consensus.benchmark.generator import LoadError, Mix
 from consensus.benchmark.operations import AccountSnapshot, Operation, branches
-from consensus.benchmark.options import PRESETS, BenchOptions
+from consensus.benchmark.options import BenchOptions
+from consensus.benchmark.parameters import PRESETS
 from consensus.benchmark.runner import run_bench
 from consensus.benchmark.smallbank import SmallBank, cheque
 from consensus.benchmark.ycsb import Ycsb

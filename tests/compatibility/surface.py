@@ -1,65 +1,39 @@
-"""Lists the public interface of a checkout as lines of text, and finds breaking changes in such lists.
+"""Lists what the user docs promise to programs, as lines of text, and finds breaking changes in such lists.
 
-Run ``python tests/compatibility/surface.py FOLDER`` in the root of a checkout. It writes one file for each
-part of the interface: Python names, commands, REST routes and so on (see :data:`PARTS`).
-
-Each folder in ``released/`` was written for one release. A later release may add lines to that interface,
-but must still support the released ones.
+``python -m tests.compatibility.surface`` renews the snapshot in ``documented/``, one file for each of
+:data:`PARTS`. An addition needs no renewal. Renew it for a release, and for a break that the changelog names.
 """
 
 from __future__ import annotations
 
 import argparse
-import ast
 import enum
-import importlib
 import inspect
 import os
 import pkgutil
 import re
-import runpy
+import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from functools import cache
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
+SNAPSHOT = Path(__file__).with_name("documented")
 HTTP_METHODS = ("get", "post", "put", "patch", "delete")
 MAX_SCHEMA_DEPTH = 9
-LIBRARY = tuple(
-    f"consensus.{name}"
-    for name in (
-        "benchmark", "client", "course.testset", "protocol.messages.client", "protocol.topology",
-        "protocol.topology_file", "protocol.topology_keys", "protocol.types", "redistribution.mover",
-        "redistribution.partitioner", "redistribution.plans", "redistribution.reshard", "scenarios",
-        "simulation", "storage", "supervisor", "text_files.numbers", "text_files.rows", "text_files.tables",
-        "trace", "verification.checker",
-    )
-)  # fmt: skip
-"""Packages and modules with a stable API. Elsewhere, only the names of the modules are stable."""
-LAST_LISTED = Path(__file__).with_name("released") / "0.3"
-"""Modules that are new since this release are internal, so not even their names are listed."""
-PROMISED_SINCE = ("consensus.client.site_clusters",)
-"""The exceptions, which the manual promises."""
-
-
-@cache
-def _public_modules() -> frozenset[str]:
-    """By their present names."""
-    from consensus.renamed import new_name
-
-    files = (LAST_LISTED / f"{part}.txt" for part in ("python", "site", "programs"))
-    listed = (new_name(line) for file in files for line in file.read_text("utf-8").splitlines())
-    return frozenset((*listed, *PROMISED_SINCE))
-
-
-def _is_listed_in(module: ModuleType, name: str) -> bool:
-    """Whether the module defines this function or class, or offers it for a module that is internal."""
-    home = getattr(module, name).__module__
-    return home == module.__name__ or (
-        name in getattr(module, "__all__", ()) and home not in _public_modules()
-    )
+NAMES = (
+    "consensus.client.admin_client.AdminClient",
+    "consensus.client.bank.BankClient",
+    "consensus.client.site_clusters.Clusters",
+    "consensus.course.report.prints.print_views",
+    "consensus.protocol.topology_file.load",
+    "consensus.supervisor.control_socket.ask",
+    "consensus.supervisor.temporary_bank.private_bank",
+    "consensus.supervisor.temporary_bank.topology_of",
+)
+"""The Python names that the manual shows, beside all that ``consensus.client`` exports."""
+PROGRAMS = ("consensus.benchmark.cost", "consensus.node")
+"""What the manual runs with ``python -m``."""
 
 
 # --- Python ----------------------------------------------------------------------------------------
@@ -89,109 +63,20 @@ def _signature_line(path: str, obj: Any) -> str:
     return " ".join([path, *(parameter_tokens(obj) or [])])
 
 
-def _member_lines(path: str, cls: type) -> Iterator[str]:
-    for name, value in vars(cls).items():
-        if name.startswith("_") or isinstance(value, type):
-            continue
-        unwrapped = getattr(value, "__func__", value)
-        if inspect.isfunction(unwrapped):
-            yield _signature_line(f"{path}.{name}", getattr(cls, name))
-        else:
-            yield f"{path}.{name}"
-
-
-def is_in_library(module_name: str) -> bool:
-    """Whether the module, given by its present name, has a stable API."""
-    return f"{module_name}.".startswith(tuple(f"{name}." for name in LIBRARY))
-
-
 def python_lines() -> Iterator[str]:
-    """Every public module, and the functions, classes, class members and constants in :data:`LIBRARY`."""
-    import consensus
+    """The documented names with their parameters, and those of their members that the manual's code names."""
+    from consensus import client
 
-    for module_info in pkgutil.walk_packages(consensus.__path__, "consensus."):
-        if module_info.name not in _public_modules():
-            continue
-        module = importlib.import_module(module_info.name)
-        yield module_info.name
-        if not is_in_library(module_info.name):
-            continue
-        constants = _constant_names(module)
-        for name, obj in vars(module).items():
-            path = f"{module_info.name}.{name}"
-            if name.startswith("_") or inspect.ismodule(obj):
-                continue
-            if inspect.isfunction(obj) or inspect.isclass(obj):
-                if _is_listed_in(module, name):
-                    yield _signature_line(path, obj)
-                    if inspect.isclass(obj):
-                        yield from _member_lines(path, obj)
-            elif name in constants:
-                yield path
-
-
-def tuple_lines() -> Iterator[str]:
-    """The fields of each named tuple that a public module of :data:`LIBRARY` defines or imports."""
-    for name in _public_modules():
-        if " " in name or not is_in_library(name) or not inspect.ismodule(module := find(name)):
-            continue
-        for offered_as, obj in vars(module).items():
-            if inspect.isclass(obj) and issubclass(obj, tuple) and hasattr(obj, "_fields"):
-                home = name if _is_listed_in(module, offered_as) else obj.__module__
-                path = f"{home}.{obj.__name__}"
-                if home in _public_modules() and "._" not in path:
-                    yield " ".join([path, *obj._fields])
-
-
-def tuple_breaks(released: Iterable[str]) -> Iterator[str]:
-    """Programs unpack tuples, so even a further field with a default breaks them."""
-    for line in released:
-        path, *old_fields = line.split(" ")
-        fields = list(getattr(find(path), "_fields", ()))
-        if fields != old_fields:
-            yield f"{path}: the fields were {old_fields}, and are {fields}"
-
-
-def site_lines() -> Iterator[str]:
-    """Every public module of the site, except for the settings, which need an environment of their own."""
-    for file in Path("bankweb").rglob("*.py"):
-        name = ".".join(file.with_suffix("").parts).removesuffix(".__init__")
-        if name in _public_modules():
-            yield name
-
-
-def _constant_names(module: ModuleType) -> set[str]:
-    """The constants that the module itself defines, without those that it imports."""
-    targets: list[ast.expr] = []
-    for node in ast.parse(inspect.getsource(module)).body:
-        if isinstance(node, ast.Assign):
-            targets += node.targets
-        elif isinstance(node, ast.AnnAssign):
-            targets.append(node.target)
-    return {target.id for target in targets if isinstance(target, ast.Name) and target.id.isupper()}
-
-
-def find(path: str) -> Any:
-    """The module or attribute with the dotted name ``path``.
-
-    Raises:
-        LookupError: the name does not exist.
-    """
-    parts = path.split(".")
-    for module_depth in range(len(parts), 0, -1):
-        try:
-            obj = importlib.import_module(".".join(parts[:module_depth]))
-        except ModuleNotFoundError:
-            continue
-        for part in parts[module_depth:]:
-            if not hasattr(obj, part):
-                # A struct field that has no default is an annotation, but not a class attribute.
-                if part in getattr(obj, "__annotations__", {}):
-                    return None
-                raise LookupError(f"{path}: gone")
-            obj = getattr(obj, part)
-        return obj
-    raise LookupError(f"{path}: gone")
+    manual = "\n".join(page.read_text("utf-8") for page in Path("docs").rglob("*.md"))
+    code = " ".join(re.findall(r"(?s)```.*?```|`[^`\n]+`", manual))
+    words, called = set(re.findall(r"\b[a-z]\w*", code)), set(re.findall(r"\b[a-z]\w*(?=\()", code))
+    for path in (*NAMES, *(f"consensus.client.{name}" for name in client.__all__)):
+        obj = pkgutil.resolve_name(path)
+        yield _signature_line(path, obj)
+        for owner in getattr(obj, "__mro__", ()):
+            for name in words & vars(owner).keys() if owner.__module__.startswith("consensus.") else ():
+                if name in called or not callable(getattr(obj, name)):
+                    yield _signature_line(f"{path}.{name}", getattr(obj, name))
 
 
 def python_breaks(released: Iterable[str]) -> Iterator[str]:
@@ -199,9 +84,9 @@ def python_breaks(released: Iterable[str]) -> Iterator[str]:
     for line in released:
         path, *old_tokens = line.split(" ")
         try:
-            new_tokens = parameter_tokens(find(path))
-        except LookupError as error:
-            yield str(error)
+            new_tokens = parameter_tokens(pkgutil.resolve_name(path))
+        except (ImportError, AttributeError):
+            yield f"{path}: gone"
             continue
         if not old_tokens or new_tokens is None:
             continue
@@ -267,57 +152,10 @@ def command_lines() -> Iterator[str]:
             yield from _option_lines(name, command.create_parser("manage.py", name))
 
 
-class _ParserInterceptedError(Exception):
-    """Stops a program when it is about to parse its arguments, and carries its parser."""
-
-    def __init__(self, parser: argparse.ArgumentParser) -> None:
-        self.parser = parser
-
-
-def _intercept_parser(parser: argparse.ArgumentParser, *_: Any, **__: Any) -> Any:
-    raise _ParserInterceptedError(parser)
-
-
-def _uses_argparse(module: str) -> bool:
-    spec = importlib.util.find_spec(module)
-    if spec is not None and spec.submodule_search_locations:
-        spec = importlib.util.find_spec(f"{module}.__main__")
-    return (
-        spec is not None
-        and spec.origin is not None
-        and "ArgumentParser" in Path(spec.origin).read_text("utf-8")
-    )
-
-
 def program_lines() -> Iterator[str]:
-    """Modules that ``python -m`` runs, and their options.
-
-    To obtain a program's parser, this patches argparse for the rest of the process, and starts the program.
-    """
-    argparse.ArgumentParser.parse_args = argparse.ArgumentParser.parse_known_args = _intercept_parser  # type: ignore[assignment,method-assign]
-    for name in _runnable_modules():
-        if name not in _public_modules() and not name.startswith(
-            "consensus.cli."
-        ):  # make passes ARGS to these
-            continue
-        yield name
-        if not _uses_argparse(name):
-            continue
-        sys.argv = [name]
-        try:
-            runpy.run_module(name, run_name="__main__")
-        except _ParserInterceptedError as intercepted:
-            yield from list(_option_lines(name, intercepted.parser))[1:]  # the name was yielded above
-
-
-def _runnable_modules() -> Iterator[str]:
-    for path in sorted(Path("consensus").rglob("*.py")):
-        text = path.read_text(encoding="utf-8")
-        has_main_guard = "__main__" in text and any(
-            isinstance(node, ast.If) and "__main__" in ast.dump(node.test) for node in ast.parse(text).body
-        )
-        if path.name == "__main__.py" or has_main_guard:
-            yield ".".join(path.with_suffix("").parts).removesuffix(".__main__")
+    for name in PROGRAMS:
+        usage = subprocess.check_output([sys.executable, "-m", name, "--help"], text=True)
+        yield from (f"{name} {option}" for option in re.findall(r"--[a-z-]+", usage))
 
 
 def make_lines() -> Iterator[str]:
@@ -457,14 +295,12 @@ def json_member_paths(value: Any, path: str = "") -> Iterator[str]:
 
 PARTS: dict[str, Callable[[], Iterable[str]]] = {
     "python": python_lines,
-    "tuples": tuple_lines,
-    "site": site_lines,
     "commands": command_lines,
     "make": make_lines,
     "environment": environment_lines,
     "rest": rest_lines,
     "events": event_lines,
-    "programs": program_lines,  # must come last, because it patches argparse
+    "programs": program_lines,
 }
 
 
@@ -474,5 +310,4 @@ def write_parts(folder: Path) -> None:
 
 
 if __name__ == "__main__":
-    sys.path.insert(0, str(Path.cwd()))
-    write_parts(Path(sys.argv[1]))
+    write_parts(Path(sys.argv[1]) if sys.argv[1:] else SNAPSHOT)

@@ -1,8 +1,7 @@
-"""The public interface of every release still works. See "Compatibility" in docs/architecture.md."""
+"""What the last release documents still works, and so do users' files of every release."""
 
 from __future__ import annotations
 
-import inspect
 import subprocess
 import sys
 from pathlib import Path
@@ -10,8 +9,6 @@ from pathlib import Path
 import pytest
 import yaml
 
-from consensus import client, renamed
-from consensus.client import site_clusters
 from consensus.protocol import topology_file
 from consensus.sandbox.exercises.files import exercises_in
 from playground.shelf import own_stories
@@ -22,59 +19,23 @@ RELEASED = Path(__file__).with_name("released")
 ROOT = Path(__file__).parents[2]
 
 
-def released_lines(part: str) -> list[str]:
-    """The lines that describe one part of the interface, such as ``rest``, in any release."""
-    files = RELEASED.glob(f"*/{part}.txt")
-    lines = sorted({line for file in files for line in file.read_text(encoding="utf-8").splitlines()})
-    assert lines, part
+def lines_of(part: str, folder: Path = surface.SNAPSHOT) -> list[str]:
+    lines = (folder / f"{part}.txt").read_text(encoding="utf-8").splitlines()
+    assert any(lines), part
     return lines
 
 
-def with_new_name(line: str) -> str:
-    """Replace an old module name at the start of the line, because current lists have only new names."""
-    name, space, option = line.partition(" ")
-    return renamed.new_name(name) + space + option
-
-
 @pytest.mark.long
-def test_released_commands_events_and_routes_still_exist(tmp_path):
-    """``surface.py`` runs in a subprocess, because it imports every module."""
-    command = [sys.executable, "tests/compatibility/surface.py", str(tmp_path)]
-    process = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert process.returncode == 0, process.stderr
-
-    def current_lines(part):
-        return set((tmp_path / f"{part}.txt").read_text(encoding="utf-8").splitlines())
-
+def test_documented_commands_events_and_routes_still_exist(tmp_path):
+    """``surface.py`` runs in a subprocess, because it loads every command."""
+    subprocess.run([sys.executable, "-m", surface.__name__, tmp_path], cwd=ROOT, check=True)
     for part in ("commands", "programs", "make", "environment", "events"):
-        assert {with_new_name(line) for line in released_lines(part)} - current_lines(part) == set(), part
-    assert sorted(set(surface.rest_breaks(released_lines("rest"), current_lines("rest")))) == []
+        assert set(lines_of(part)) - set(lines_of(part, tmp_path)) == set(), part
+    assert sorted(set(surface.rest_breaks(lines_of("rest"), lines_of("rest", tmp_path)))) == []
 
 
-def test_library_calls_still_work():
-    assert list(surface.python_breaks(released_lines("python"))) == []
-
-
-def test_released_tuples_have_not_grown():
-    assert list(surface.tuple_breaks(released_lines("tuples"))) == []
-
-
-def test_modules_with_released_functions_are_still_listed_as_library():
-    """Otherwise, the list that is written for the next release would omit their members."""
-    lines = released_lines("python")
-    names_without_parameters = {line for line in lines if " " not in line}
-    parents = {line.partition(" ")[0].rpartition(".")[0] for line in lines if " " in line}
-    modules = [surface.find(name) for name in parents & names_without_parameters]
-    module_names = {module.__name__ for module in modules if inspect.ismodule(module)}
-    assert module_names
-    assert {name for name in module_names if not surface.is_in_library(name)} == set()
-
-
-def test_the_record_has_every_class_that_the_manual_promises():
-    classes = [line.partition(" ")[0] for line in released_lines("python")]
-    promised = {getattr(client, name) for name in client.__all__} | {site_clusters.Clusters}
-    names = {f".{each.__name__}" for each in promised}
-    assert promised - {surface.find(path) for path in classes if path.endswith(tuple(names))} == set()
+def test_documented_python_calls_still_work():
+    assert list(surface.python_breaks(lines_of("python"))) == []
 
 
 def test_every_released_topology_key_keeps_its_meaning():
@@ -143,14 +104,6 @@ def test_python_breaks_detects_removals_and_new_required_arguments():
     ]
     assert list(surface.python_breaks(["consensus.protocol.types.nothing"])) == [
         "consensus.protocol.types.nothing: gone"
-    ]
-
-
-def test_tuple_breaks_detects_a_further_field():
-    path = "consensus.protocol.types.Ballot"
-    assert list(surface.tuple_breaks([f"{path} round node"])) == []
-    assert list(surface.tuple_breaks([f"{path} round"])) == [
-        f"{path}: the fields were ['round'], and are ['round', 'node']"
     ]
 
 

@@ -16,7 +16,7 @@ import pytest
 from consensus.client.bank import BankClient
 from consensus.client.results import COMMITTED
 from consensus.protocol.types import KEPT_PREFIX, NodeId, TxId, parse_tx_id
-from consensus.trace import events
+from consensus.trace import schema
 from tests.node.cluster import SECRET, Bank, topology
 from tests.node.test_telemetry import Watcher
 from tests.waiting import until
@@ -72,7 +72,7 @@ async def test_every_step_of_a_kept_transaction_is_traced_at_level_0(two_cluster
 
     await until(is_decision_acknowledged)
     all_events = [event for watcher in watchers.values() for event in watcher.events]
-    assert [events.problems(event) for event in all_events if events.problems(event)] == []
+    assert [schema.problems(event) for event in all_events if schema.problems(event)] == []
     tx_events = [event for event in all_events if isinstance(event.get("tx"), str)]
     assert {event["tx"] for event in tx_events} == {str(result.id)}
     submit_event = next(event for event in tx_events if event["k"] == "tx.submit")
@@ -186,5 +186,5 @@ async def test_a_read_is_traced_with_the_round_that_confirms_it(two_clusters: Ba
     ack = find(k="msg.recv", m="read.ack", to=reply["n"])[-1]
     await until(lambda: bool(find(k="msg.send", mid=ack["mid"])))
     assert find(k="msg.recv", m="read.confirm", to=ack["n"], round=ack["round"])
-    assert [problem for event in find() for problem in events.problems(event)] == []
+    assert [problem for event in find() for problem in schema.problems(event)] == []
     await _close_watchers(watchers)

@@ -13,13 +13,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from consensus.cli.grow import with_new_cluster
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.client.formation import FormationError, form
 from consensus.client.rollout import RolloutError, rollout
 from consensus.protocol.topology import Limits, Topology
 from consensus.protocol.topology_file import with_ports
+from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.redistribution.mover import AccountMove, Mover
 from consensus.supervisor import backup, ports
 from consensus.supervisor.consistent_cut import CutError, take_cut

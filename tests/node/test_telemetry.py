@@ -24,7 +24,7 @@ from consensus.client.bank import BankClient
 from consensus.client.operator import Operator
 from consensus.node import telemetry as telemetry_module
 from consensus.protocol.messages.control import Telemetry
-from consensus.trace import events
+from consensus.trace import schema
 from consensus.trace.electiontrace import KINDS as ELECTION_KINDS
 from tests.node.cluster import SECRET, Bank
 from tests.waiting import until
@@ -188,7 +188,7 @@ async def test_level_1_reports_slots_transactions_and_windows(bank: Bank) -> Non
         "level 1 traces only the messages that concern slots"
     )
     for event in watcher.events:
-        assert events.problems(event) == [], event
+        assert schema.problems(event) == [], event
         reporting_node = event["to"] if event["k"] == "msg.recv" else event["n"]
         assert (reporting_node, event["cl"], event["inc"]) == (leader, 1, 1)
     sequence_numbers = [event["ns"] for event in watcher.events]
@@ -291,7 +291,7 @@ async def test_election_at_level_0_shows_reason_quorum_and_cause(bank: Bank) -> 
         "newview",
     }
     for watcher in watchers.values():
-        assert [events.problems(event) for event in watcher.events if events.problems(event)] == []
+        assert [schema.problems(event) for event in watcher.events if schema.problems(event)] == []
         await watcher.operator.close()
 
 
@@ -320,7 +320,7 @@ async def test_level_2_send_and_receive_events_match(bank: Bank) -> None:
 
     await until(lambda: {"accept", "heartbeat"} <= check_message_pairs())
     for event in [*leader_watcher.events, *follower_watcher.events]:
-        assert events.problems(event) == [], event
+        assert schema.problems(event) == [], event
     await bank.call(leader, "link", to=follower, cut=True)
     await leader_watcher.until_kinds("link.cut", "msg.drop")
     await bank.call(leader, "heal")

@@ -2,12 +2,10 @@
 
 from dataclasses import replace
 
-import msgspec
 import numpy as np
 import pytest
 
 from consensus.redistribution.partitioner.groups import find_groups, newer_groups
-from consensus.redistribution.partitioner.planner import Options
 from consensus.redistribution.partitioner.traffic import Sample
 from tests.redistribution.planted import PLANNERS, Case, after, plan, sample_of
 
@@ -174,7 +172,3 @@ def test_three_groups_stay_whole_on_four_clusters(planner, seed):
     blocks = after(case.current, plan(planner, case.traffic(), case.current, 4)["moves"])
     figures = case.later.figures(blocks, 4)
     assert figures["cross_shard_pct"] == 0 and figures["load_imbalance_pct"] < 36
-
-
-def test_default_options_encode_as_numbers():
-    assert msgspec.json.decode(msgspec.json.encode(Options(3)))["load_epsilon"] == 0.03

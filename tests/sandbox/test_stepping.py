@@ -16,8 +16,8 @@ from consensus.sandbox.boards.counterexample import moves_of
 from consensus.sandbox.boards.play import View, play, play_with_rule_on
 from consensus.sandbox.boards.rules import BOARD_RULES, RULES, SOLUTIONS, switched_off
 from consensus.sandbox.boards.words import move_in_words
-from consensus.simulation.exhaustive import SCOPES, Search, State, ViolationError
-from consensus.simulation.small_world import EventEffect, NodeSnapshot
+from consensus.simulation.exhaustive import SCOPES, Search, State
+from consensus.simulation.small_world import EventEffect, NodeSnapshot, ViolationError
 from consensus.trace.checking import validate_recording
 from tests.sweeps import sweep
 

@@ -252,7 +252,7 @@ async def test_moved_account_is_shown_in_its_new_cluster(site: Site, nodes: Work
 async def test_page_explains_why_the_account_moved_or_stayed(
     site: Site, nodes: Workers, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.ledger import account_pages
+    from bankweb import account_pages
 
     looked_up_accounts: list[int] = []
 

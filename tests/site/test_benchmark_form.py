@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 
 from consensus.benchmark.engines.missing import MissingError
-from consensus.benchmark.options import PRESETS
+from consensus.benchmark.parameters import PRESETS
 from consensus.cli.bench.main import bench_options
 from consensus.cli.bench.replay import accounts_of
 from tests.benchmark.test_command import parse_bench_arguments

@@ -163,7 +163,8 @@ async def test_invalid_sample_closes_the_connection(site: Site, sample: str) -> 
 async def test_browser_that_stops_acknowledging_gets_a_gap_and_a_keyframe(
     site: Site, workers: dict[int, FakeWorker]
 ) -> None:
-    from bankweb.observatory.live import FRAMES_AHEAD_MAX, QUEUE_FRAMES_MAX, live_feed
+    from bankweb.observatory.browser import FRAMES_AHEAD_MAX, QUEUE_FRAMES_MAX
+    from bankweb.observatory.live import live_feed
 
     socket = await _open_socket(site)
     await _next_message(socket, "key")
@@ -445,7 +446,8 @@ async def test_client_that_never_acknowledges_is_limited_only_by_backpressure(si
 
     When there is room again, the client gets a gap and a keyframe, and then new frames.
     """
-    from bankweb.observatory.live import QUEUE_FRAMES_MAX, live_feed
+    from bankweb.observatory.browser import QUEUE_FRAMES_MAX
+    from bankweb.observatory.live import live_feed
 
     outgoing: asyncio.Queue[Any] = asyncio.Queue()
     transport = _Transport(outgoing)

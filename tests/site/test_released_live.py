@@ -7,12 +7,12 @@ import json
 
 from consensus.protocol.types import CONVOY_SUFFIX
 from tests.compatibility.surface import json_member_paths
-from tests.compatibility.test_surface import released_lines
+from tests.compatibility.test_surface import RELEASED, lines_of
 from tests.site.fakes import FakeWorker, Site
 
 
 async def test_live_socket_sends_all_released_json_members(site: Site, workers: dict[int, FakeWorker]):
-    assert set(released_lines("live")) - await live_members(site, workers) == set()
+    assert set(lines_of("live", RELEASED / "0.9")) - await live_members(site, workers) == set()
 
 
 async def test_a_convoy_is_no_transfer_and_its_members_have_its_steps(

@@ -135,7 +135,7 @@ async def test_fork_server_that_makes_progress_may_exceed_the_idle_timeout(
 PARENT_PROGRAM = """
 import asyncio, sys
 from tests.supervisor.conftest import command_of, probe
-from consensus import topology_file
+from consensus.protocol import topology_file
 from consensus.supervisor.launcher import LocalBank
 
 async def main():

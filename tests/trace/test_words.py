@@ -20,7 +20,7 @@ def all_codes() -> set[str]:
     """Every error code that a client can receive, and every code that an event gives as its reason."""
     reply_codes = {code.name.lower() for code in (*Status, *Refusal) if code is not Status.COMMITTED}
     # The table of former names has an entry for a function that was called ``reason``.
-    paths = [path for path in PACKAGE_DIR.rglob("*.py") if path.name != "former_names.py"]
+    paths = list(PACKAGE_DIR.rglob("*.py"))
     event_codes = {code for path in paths for code in REASON_PATTERN.findall(path.read_text("utf-8"))}
     return reply_codes | event_codes | {results.NO_MAJORITY, results.WRONG_SECRET}
 

@@ -8,7 +8,8 @@ from typing import Any, Final
 
 from consensus.benchmark.engines import COMMAND, ENGINES, ETCD, PAXOS, POSTGRES, TITLES
 from consensus.benchmark.engines.missing import MissingError, require
-from consensus.benchmark.options import SMALLBANK, TRANSFERS, BenchOptions
+from consensus.benchmark.options import BenchOptions
+from consensus.benchmark.parameters import SMALLBANK, TRANSFERS
 from consensus.benchmark.runner import Engine
 from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD, READ_MODIFY_WRITE_WORKLOADS
 from consensus.cli.common.command import UsageError

@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from consensus import renamed
 from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient, leaders_in
 from consensus.client.attempts import submit_until
 from consensus.client.bank import BankClient
@@ -69,7 +68,6 @@ class SetRunner:
     ``on_progress`` gets the number of finished commands. With ``traces``, each transfer is traced in full.
     """
 
-    @renamed.arguments(told="on_progress")
     def __init__(
         self,
         topology: Topology,
@@ -289,7 +287,7 @@ class _Run:
 
     def _no_majority_reason(self, command: Command) -> str | None:
         for account in command.accounts:
-            cluster = self._topology.cluster_by_id.get(self._client.directory.cluster_of(account) or 0)
+            cluster = self._topology.cluster_by_id.get(self._client.directory.owner(account) or 0)
             if cluster is None:
                 continue
             live_members = [node for node in cluster.members if node in self._live_nodes]
@@ -399,7 +397,7 @@ class _Run:
         )
         accounts_by_cluster: dict[ClusterId, list[AccountId]] = {}
         for account in used_accounts:
-            cluster = self._client.directory.cluster_of(account)
+            cluster = self._client.directory.owner(account)
             if cluster is not None:
                 accounts_by_cluster.setdefault(cluster, []).append(account)
         balances: dict[AccountId, dict[str, int]] = {}

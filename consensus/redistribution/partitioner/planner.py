@@ -19,8 +19,8 @@ from functools import cached_property
 from typing import Any, Final, NamedTuple, Protocol
 
 import numpy as np
+from msgspec import UNSET, UnsetType
 
-from consensus import renamed
 from consensus.redistribution.partitioner.busy import Busy, Placed
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, seed_state
 from consensus.redistribution.partitioner.gains import make_terms, to_graph_arrays
@@ -96,8 +96,8 @@ class Options:
     """
 
     k: int
-    epsilon: float = DEFAULT_LIMIT
-    load_epsilon: float | None = DEFAULT_LIMIT
+    epsilon: float | UnsetType = UNSET
+    load_epsilon: float | UnsetType | None = UNSET
     price: float | None = None
     max_moves: int | None = None
     flat_only: bool = False
@@ -259,7 +259,6 @@ class Trial(NamedTuple):
             return None
         return replace(options, price=BALANCE_PRICE, flat_only=True)
 
-    @renamed.arguments(rival="other")
     def is_matched_by(self, other: Plan) -> bool:
         """Whether the balance-only plan does as well. Where many must leave a cluster, it tears groups."""
         to_match_pct = self.pct_before if self.pct_before < SETTLED_PCT else self.pct_after

@@ -19,7 +19,6 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
-from consensus import renamed
 from consensus.redistribution.partitioner import cache, quick
 from consensus.redistribution.partitioner.compiled import Ids, Ints
 from consensus.redistribution.partitioner.planner import SCALE, Options, Plan, plan
@@ -92,7 +91,6 @@ class SearchLog:
         self.runs.append({"trial": key[0], "method": key[1], "levels": levels, "cuts": cuts[::-1]})
 
 
-@renamed.arguments(tell="on_event")
 def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict[str, Any]:
     """Make the plan and pass its events to ``on_event``. The result includes a :func:`snapshot`.
 
@@ -103,8 +101,8 @@ def answer(request: Request, on_event: Callable[[dict[str, Any]], None]) -> dict
     traffic = window(sample.vertices, sample.start, sample.accounts, reads=sample.reads)
     options = Options(
         k=request.k,
-        epsilon=request.account_limit,
-        load_epsilon=request.load_limit,
+        epsilon=request.epsilon,
+        load_epsilon=request.load_epsilon,
         price=request.price,
         max_moves=request.max_moves,
         flat_only=request.flat_only,

@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 import numpy as np
+from msgspec import UNSET, UnsetType
 
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
@@ -23,8 +24,8 @@ NOTHING_TO_GAIN: Final = "nothing to gain"
 MORE_TRAFFIC: Final = "more traffic may show groups"
 TRANSFERS_PER_ACCOUNT_THIN: Final = 5.0
 """With fewer transactions for each account, a window can hide groups that trade much with outsiders."""
-DEFAULT_LIMIT: Final = float("0.03")
-"""The default of the arguments ``epsilon`` and ``load_epsilon``. See :meth:`Limit.of`."""
+DEFAULT_LIMIT: Final = 0.03
+"""For ``epsilon`` and ``load_epsilon``, unless they are set."""
 
 
 class Limit(NamedTuple):
@@ -34,9 +35,8 @@ class Limit(NamedTuple):
     is_set: bool
 
     @classmethod
-    def of(cls, argument: float) -> Limit:
-        """Released signatures take a plain float, so only its identity tells the default from a set 0.03."""
-        return cls(argument, is_set=argument is not DEFAULT_LIMIT)
+    def of(cls, argument: float | UnsetType) -> Limit:
+        return cls(DEFAULT_LIMIT, is_set=False) if argument is UNSET else cls(argument, is_set=True)
 
 
 class Coverage(NamedTuple):
@@ -108,8 +108,8 @@ class Request(msgspec.Struct):
     k: int
     max_moves: int | None = None
     price: float | None = None
-    epsilon: float = 0.03
-    load_epsilon: float | None = 0.03
+    epsilon: float | UnsetType = UNSET
+    load_epsilon: float | UnsetType | None = UNSET
     flat_only: bool = False
     seed: int = 0
     locked: list[int] = []
@@ -124,16 +124,6 @@ class Request(msgspec.Struct):
     """By how many points earlier predictions were off."""
     groups: bytes = b""
     """The group that an earlier plan has put each vertex with, or -1, encoded like ``current``."""
-    is_epsilon_default: bool = False
-    is_load_epsilon_default: bool = False
-
-    @property
-    def account_limit(self) -> float:
-        return DEFAULT_LIMIT if self.is_epsilon_default else self.epsilon
-
-    @property
-    def load_limit(self) -> float | None:
-        return DEFAULT_LIMIT if self.is_load_epsilon_default else self.load_epsilon
 
     @property
     def earlier_groups(self) -> Ids | None:
@@ -149,8 +139,6 @@ def request_of(sample: Sample, current: Ids, k: int, **options: Any) -> Request:
         sample.reads.astype("<i8").tobytes(),
         current.astype("<i4").tobytes(),
         k,
-        is_epsilon_default=not Limit.of(options.get("epsilon", DEFAULT_LIMIT)).is_set,
-        is_load_epsilon_default=not Limit.of(options.get("load_epsilon", DEFAULT_LIMIT)).is_set,
         **options,
     )
 

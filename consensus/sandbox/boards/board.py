@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from consensus.core.paxos.log import LogEntry
 from consensus.core.replica.replica import Replica
@@ -24,10 +24,6 @@ from consensus.simulation.invariants import Checker
 
 Mark = dict[str, Any]
 Replicas = Mapping[NodeId, Replica | None]
-# Release 0.3 offered these three. The page now decides such things itself.
-COLUMNS: Final = scenes.COLUMNS
-PILLS_MAX: Final = 6
-BALLOT_HUES: Final = (1, 3, 6)
 
 _OPENINGS = {
     "stand": "{node} times out",

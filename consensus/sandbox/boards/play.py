@@ -25,9 +25,15 @@ from consensus.sandbox.boards.cluster import ACCOUNTS, BALANCE, BrokenError, Mov
 from consensus.sandbox.boards.rules import RULES, switched_off
 from consensus.sandbox.boards.searched_cluster import SearchedCluster
 from consensus.sandbox.boards.two_clusters import TwoClusters
-from consensus.sandbox.boards.view import Board, End, MessageView, Turn, View, node_view, with_hash
-from consensus.sandbox.boards.view import Entry as Entry
-from consensus.sandbox.boards.view import NodeView as NodeView
+from consensus.sandbox.boards.view import (
+    Board,
+    End,
+    MessageView,
+    Turn,
+    View,
+    node_view,
+    with_hash,
+)
 
 MOVES_MAX: Final = 100
 AMOUNT_MAX: Final = 1_000

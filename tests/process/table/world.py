@@ -16,12 +16,12 @@ from typing import Any
 import requests
 from msgspec.structs import replace
 
-from consensus.cli.grow import with_new_cluster
 from consensus.cli.replace import with_node_replaced
 from consensus.client import connect
 from consensus.client.admin_client import AdminClient
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Node, Topology
+from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.supervisor import backup, ports
 from consensus.supervisor.launcher import LocalBank
 from consensus.verification.nemesis.site import HOST, SiteProcess

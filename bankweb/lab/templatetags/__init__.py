@@ -1,1 +1,0 @@
-"""Empty. Django searches this package, so it cannot be an alias in :mod:`consensus.former_names`."""
