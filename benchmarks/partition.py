@@ -33,8 +33,8 @@ from consensus.redistribution.partitioner import hmetis
 from consensus.redistribution.partitioner.compiled import Ids
 from consensus.redistribution.partitioner.hypergraph import Hypergraph, costs, imbalances, limits
 from consensus.redistribution.partitioner.planner import Options, Plan, plan
-from consensus.redistribution.partitioner.planning import warm
 from consensus.redistribution.partitioner.portfolio import partition
+from consensus.redistribution.partitioner.warm_up import warm
 from consensus.redistribution.partitioner.window import Window, cross_shard_pct, hypergraph, window
 
 ROOT: Final = Path(__file__).parents[1]

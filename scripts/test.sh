@@ -64,12 +64,11 @@ wait_for_background() {
 ignoring() { printf ' --ignore=%s' tests/browser tests/process "$@"; }
 
 compile_partitioner() { # once, instead of in every site that a test starts
-  # Unlike "planning --warm", this keeps its priority, so it also ends on a busy machine.
+  # Unlike "python -m", this keeps its priority, so it also ends on a busy machine.
   .venv/bin/python -c 'from consensus.redistribution.partitioner import cache
 if not cache.is_warm():
-    from consensus.redistribution.partitioner.planning import warm
-    warm()
-    cache.mark_warm()'
+    from consensus.redistribution.partitioner.warm_up import warm
+    warm()'
 }
 
 fast_in_parts() { # MORE_MARKERS WORKERS FOLDERS_TO_LEAVE_OUT...

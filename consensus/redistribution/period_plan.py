@@ -15,7 +15,7 @@ import numpy as np
 from msgspec import UNSET
 
 from consensus.redistribution.next_epoch.planner import EPOCHS_KEPT, Options, plan_epoch
-from consensus.redistribution.partitioner import planner, planning, quick
+from consensus.redistribution.partitioner import plan_document, planner, quick
 from consensus.redistribution.partitioner.groups import find_groups, newer_groups
 from consensus.redistribution.partitioner.idle import Room
 from consensus.redistribution.partitioner.move_list import group_by_group
@@ -73,9 +73,9 @@ def answer(request: Request) -> dict[str, Any]:
     if not len(moved):
         refusal = planner.refused_plan(planner.NO_MOVE_PAYS, before, predicted)
     if refusal:
-        return planning.document(request, refusal)
+        return plan_document.document(request, refusal)
     order = room.interleaved(group_by_group(sample, current, target, groups), target)
-    document = planning.document(
+    document = plan_document.document(
         request, replace(quick.plan_of(sample, current, target, order, k, predicted, METHOD), before=before)
     )
     document["predicted"] |= {

@@ -41,6 +41,7 @@ INTERPRETED_TRANSACTIONS_MAX: Final = 100
 QUICK_TRANSACTIONS_MAX: Final = 1_000_000
 """Up to this many, the quick method finishes sooner than the partitioner would compile."""
 _PLANNING: Final = "consensus.redistribution.partitioner.planning"
+_WARM_UP: Final = "consensus.redistribution.partitioner.warm_up"
 _BY_PERIODS: Final = "consensus.redistribution.period_plan"
 _INTERPRETED: Final = {"NUMBA_DISABLE_JIT": "1"}
 ROUNDS_MAX: Final = 64
@@ -167,7 +168,7 @@ async def warm() -> None:
     if await is_warm():
         return
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", _PLANNING, "--warm"),
+        *(sys.executable, "-m", _WARM_UP),
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.DEVNULL,
         stderr=asyncio.subprocess.PIPE,

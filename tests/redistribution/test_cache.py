@@ -35,7 +35,7 @@ async def test_warm_cache_is_not_compiled_again(tmp_path: Path, monkeypatch: pyt
     monkeypatch.setattr(cache, "folder", lambda: tmp_path)
     monkeypatch.setattr(asyncio, "create_subprocess_exec", start_process)
     await plans.warm()
-    assert started_commands == [("-m", "consensus.redistribution.partitioner.planning", "--warm")]
+    assert started_commands == [("-m", "consensus.redistribution.partitioner.warm_up")]
     cache.mark_warm()
     await plans.warm()
     assert len(started_commands) == 1
@@ -89,7 +89,7 @@ async def test_plan_kills_background_compilation_instead_of_waiting(
     compiler, compiler_started = CompilingProcess(), asyncio.Event()
 
     async def start_process(*command: str, **options: object) -> CompilingProcess:
-        if command[-1] != "--warm":
+        if not command[-1].endswith(".warm_up"):
             raise ConnectionError("this test stops before the planning process starts")
         compiler_started.set()
         return compiler

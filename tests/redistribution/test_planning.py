@@ -103,7 +103,7 @@ def test_cost_curve_runs_from_current_to_predicted_figures() -> None:
     # Each row of the curve is (moves done, cost km1, load imbalance, account imbalance).
     curve = plan_document["course"]
     move_counts = [row[0] for row in curve]
-    assert move_counts == sorted(set(move_counts)) and 2 < len(move_counts) <= planning.CURVE_POINTS + 1
+    assert move_counts == sorted(set(move_counts)) and 2 < len(move_counts) <= plan_document.CURVE_POINTS + 1
     for row, move_count, figures_key in (
         (curve[0], 0, "before"),
         (curve[-1], len(plan_document["moves"]), "predicted"),
@@ -140,7 +140,7 @@ def test_partners_of_a_move_reflect_all_earlier_moves() -> None:
         plan_document["moves"], plan_document["partners"], strict=True
     ):
         assert part[account] == source
-        assert 0 < len(partners) <= planning.PARTNERS_SHOWN
+        assert 0 < len(partners) <= plan_document.PARTNERS_SHOWN
         weights = [weight for _, weight, _ in partners]
         assert weights == sorted(weights, reverse=True)
         assert all(part[partner] == block for partner, _, block in partners)

@@ -144,7 +144,7 @@ async def test_partitioner_compiler_exits_with_its_parent() -> None:
     try:
         await until(lambda: bool(parent.children()), "the compiler is spawned")
         (compiler,) = parent.children()
-        await until(lambda: compiler.cmdline()[-1:] == ["--warm"], "the compiler runs")
+        await until(lambda: " ".join(compiler.cmdline()).endswith(".warm_up"), "the compiler runs")
     finally:
         parent.kill()
         parent.wait(10)

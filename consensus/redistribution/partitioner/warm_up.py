@@ -1,0 +1,45 @@
+"""Compiles the partitioner ahead of its first plan. As a program, it does so at the lowest priority."""
+
+from __future__ import annotations
+
+import os
+from typing import Final
+
+import numpy as np
+
+from consensus.redistribution.partitioner import cache
+from consensus.redistribution.partitioner.planner import Options, plan
+from consensus.redistribution.partitioner.window import window
+
+ACCOUNTS: Final = 600
+LOWEST_PRIORITY: Final = 19
+
+
+def warm() -> None:
+    """Compile everything that a plan needs, by making small plans in all modes."""
+    rng = np.random.default_rng(1)
+    senders = rng.integers(0, ACCOUNTS, 8 * ACCOUNTS)
+    # Accounts trade in groups of three. The members of a group start in different clusters.
+    group_start = senders - senders % 3
+    other_member = (senders + 1 + rng.integers(0, 2, len(senders))) % 3
+    receivers = group_start + other_member
+    pairs = np.stack([senders, receivers], axis=1).astype(np.int32).ravel()
+    traffic = window(ACCOUNTS, np.arange(0, len(pairs) + 1, 2), pairs)
+    current = (np.arange(ACCOUNTS) % 3).astype(np.int32)
+    all_in_one_cluster = np.zeros(ACCOUNTS, dtype=np.int32)
+    locked = np.zeros(ACCOUNTS, dtype=np.bool_)
+    locked[0] = True
+    for options in (
+        Options(k=3),
+        Options(k=3, max_moves=200),
+        Options(k=3, flat_only=True),
+        Options(k=3, price=0),
+    ):
+        for placement, locked_flags in ((current, None), (current, locked), (all_in_one_cluster, None)):
+            plan(traffic, placement, options, locked=locked_flags)
+    cache.mark_warm()
+
+
+if __name__ == "__main__":
+    os.nice(LOWEST_PRIORITY)
+    warm()
