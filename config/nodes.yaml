@@ -19,7 +19,7 @@ clusters:
     last_account: 3000
     # The cluster's replicas. The first one is the leader of a new or reset bank.
     nodes:
-      # id: unique in this file · host: name or address at which others reach the node · port: 1-65535
+      # id: unique in this file; host: name or address at which others reach the node; port: 1-65535
       # listen (optional): address to listen on instead of host, such as "0.0.0.0" for all
       # life (optional): how many times the node has been replaced; paxos-bank replace increments it
       - {id: 1, host: "127.0.0.1", port: 7101}

@@ -1,7 +1,7 @@
-"""The engine's folder: Pyodide, msgspec, NumPy, and the part of ``consensus`` that the engine imports.
+"""The engine's folder: Pyodide, its packages, and the part of ``consensus`` that the engine imports.
 
-``package-lock.json`` pins Pyodide and has its hash. msgspec has the version of ``requirements.txt``, which
-has the hashes of all its wheels. Those versions of NumPy have no wheel for WebAssembly, so it is pinned here.
+``package-lock.json`` pins Pyodide and has its hash. ``PACKAGES`` have the versions of ``requirements.txt``,
+which has the hashes of all their wheels. Its NumPy has no wheel for WebAssembly, so that is pinned here.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from playground.tools import ROOT, node, run
 
 PYODIDE: Final = ROOT / "node_modules" / "pyodide"
 WHEELS: Final = ROOT / "node_modules" / ".cache" / "playground"
+PACKAGES: Final = ("msgspec", "beautifulsoup4", "soupsieve", "typing-extensions")
 NUMPY_PIN: Final = (
     "numpy==2.6.0 --hash=sha256:25d2d483a1f15de63ea4a840f2ba0995bcf6e752a51394d67d3460632022a7fc"
 )
@@ -31,7 +32,7 @@ NOTICE: Final = """This folder holds Paxos Bank (MIT) and parts of:
 
 Pyodide {pyodide}, under the Mozilla Public License 2.0. Source: https://github.com/pyodide/pyodide
 Python {python}, under the Python Software Foundation License: https://docs.python.org/3/license.html
-msgspec and NumPy, under these licences:
+msgspec, Beautiful Soup, Soup Sieve, typing_extensions and NumPy, under these licences:
 
 {licences}"""
 
@@ -39,9 +40,11 @@ msgspec and NumPy, under these licences:
 def write_engine(folder: Path) -> None:
     info = json.loads((PYODIDE / "pyodide-lock.json").read_bytes())["info"]
     requirements = (ROOT / "requirements.txt").read_text(encoding="utf-8")
-    (msgspec_pin,) = re.findall(r"^msgspec==(?:.*\\\n)+.*\n", requirements, re.MULTILINE)
+    # Of two versions for different Pythons, the later one is for Pyodide's.
+    pinned = re.findall(r"^(([\w-]+)==\S+).*\n((?: +--hash.*\n)+)", requirements, re.MULTILINE)
+    pins = {name: f"{version} \\\n{hashes}" for version, name, hashes in pinned}
     platform = f"pyemscripten_{info['abi_version']}_wasm32"
-    wheels = [_wheel(pin, info["python"], platform) for pin in (msgspec_pin, NUMPY_PIN)]
+    wheels = [_wheel(pin, info["python"], platform) for pin in (*map(pins.__getitem__, PACKAGES), NUMPY_PIN)]
     node("pack", {"project": str(ROOT), "wheels": list(map(str, wheels)), "out": str(folder)})
     shutil.copyfile(PYODIDE / "pyodide.asm.wasm", folder / "pyodide.asm.wasm")
     # Not every server knows that .mjs is a script, and some would unpack a .gz on the way.
@@ -69,7 +72,7 @@ def _wheel(pin: str, python: str, platform: str) -> Path:
     """Fetched once, by pip, which checks its hash. The kept copy is checked again at every use."""
 
     def kept() -> list[Path]:
-        wheels = WHEELS.glob(f"*-{platform}.whl")
+        wheels = [*WHEELS.glob(f"*-{platform}.whl"), *WHEELS.glob("*-any.whl")]
         return [wheel for wheel in wheels if sha256(wheel.read_bytes()).hexdigest() in pin]
 
     if not kept():

@@ -26,10 +26,10 @@ from consensus.benchmark.parameters import (
     Parameter,
     site_parameter_names,
 )
-from consensus.spreadsheets import NoTextError, repair_legacy_encoding
-from consensus.text_files import DECOMPRESSION_ERRORS, as_text
+from consensus.text_files import NoTextError
+from consensus.text_files.text import read_text
 
-TEXT_CHARS_MAX = 64 << 20
+TEXT_BYTES_MAX = 64 << 20
 RIVALS = (("hash", "anywhere"), ("hash", "beside"))
 """What the chosen placement is compared with. Each is a placement, and where newcomers open."""
 
@@ -159,22 +159,9 @@ class BenchmarkForm(forms.Form):
         if upload is None:
             return None
         try:
-            raw_text = as_text(upload.file).read(TEXT_CHARS_MAX + 1)
+            return read_text(upload.file, TEXT_BYTES_MAX).text
         except NoTextError as error:
             raise forms.ValidationError(f"{upload.name} {error}") from error
-        except DECOMPRESSION_ERRORS as error:
-            raise forms.ValidationError(f"{upload.name} cannot be unpacked: {error}") from error
-        if len(raw_text) > TEXT_CHARS_MAX:
-            raise forms.ValidationError(
-                f"{upload.name} has more than {TEXT_CHARS_MAX >> 20} MB when unpacked"
-            )
-        text = repair_legacy_encoding(raw_text)  # decodes as Windows-1252 if the file is not valid UTF-8
-        # If the first byte is not valid UTF-8, accept the file only if that byte is a letter in
-        # Windows-1252. Otherwise the file is probably binary.
-        starts_with_invalid_byte = "\udc80" <= raw_text[:1] <= "\udcff"  # decoded as a surrogate escape
-        if starts_with_invalid_byte and not text[:1].isalpha():
-            raise forms.ValidationError("must be text in UTF-8 or UTF-16")
-        return text
 
     def clear_preset(self) -> None:
         """Clear the preset in the form, because an uploaded file defines the load."""

@@ -23,8 +23,8 @@ from consensus.course.testset.parser_process import LENGTH_BYTES, append_frame, 
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_keys import TopologyError
-from consensus.spreadsheets import ZIP
 from consensus.supervisor.process_lifetime import make_die_with_parent_hook
+from consensus.text_files.kinds import PACKED
 
 NODES_MAX: Final = 25
 """Maximum number of node processes in one private bank."""
@@ -161,7 +161,7 @@ async def parse_in_background(data: bytes) -> list[TestSet]:
     Raises:
         FaultError: the file is malformed. The exception has the line and column of the first error.
     """
-    if len(data) <= SMALL_BYTES and not data.startswith(ZIP):  # a small workbook may unpack to a large one
+    if len(data) <= SMALL_BYTES and not data.startswith(PACKED):  # a small file may unpack to a large one
         return await asyncio.to_thread(parse, data)
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "consensus.course.testset.parser_process"),

@@ -8,16 +8,16 @@ from __future__ import annotations
 import difflib
 import re
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from consensus.benchmark.distribution import HOTSPOT, UNIFORM, ZIPF
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.replay.text import open_text
 from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD, SKEWNESS
-from consensus.spreadsheets import repair_legacy_encoding
-from consensus.text_files import DECOMPRESSION_ERRORS
+from consensus.text_files import NoTextError
 from consensus.text_files.numbers import Numbers
 from consensus.text_files.rows import RowError, quote_cell
+from consensus.text_files.text import read_text
 
 FILE_CHARS_MAX: Final = 1 << 20
 NUMERIC_OPTIONS: Final = {
@@ -93,13 +93,12 @@ def unsupported_message(found: PropertyFile) -> str:
 
 
 def _read_file(path: str) -> PropertyFile:
-    with open_text(path) as file:
-        try:
-            return parse_workload(file.read(FILE_CHARS_MAX + 1))
-        except DECOMPRESSION_ERRORS as error:
-            raise LoadError(f"workload: {path} cannot be read: {error}") from error
-        except LoadError as error:
-            raise LoadError(f"workload: {path}: {error}") from error
+    try:
+        return parse_workload(read_text(Path(path), FILE_CHARS_MAX).text)
+    except NoTextError as error:
+        raise LoadError(f"workload: {path} {error}") from error
+    except LoadError as error:
+        raise LoadError(f"workload: {path}: {error}") from error
 
 
 def is_workload(text: str) -> bool:
@@ -171,7 +170,7 @@ def _add_shares(properties: dict[str, str], options: dict[str, Any]) -> list[str
 
 def _parse_properties(text: str) -> list[tuple[str, str]]:
     # A backslash at the end of a line continues that line.
-    text = re.sub(r"\\(\r\n|\r|\n)\s*", "", repair_legacy_encoding(text))
+    text = re.sub(r"\\(\r\n|\r|\n)\s*", "", text)
     matches = [match for line in text.splitlines() if (match := _PROPERTY_LINE.fullmatch(line))]
     return [(match[1].lower(), match[2].strip()) for match in matches]
 

@@ -7,13 +7,13 @@ import gc
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, TextIO
+from typing import Any
 
 import msgspec
 
 from consensus.cli.common.command import EXIT_FAILED, EXIT_USAGE, print_json
-from consensus.spreadsheets import NoTextError
-from consensus.text_files import DECOMPRESSION_ERRORS, open_as_text, strict_json, whole_lines
+from consensus.text_files import NoTextError, strict_json
+from consensus.text_files.text import json_lines
 from consensus.verification.checker.history import HistoryError, parse
 from consensus.verification.checker.judge import judge
 
@@ -27,8 +27,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", help="one JSON document on standard output")
 
 
-def _strict_lines(file: TextIO) -> Iterator[str]:
-    for line_number, line in enumerate(whole_lines(file, LINE_CHARS_MAX), 1):
+def _strict_lines(path: Path) -> Iterator[str]:
+    for line_number, line in enumerate(json_lines(path, LINE_CHARS_MAX), 1):
         try:
             if not line.isspace():
                 strict_json.decode(line)
@@ -43,9 +43,8 @@ def main(options: dict[str, Any]) -> int:
     # take half of the run time.
     gc.disable()
     try:
-        with open_as_text(options["file"]) as file:
-            verdict = judge(parse(_strict_lines(file)))
-    except (HistoryError, NoTextError, *DECOMPRESSION_ERRORS) as error:
+        verdict = judge(parse(_strict_lines(Path(options["file"]))))
+    except (HistoryError, NoTextError) as error:
         sys.stderr.write(f"{NAME}: {options['file']}: {error}\n")
         return EXIT_USAGE
     finally:

@@ -25,8 +25,7 @@ from consensus.course.mark.table import BYTES_MAX, ColumnError, Purpose
 from consensus.sandbox.exercises import files
 from consensus.sandbox.exercises.exercise import Exercise, fragment_of, warnings_on
 from consensus.sandbox.shape import RefusedError
-from consensus.spreadsheets import NoTextError
-from consensus.text_files import read_start
+from consensus.text_files import NoTextError, read_start
 
 NAME: Final = "mark"
 _OPTIONS: Final[dict[Purpose, str]] = {

@@ -27,8 +27,8 @@ from consensus.protocol.topology_keys import (
     Key,
     TopologyError,
 )
-from consensus.spreadsheets import NoTextError, decode_file
-from consensus.text_files import strict_yaml
+from consensus.text_files import NoTextError, strict_yaml
+from consensus.text_files.text import decode_file
 
 __all__ = [
     "BASE_PORT",
@@ -88,8 +88,6 @@ def parse(text: str) -> Topology:
             ) from error
         verdict = "" if isinstance(error, strict_yaml.RefusedError) else "not YAML: "
         raise TopologyError(f"{location}{verdict}{error.problem}") from error
-    except yaml.YAMLError as error:
-        raise TopologyError(f"not YAML: {str(error).splitlines()[0]}") from error
     fields = _parse_mapping(
         document,
         key_path="",

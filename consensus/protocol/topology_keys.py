@@ -58,7 +58,7 @@ CLUSTER_COMMENTS: Final = {
     "nodes": "The cluster's replicas. The first one is the leader of a new or reset bank.",
 }
 NODE_COMMENT: Final = (
-    "id: unique in this file · host: name or address at which others reach the node · port: 1-65535\n"
+    "id: unique in this file; host: name or address at which others reach the node; port: 1-65535\n"
     '      # listen (optional): address to listen on instead of host, such as "0.0.0.0" for all\n'
     "      # life (optional): how many times the node has been replaced; paxos-bank replace increments it"
 )

@@ -13,8 +13,8 @@ import yaml
 from consensus.protocol.faults import LinkFault
 from consensus.scenarios import checking, steps
 from consensus.scenarios.steps import FIRST_SCENARIO, Question, Scenario, ScenarioError, Step
-from consensus.spreadsheets import NoTextError, decode_file
-from consensus.text_files import strict_yaml
+from consensus.text_files import NoTextError, strict_yaml
+from consensus.text_files.text import decode_file
 
 BYTES_MAX: Final = 64 << 10
 MISTAKES_LISTED_MAX: Final = 10
@@ -57,9 +57,6 @@ def parse(data: bytes, name: str) -> Scenario:
         line_text = f", line {mark.line + 1}" if mark else ""
         problem = error.problem or error.context
         raise ScenarioError(f"{name}{line_text}: is not valid YAML: {problem}") from None
-    except yaml.YAMLError as error:  # a character that YAML forbids
-        one_line_message = " ".join(str(error).split())
-        raise ScenarioError(f"{name}: is not valid YAML: {one_line_message}") from None
     mistakes: list[tuple[KeyPath, str]] = []
     scenario = _build_scenario(document, mistakes)
     if mistakes or scenario is None:

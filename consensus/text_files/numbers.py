@@ -9,6 +9,7 @@ from decimal import Decimal
 from typing import Final
 
 from consensus.text_files.rows import RowError, quote_cell
+from consensus.text_files.text import plain_forms
 
 POINT: Final = "point"
 COMMA: Final = "comma"
@@ -19,6 +20,9 @@ DIGITS_MAX: Final = 17
 CHARS_MAX: Final = 80
 """Length limit for a number; the regular expression would be slow on longer strings."""
 _NUMBER: Final = re.compile(r"([+-]?)([\d.,]*\d[\d.,]*)(?:[eE]([+-]?\d{1,4}))?")
+_PLAIN_NUMBER: Final = re.compile(r"([+-]?\d{1,18})(?:[.,]0{1,2})?")
+# Groups: the sign and first digit, the digits after the decimal mark, and the exponent.
+_SCIENTIFIC_NUMBER: Final = re.compile(r"([+-]?\d)(?:[.,](\d{1,17}))?E\+?(\d{1,2})", re.IGNORECASE)
 _HEXADECIMAL: Final = re.compile(r"0x[0-9a-fA-F]{1,64}")
 """Ethereum nodes write amounts in this form."""
 _CURRENCY_CODE: Final = re.compile(r"^[A-Z]{3}(?=[\s\d.+-])|(?<=[\s\d.])[A-Z]{3}$")
@@ -122,6 +126,25 @@ class Numbers:
         return last_mark if last_mark == self.mark else ""
 
 
+def whole_number(text: str) -> int | None:
+    """Parse a whole number of at most 18 digits, such as ``12``, ``12.0``, ``12,00`` or ``1.2E+01``.
+
+    Returns None if the text is not a whole number, or if it is ambiguous. ``1.000`` is ambiguous because it
+    means a thousand in some countries. ``3E+03`` is ambiguous because a spreadsheet also rounds 3001 to that.
+    """
+    if plain_match := _PLAIN_NUMBER.fullmatch(text):
+        return int(plain_match[1])
+    scientific_match = _SCIENTIFIC_NUMBER.fullmatch(text)
+    if scientific_match is None:
+        return None
+    fraction, exponent = scientific_match[2] or "", int(scientific_match[3])
+    may_be_rounded = len(fraction) < exponent
+    has_decimals = bool(fraction[exponent:].strip("0"))
+    if may_be_rounded or has_decimals:
+        return None
+    return int(scientific_match[1] + fraction[:exponent])
+
+
 def currency_of(cell: str) -> str:
     """The code or the symbol beside a number, which reading it ignores; "" if it has none."""
     code = _CURRENCY_CODE.search(cell.strip())
@@ -130,7 +153,7 @@ def currency_of(cell: str) -> str:
 
 def _normalise_notation(cell: str) -> str:
     """Strip the currency and the spaces between digit groups. Rewrite both (3) and 3- as -3."""
-    text = unicodedata.normalize("NFKC", cell).replace("−", "-").strip()
+    text = plain_forms(cell).replace("−", "-").strip()
     text = "".join(char for char in text if unicodedata.category(char) != "Sc")  # currency symbols
     text = _SPACE_OR_APOSTROPHE.sub("", _CURRENCY_CODE.sub("", text.strip()).strip())
     if text.startswith("(") and text.endswith(")"):

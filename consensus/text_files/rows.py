@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from consensus.spreadsheets import repair_legacy_encoding
-
 DIVIDER: Final = "\x1f"
 """Separates the cells of rows that the CSV or JSON parser has already split. It is ASCII's unit separator."""
 LISTED_MAX: Final = 8
@@ -22,7 +20,7 @@ class RowError(ValueError):
 
 
 def quote_cell(cell: str) -> str:
-    return repr(repair_legacy_encoding(cell)[:60])
+    return repr(cell[:60])
 
 
 def listed(noun: str, items: Sequence[object]) -> str:
@@ -36,4 +34,4 @@ def joined(items: Sequence[object]) -> str:
 
 def printable(text: str) -> str:
     """Text from a file as one line, without the control characters that a terminal would obey."""
-    return " ".join("".join(c if c.isprintable() else " " for c in repair_legacy_encoding(text)).split())
+    return " ".join("".join(c if c.isprintable() else " " for c in text).split())

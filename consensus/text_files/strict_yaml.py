@@ -2,6 +2,8 @@
 
 ``0011`` is eleven and not octal, ``1:30`` is text and not 90, a repeated key is an error, and neither nesting
 nor aliases can make a small file expensive.
+
+The library stays PyYAML, since ruamel.yaml (0.19) reads the ``yes`` and ``off`` of existing files as text.
 """
 
 from __future__ import annotations
@@ -34,9 +36,16 @@ def load(text: str, alias_chars_max: int = 0) -> tuple[Any, yaml.Node | None]:
     All aliases together may stand for ``alias_chars_max`` characters.
 
     Raises:
-        yaml.YAMLError: the text is not YAML, or is refused.
+        yaml.MarkedYAMLError: the text is not YAML, or is refused.
     """
-    loader = _Loader(text, alias_chars_max)
+    try:
+        loader = _Loader(text, alias_chars_max)
+    except yaml.reader.ReaderError as error:
+        mark = yaml.Mark("", error.position, text.count("\n", 0, error.position), 0, None, 0)
+        problem = (
+            f"the character #x{error.character:04x} is not allowed; remove it, or save the file as UTF-8"
+        )
+        raise yaml.MarkedYAMLError(problem=problem, problem_mark=mark) from error
     root = loader.get_single_node()
     return (None if root is None else loader.construct_document(root)), root
 

@@ -8,8 +8,10 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from consensus.spreadsheets import SEPARATORS, NoTextError, separator_of
+from consensus.text_files import NoTextError
 
+SEPARATORS: Final = (",", ";", "\t")
+SEPARATOR_PREFIX: Final = "sep="
 BAR: Final = "|"
 """Separates the cells of Markdown tables."""
 SAMPLE_CHARACTERS: Final = 20_000
@@ -50,6 +52,22 @@ def check_is_table(text: str) -> None:
             raise NoTextError(f"is {name}; export the table as CSV")
 
 
+def separator_of(first: str) -> tuple[str, bool]:
+    """Find the separator of cells from a table's first line, ``first``.
+
+    The line may declare the separator, as in ``sep=;``. Otherwise the separator is the character in
+    :data:`SEPARATORS` that the line contains most often.
+
+    Returns:
+        The separator, and whether the line is a declaration instead of a row.
+    """
+    line = first.rstrip("\r\n")
+    after_prefix = line[len(SEPARATOR_PREFIX) :]
+    if line.lower().startswith(SEPARATOR_PREFIX) and after_prefix in SEPARATORS:
+        return after_prefix, True
+    return max(SEPARATORS, key=line.count), False
+
+
 def dialect_of(text: str) -> tuple[str, int]:
     """The separator, and the offset of the first row: 0, or that after a first line like ``sep=;``.
 
@@ -75,7 +93,7 @@ def read_rows(lines: Iterable[str], separator: str) -> Iterator[tuple[list[str],
     """The cells of each row, and the line on which it ends. For samples: a quote need not be closed.
 
     Raises:
-        NoTextError: a row has more than ``ROW_SEPARATORS_MAX`` separators.
+        NoTextError: a row has more than ``ROW_SEPARATORS_MAX`` separators, or a cell is too long.
     """
     separators = 0
 
@@ -91,9 +109,12 @@ def read_rows(lines: Iterable[str], separator: str) -> Iterator[tuple[list[str],
 
     csv.field_size_limit(CELL_CHARS_MAX)
     reader = csv.reader(counted(), delimiter=separator, skipinitialspace=True)
-    for row in reader:
-        separators = 0
-        yield row, reader.line_num
+    try:
+        for row in reader:
+            separators = 0
+            yield row, reader.line_num
+    except csv.Error as error:  # a cell has more than CELL_CHARS_MAX characters
+        raise NoTextError(f"cannot be read: {error}") from error
 
 
 def numbered_rows(text: str, separator: str, lines_before: int = 0) -> Iterator[tuple[list[str], int]]:
@@ -102,7 +123,6 @@ def numbered_rows(text: str, separator: str, lines_before: int = 0) -> Iterator[
     Raises:
         QuoteError: see there.
         NoTextError: see :func:`read_rows`.
-        csv.Error: a cell has more than ``CELL_CHARS_MAX`` characters.
     """
     # The empty line at the end becomes part of a cell whose quote is still open.
     text = text.removesuffix("\n") + "\n\n"

@@ -8,7 +8,6 @@ A typed list may also have three values on each line, with spaces between them, 
 from __future__ import annotations
 
 import bisect
-import csv
 import io
 import itertools
 import re
@@ -18,20 +17,20 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from consensus import text_files
-from consensus.spreadsheets import SEPARATORS, NoTextError, repair_legacy_encoding, whole_number
-from consensus.text_files import further_columns, legends, number_formats, tables, workbooks
+from consensus.text_files import NoTextError, further_columns, legends, number_formats, tables, workbooks
 from consensus.text_files.headers import CURRENCY, HEADER_LINES, RARER_HEADINGS, USUAL_HEADINGS, normalise
-from consensus.text_files.numbers import CHARS_MAX, Numbers
+from consensus.text_files.numbers import CHARS_MAX, Numbers, whole_number
 from consensus.text_files.rows import RowError, joined, listed, printable, quote_cell
 from consensus.text_files.sheet_view import PLAIN, View
+from consensus.text_files.tables import SEPARATORS
+from consensus.text_files.text import Decoded, read_text
 from consensus.text_files.totals import row_of_totals
 from consensus.text_files.typed_lists import COMMENT, IN_BRACKETS, first_in_brackets, letter_account
 from consensus.text_files.workbooks import Row
 
 WORKBOOK_TYPE: Final = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
 MEDIA_TYPES: Final = ("text/csv", WORKBOOK_TYPE)
-TEXT_CHARS_MAX: Final = 16 << 20
+TEXT_BYTES_MAX: Final = 16 << 20
 LINES_MAX: Final = 1 << 20
 """As many as a sheet has. Spreadsheets also save empty rows."""
 STATUS_TITLES: Final = ("status", "transfer status")
@@ -148,13 +147,15 @@ def read(data: bytes, rows_max: int, *, allows_letters: bool = False) -> Transfe
     Raises:
         TableError: the file cannot be read, is ambiguous, or does not have 1 to ``rows_max`` transfers.
     """
-    rows, separator, remarks, view = _filled_rows(data, HEADER_LINES + rows_max + 1)
+    rows, separator, remarks, view, decoded = _filled_rows(data, HEADER_LINES + rows_max + 1)
     try:
         rows = _split_at_spaces(rows, separator)
         return _table_of(rows, separator, remarks, view, rows_max, allows_letters)
     except TableError as error:
-        error.is_of_transfers = _begins_like_transfers(rows)
-        raise
+        advice = decoded.advice_on(error.line) if decoded and error.line else ""
+        refusal = TableError(error.cause + advice, error.line, error.place)
+        refusal.is_of_transfers = _begins_like_transfers(rows)
+        raise refusal from error
 
 
 def _table_of(
@@ -204,9 +205,11 @@ def _table_of(
 # --- rows ----------------------------------------------------------------------------------------
 
 
-def _filled_rows(data: bytes, count_max: int) -> tuple[list[Row], str, list[Remark], View | None]:
-    """The first rows that are not empty, the separator (none in a workbook), remarks, and a sheet's view."""
-    file, remarks, view = io.BytesIO(data), [], None
+def _filled_rows(
+    data: bytes, count_max: int
+) -> tuple[list[Row], str, list[Remark], View | None, Decoded | None]:
+    """The first filled rows, the separator (none in a workbook), remarks, and a sheet's view or the text."""
+    file, remarks, view, decoded = io.BytesIO(data), [], None, None
     try:
         if workbooks.is_workbook(file):
             name, rows, others, view = workbooks.open_table(file)
@@ -215,25 +218,20 @@ def _filled_rows(data: bytes, count_max: int) -> tuple[list[Row], str, list[Rema
                 text = f"Only the sheet {name!r} is read, not {listed('sheet', [*map(repr, others)])}."
                 remarks.append(Remark("sheet", [], text))
         else:
-            rows, separator = _text_rows(file)
+            decoded = read_text(file, TEXT_BYTES_MAX)
+            rows, separator = _text_rows(decoded.text)
         filled_rows = (row for row in rows if any(map(str.strip, row.cells)))
-        return list(itertools.islice(filled_rows, count_max)), separator, remarks, view
+        return list(itertools.islice(filled_rows, count_max)), separator, remarks, view, decoded
     except tables.QuoteError as error:
         raise TableError("a quote is not closed at the end of its cell", error.line) from error
     except NoTextError as error:
         raise TableError(str(error)) from error
-    except (*text_files.DECOMPRESSION_ERRORS, csv.Error) as error:
-        raise TableError(f"is damaged: {error}") from error
 
 
-def _text_rows(file: io.BytesIO) -> tuple[Iterator[Row], str]:
-    text = text_files.as_text(file).read(TEXT_CHARS_MAX + 1)
-    if len(text) > TEXT_CHARS_MAX:
-        raise NoTextError(f"unpacks to more than {TEXT_CHARS_MAX:,} characters")
+def _text_rows(text: str) -> tuple[Iterator[Row], str]:
     if text.count("\n") > LINES_MAX:
         raise NoTextError(f"has more than {LINES_MAX:,} lines")
     tables.check_is_table(text)
-    text = repair_legacy_encoding(text)
     separator, offset = dialect_of(text)
     rows = tables.numbered_rows(text[offset:], separator, lines_before=bool(offset))
     # A small packed file can repeat a cell millions of times, and each copy would take 50 bytes.

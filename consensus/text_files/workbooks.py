@@ -15,9 +15,11 @@ from datetime import datetime, time, timedelta
 from itertools import count, islice, repeat
 from typing import IO, Any, Final, NamedTuple
 
-from consensus.spreadsheets import ZIP, NoTextError
+from consensus.text_files import NoTextError
 from consensus.text_files.sheet_view import PLAIN, Look, View, is_row_hidden
 
+ZIP: Final = b"PK\x03\x04"
+"""The first bytes of a ZIP archive. A workbook is one, too."""
 UNPACKED_BYTES_MAX: Final = 64 << 20
 """The limit for the XML inside a workbook, and for the text of its cells."""
 CELLS_MAX: Final = 5_000_000

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import codecs
-import gzip
-import io
-import zlib
-from collections.abc import Callable, Iterator
-from typing import IO, Any, Final, cast
+from collections.abc import Iterator
+from typing import IO, Any, Final
 
 import msgspec
 
-from consensus.spreadsheets import START_BYTES, encoding_of, is_archive
-from consensus.text_files import strict_json
+from consensus.text_files import NoTextError, strict_json
+from consensus.text_files.text import json_lines
 from consensus.trace import fold as folding
 from consensus.trace.copy_on_write import State
 from consensus.trace.events import SCHEMA_VERSION, SOURCES, TraceError, is_newer
@@ -24,49 +20,13 @@ PLAIN_BYTES_MAX: Final = 2 << 30
 """Maximum uncompressed size of a recording. It exceeds the largest recording that the site writes."""
 LINE_BYTES_MAX: Final = 1 << 20
 NODES_MAX: Final = 180
-_GZIP_MAGIC: Final = b"\x1f\x8b"
 
 
-def plain_lines(file: IO[bytes]) -> Iterator[bytes]:
-    buffered = io.BufferedReader(cast("io.RawIOBase", file))
-    is_gzip = buffered.peek(2)[:2] == _GZIP_MAGIC
-    readline = _utf8_readline(gzip.GzipFile(fileobj=buffered) if is_gzip else buffered)
-    total_bytes = 0
-    line_number = 0
-    while True:
-        try:
-            line = readline(LINE_BYTES_MAX + len(b"\r\n"))
-        except EOFError as error:
-            raise TraceError("the gzip data ends too early") from error
-        except (zlib.error, gzip.BadGzipFile) as error:
-            raise TraceError(f"the gzip data is damaged: {error}") from error
-        if not line:
-            return
-        line_number += 1
-        line = line.rstrip(b"\r\n")
-        if len(line) > LINE_BYTES_MAX:
-            raise TraceError(f"line {line_number}: longer than {LINE_BYTES_MAX >> 10} KiB")
-        total_bytes += len(line) or 1  # empty lines compress best of all
-        if total_bytes > PLAIN_BYTES_MAX:
-            raise TraceError(f"its uncompressed size is above {PLAIN_BYTES_MAX >> 20} MiB")
-        yield line
-
-
-def _utf8_readline(stream: gzip.GzipFile | io.BufferedReader[Any]) -> Callable[[int], bytes]:
-    """A ``readline`` that returns UTF-8, even for a file that an editor or PowerShell has saved in UTF-16."""
+def plain_lines(file: IO[bytes]) -> Iterator[str]:
     try:
-        first_bytes = stream.peek(START_BYTES)
-    except (EOFError, zlib.error, gzip.BadGzipFile):
-        return stream.readline  # calling it raises the same error again, and the caller handles that
-    if is_archive(first_bytes):
-        raise TraceError("it is an archive; unpack it, since only a single file in gzip is read")
-    encoding = encoding_of(first_bytes)
-    if encoding == "utf-8-sig":  # UTF-8, with or without a byte order mark
-        if first_bytes.startswith(codecs.BOM_UTF8):
-            stream.read(len(codecs.BOM_UTF8))
-        return stream.readline
-    text_stream = io.TextIOWrapper(cast("IO[bytes]", stream), encoding, errors="replace")
-    return lambda limit: text_stream.readline(limit).encode()
+        yield from json_lines(file, LINE_BYTES_MAX + len("\n"), PLAIN_BYTES_MAX)
+    except NoTextError as error:
+        raise TraceError(f"the file {error}") from error
 
 
 def validate_recording(file: IO[bytes]) -> Iterator[dict[str, Any]]:
@@ -130,7 +90,7 @@ def _check_keyframe(line_number: int, keyframe: dict[str, Any]) -> None:
         raise TraceError(f"line {line_number}: {'; '.join(errors)}")
 
 
-def _decode_objects(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, dict[str, Any]]]:
+def _decode_objects(lines: Iterator[tuple[int, str]]) -> Iterator[tuple[int, dict[str, Any]]]:
     for line_number, line in lines:
         if not line.strip():
             continue
@@ -143,7 +103,7 @@ def _decode_objects(lines: Iterator[tuple[int, bytes]]) -> Iterator[tuple[int, d
         yield line_number, json_object
 
 
-def _read_header(lines: Iterator[tuple[int, bytes]]) -> dict[str, Any]:
+def _read_header(lines: Iterator[tuple[int, str]]) -> dict[str, Any]:
     first_object = next(_decode_objects(lines), None)
     if first_object is None:
         raise TraceError("the file is empty")

@@ -16,6 +16,7 @@ from zipfile import ZipFile, ZipInfo
 
 from consensus.redistribution.partitioner.stepped import steps_json
 from consensus.sandbox.play import play_json
+from consensus.text_files.text import decode
 
 UNCHECKED_HEADER = MAGIC_NUMBER + b"\1" + bytes(11)
 """With this, Python takes compiled code without comparing it with its source (PEP 552)."""
@@ -29,8 +30,9 @@ def main() -> None:
     play_json('{"moves": ["pay 1 1-6 5"]}')  # for what is imported on first use
     steps_json('{"nets": "A-B,B-C-D,E-F,G-H", "sides": "01010101"}')
     import_module("consensus.course.mark.page")
-    wide = [f"utf-{bits}{order}" for bits in (16, 32) for order in ("", "-le", "-be")]
-    for encoding in ("utf-8-sig", *wide, "cp1252", "cp437"):  # of an export, and of the names in an archive
+    decode("é".encode())
+    wide = [f"utf-{bits}{order}" for bits in (16, 32) for order in ("le", "be")]
+    for encoding in (*wide, "cp1252", "latin-1", "cp437"):  # of an export, and of the names in an archive
         codecs.lookup(encoding)
     loaded = {getattr(module, "__file__", None) or "" for module in sys.modules.values()} - {__file__}
     library = next(path for path in sys.path if path.endswith(".zip"))

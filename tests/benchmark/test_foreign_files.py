@@ -16,8 +16,8 @@ from consensus.cli.bench.replay import describe_trace
 from consensus.course.testset import parser
 from consensus.course.testset.errors import FaultError
 from consensus.redistribution.partitioner import hgr
-from consensus.spreadsheets import NoTextError, decode_file
-from consensus.text_files import transfer_table
+from consensus.text_files import NoTextError, transfer_table
+from consensus.text_files.text import decode_file
 from consensus.trace.checking import plain_lines
 from consensus.trace.events import TraceError
 from tests.benchmark.test_traces import read_trace
@@ -183,6 +183,6 @@ def test_packed_file_with_too_many_lines_is_not_parsed(tmp_path, monkeypatch):
 @pytest.mark.parametrize("rows", [0, 999], ids=["whole", "first rows"])
 @pytest.mark.parametrize("line", [b"from,to,%s\n", b'{"from": 1, "to": 2}%s\n'], ids=["csv", "json"])
 def test_long_lines_count_for_the_limit(tmp_path, monkeypatch, rows, line):
-    monkeypatch.setattr(text, "UNPACKED_CHARS_MIN", 1_000)
+    monkeypatch.setattr(text, "UNPACKED_BYTES_MIN", 1_000)
     with pytest.raises(LoadError, match="unpacks to more than"):
         read_trace(tmp_path, bz2.compress(line % (b" " * 5_000) * 50), rows=rows)

@@ -50,8 +50,8 @@ def test_rows_of_value_zero_count_on_request_and_the_notice_names_the_option(tmp
 
 def test_names_have_one_spelling_and_the_busiest_payer_is_known(tmp_path):
     names = []
-    text = 'payer,payee\n0xAB,"Lee, Ann"\n7.0,M\xfcller\n7,0xab\n'.encode("cp1252") + "7,Müller\n".encode()
+    text = 'payer,payee\n0xAB,"Lee, Ann"\n7.0,M\xfcller\n7,0xab\n7,M\xf6ller\n'.encode("cp1252")
     trace, transfers = read(tmp_path, text, lambda found: names.extend(found) or range(11, 11 + len(found)))
-    assert names == ["0xab", "Lee, Ann", "7", "Müller", "Müller (2)"]
+    assert names == ["0xab", "Lee, Ann", "7", "Müller", "Möller"]
     assert transfers == [(11, 12, 1), (13, 14, 1), (13, 11, 1), (13, 15, 1)]
     assert (trace.busiest_payer, trace.busiest_payments) == ("7", 3)

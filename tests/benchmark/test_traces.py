@@ -98,7 +98,6 @@ def test_columns_can_be_mapped(tmp_path: Path) -> None:
 PAYSIM_FILE_BY_VARIANT = {
     "byte-order mark": PAYSIM.encode("utf-8-sig"),
     "utf-16": PAYSIM.encode("utf-16"),
-    "utf-16 without a mark": PAYSIM.encode("utf-16-le"),
     "old code page": PAYSIM.replace("PAYMENT", "Zahlung für").encode("cp1252"),
     "gzip": gzip.compress(PAYSIM.encode(), mtime=0),
     "carriage returns": PAYSIM.replace("\n", "\r").encode(),

@@ -57,8 +57,8 @@ def test_every_format_is_parsed_in_every_encoding(format_code: str, encoding: st
         (b"1 3\n1 " + b"9" * 40, 2, "expected a number from 0 to 10^18, not '" + 28 * "9"),
         (b"3 3\n1 2\n\n\n1 9\n1 2 3\n", 5, "expected a number from 1 to 3, not '9'"),
         (b"2 3 1\n1 2 1\n4\n", 3, "a net without vertices"),
-        (gzip.compress(b"1 2\n1 2\n", mtime=0)[:-9], 0, "the gzip file is damaged"),
-        (b"\x1f\x8bnothing", 0, "the gzip file is damaged"),
+        (gzip.compress(b"1 2\n1 2\n", mtime=0)[:-9], 0, "it cannot be read"),
+        (b"\x1f\x8bnothing", 0, "it cannot be read"),
         (b"PK\x03\x04", 0, "it is an archive"),
     ],
 )

@@ -121,7 +121,7 @@ async def test_invalid_upload_is_refused_with_line_and_field(site: Site, live_id
         lines[0] + b"\n{": "line 2: not JSON",
         lines[0] + b'\n{"k":"node.up","q":1,"ts":1}': "line 2: n: missing in node.up",
         lines[0] + b"\n" + lines[1] + b"\n" + lines[1]: "line 3: q: must be an integer above 1",
-        gzip.compress(TRACE)[:-30]: "the gzip data ends too early",
+        gzip.compress(TRACE)[:-30]: "the file cannot be read",
     }
     for body, expected_error in error_by_body.items():
         upload = await site.post("/api/recordings/", body, headers={"content-type": "application/gzip"})

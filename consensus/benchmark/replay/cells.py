@@ -10,6 +10,7 @@ read every block, because a million rows that are parsed cell by cell take more 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Any, Final, NamedTuple, TypeVar
@@ -17,8 +18,9 @@ from typing import Any, Final, NamedTuple, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from consensus.text_files.rows import DIVIDER, RowError
+from consensus.text_files.rows import DIVIDER, RowError, quote_cell
 from consensus.text_files.tables import numbered_rows
+from consensus.text_files.text import SAVE_AS_UTF8
 
 T = TypeVar("T")
 IntArray = NDArray[np.int64]
@@ -39,6 +41,7 @@ VALUE_BYTES_MAX: Final = 1 << 16
 LOWER_CASE_BITS: Final = np.uint64(0x2020202020202020)
 """OR-ing these bits converts letters to lower case; digits and punctuation already have them set."""
 
+_UNDECODED: Final = re.compile("[\udc80-\udcff]")
 _IS_NOT_HEXADECIMAL: Final = bytes(byte not in b"0123456789abcdefABCDEF-" for byte in range(256))
 _POWERS_OF_TEN: Final = 10 ** np.arange(DIGITS_MAX + 1, dtype=np.int64)
 _PREFIX_MASKS: Final = np.array([(1 << 8 * count) - 1 for count in range(9)], np.uint64)
@@ -68,10 +71,12 @@ class Cells(NamedTuple):
 class Block:
     """Complete rows of a table, which follow ``before`` lines of the file.
 
-    ``rows`` does not count empty ones, and ``lines`` does.
+    ``rows`` does not count empty ones, and ``lines`` does. If the file ``has_code_page``, the characters
+    beyond ASCII are only a guess.
     """
 
-    def __init__(self, text: str, separator: str, before: int = 0) -> None:
+    def __init__(self, text: str, separator: str, before: int = 0, has_code_page: bool = False) -> None:
+        self.has_code_page = has_code_page
         self._lines_before = before
         self._row_line_numbers: IntArray | None = None
         self._char_offsets: dict[str, IntArray] = {}
@@ -110,7 +115,10 @@ class Block:
         starts, ends = self._boundaries[left_boundaries] + 1, self._boundaries[left_boundaries + 1]
         starts = np.where(self._cell_counts > index, starts, ends)
         if cut_at:
-            ends = np.minimum(ends, starts + cut_at)
+            cuts = np.minimum(ends, starts + cut_at)
+            for _ in range(3):  # not inside a character
+                cuts += (cuts < ends) & (self._data[cuts] >> 6 == 0b10)
+            ends = cuts
         for row in np.flatnonzero(ends - starts > VALUE_BYTES_MAX)[:1].tolist():
             raise self.row_error(row, f"cell {index + 1} has more than {VALUE_BYTES_MAX:,} bytes, the limit")
         return Cells(*self._trim_spaces(starts, ends))
@@ -184,7 +192,9 @@ class Block:
         values: list[T] = []
         try:
             for text in self.texts(distinct_cells):
-                values.append(parse(text))  # noqa: PERF401  the error handler needs len(values)
+                if not text.isascii() and _UNDECODED.search(text):
+                    raise undecoded_error(text)
+                values.append(parse(text))
         except RowError as error:
             error.byte_offset = int(distinct_cells.starts[len(values)])
             raise
@@ -344,6 +354,10 @@ class Block:
 
     def _decode(self, start: int, end: int) -> str:
         return self._bytes[start:end].decode("utf-8", "surrogateescape")
+
+
+def undecoded_error(cell: str) -> RowError:
+    return RowError(f"{quote_cell(cell)} is not UTF-8 text; {SAVE_AS_UTF8}", is_fatal=True)
 
 
 def packed(text: str) -> int:

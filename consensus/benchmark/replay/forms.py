@@ -20,7 +20,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from consensus.benchmark.due import COLUMNS
-from consensus.benchmark.replay.cells import Block, Cells, Flags, IntArray, packed
+from consensus.benchmark.replay.cells import Block, Cells, Flags, IntArray, packed, undecoded_error
 from consensus.benchmark.replay.names import NO_ACCOUNT, Accounts, Names, Spellings, too_many_accounts_error
 from consensus.benchmark.replay.table import Table, looks_like_comment, mark_stands_alone
 from consensus.benchmark.replay.times import TIME_OF_DAY, Times, is_date, is_time_of_day, parse_time_of_day
@@ -394,6 +394,9 @@ def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[IntArray, Int
         except RowError as error:
             if error.is_fatal:
                 raise
+            is_garbled = block.has_code_page and not cell.isascii()
+            if is_garbled and numbers.value(cell.encode("ascii", "ignore").decode()) is not None:
+                raise undecoded_error(cell) from error
             return 0, NOT_A_NUMBER
 
     # A number with many digits may carry a floating-point rounding error (0.30000000000000004). Only the

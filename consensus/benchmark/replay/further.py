@@ -10,7 +10,6 @@ import numpy as np
 
 from consensus.benchmark.replay.cells import Block, IntArray
 from consensus.benchmark.replay.table import LISTED_MAX, Table, find_column
-from consensus.spreadsheets import repair_legacy_encoding
 from consensus.text_files import further_columns
 from consensus.text_files.numbers import currency_of
 from consensus.text_files.rows import printable, quote_cell
@@ -32,7 +31,7 @@ class Where(NamedTuple):
     @classmethod
     def of(cls, text: str, path: str, table: Table) -> Where:
         name, has_value, value = map(str.strip, text.partition("="))
-        names = [repair_legacy_encoding(each) for each in table.names]
+        names = table.names
         index = find_column(names, name) if name and has_value else None
         if index is None:
             has = printable(", ".join(names[:LISTED_MAX]))
@@ -42,7 +41,7 @@ class Where(NamedTuple):
 
     def narrow(self, block: Block) -> None:
         def matches(cell: str) -> bool:
-            return repair_legacy_encoding(cell).strip().casefold() == self.value.casefold()
+            return cell.strip().casefold() == self.value.casefold()
 
         if block.rows:
             results, indexes = block.parse_distinct(block.column(self.column), matches)
@@ -60,7 +59,7 @@ class Tally:
         def cells_of(index: int) -> list[str]:
             return [row[index] for row in sample if index < len(row)]
 
-        self._titles = [repair_legacy_encoding(name) for name in table.names]
+        self._titles = table.names
         further = [index for index in range(len(table.names)) if index not in table.columns.values()]
         self._counts: dict[int, Counter[str]] = {
             index: Counter()
@@ -116,5 +115,5 @@ class Tally:
 
 def _counted(block: Block, index: int, rows: IntArray) -> list[tuple[str, int]]:
     cells = block.column(index, VALUE_BYTES_MAX).select_rows(rows)
-    values, indexes = block.parse_distinct(cells, repair_legacy_encoding)
+    values, indexes = block.parse_distinct(cells, str)
     return list(zip(values, np.bincount(indexes).tolist(), strict=True))

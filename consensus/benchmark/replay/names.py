@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections import Counter
 from collections.abc import Iterator
+from functools import partial
 from itertools import pairwise
 from typing import Final, NamedTuple
 
@@ -25,7 +25,6 @@ from consensus.benchmark.replay.cells import (
     packed,
 )
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
-from consensus.spreadsheets import repair_legacy_encoding
 from consensus.text_files.rows import DIVIDER, RowError, quote_cell
 
 MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", "nil", "inf"))
@@ -71,9 +70,8 @@ class Names:
         # Unusual spellings are parsed one by one, each distinct spelling only once.
         unusual_rows = np.flatnonzero(block.may_need_normalising(cells) & (keys != NO_ACCOUNT))
         if len(unusual_rows):
-            parsed, parsed_indexes = block.parse_distinct(
-                cells.select_rows(unusual_rows), self._key_and_number
-            )
+            parse = partial(self._key_and_number, has_code_page=block.has_code_page)
+            parsed, parsed_indexes = block.parse_distinct(cells.select_rows(unusual_rows), parse)
             keys[unusual_rows] = np.array([key for key, _ in parsed], np.uint64)[parsed_indexes]
             numbers[unusual_rows] = np.array([number for _, number in parsed])[parsed_indexes]
         # If any name is not a number, all accounts will be renumbered, so stop parsing names as numbers.
@@ -89,10 +87,10 @@ class Names:
         has_leading_zero = (first_bytes == ord("0")) & (cells.lengths > 1)
         return np.where(is_integer & ~has_leading_zero, numbers, -1)
 
-    def _key_and_number(self, text: str) -> tuple[int, int]:
+    def _key_and_number(self, text: str, has_code_page: bool) -> tuple[int, int]:
         parsed = self._parsed_by_spelling.get(text)
         if parsed is None:
-            name = canonical_name(text)
+            name = canonical_name(text, has_code_page)
             is_number = name.isdecimal() and name[0] != "0" and len(name) < DIGITS_MAX
             key = _hash_name(name) if name else int(NO_ACCOUNT)
             parsed = (key, int(name) if is_number else -1)
@@ -116,8 +114,10 @@ def _hash_name(name: str) -> int:
     return int(_keys(block, block.column(0))[0]) or 1
 
 
-def canonical_name(cell: str) -> str:
+def canonical_name(cell: str, has_code_page: bool) -> str:
     """Undo the changes that spreadsheets make to an account's name. Returns "" if the cell has no name."""
+    if has_code_page and not cell.isascii():
+        return cell  # what looks like a space or a superscript may be a letter, which tells two names apart
     name = cell.strip()
     if not name.isascii():
         name = unicodedata.normalize("NFKC", name)
@@ -144,20 +144,15 @@ class Spellings:
     """The name of each account of a trace, by index. They stay bytes until someone asks for them."""
 
     def __init__(self) -> None:
-        self._chunks: list[tuple[bytes, IntArray]] = []
+        self._chunks: list[tuple[bytes, IntArray, bool]] = []
 
     def add(self, block: Block, cells: Cells) -> None:
-        self._chunks.append((block.joined(cells), cells.lengths))
+        self._chunks.append((block.joined(cells), cells.lengths, block.has_code_page))
 
     def __iter__(self) -> Iterator[str]:
-        seen: Counter[str] = Counter()  # two encodings of one name are two accounts
-        for data, lengths in self._chunks:
+        for data, lengths, has_code_page in self._chunks:
             for start, end in pairwise([0, *np.cumsum(lengths).tolist()]):
-                name = canonical_name(data[start:end].decode("utf-8", "surrogateescape"))
-                if not name.isascii():
-                    name = repair_legacy_encoding(name)
-                    seen[name] += 1
-                    name += f" ({seen[name]})" if seen[name] > 1 else ""
+                name = canonical_name(data[start:end].decode(), has_code_page)
                 yield name.lower() if _HEXADECIMAL.fullmatch(name) else name
 
 

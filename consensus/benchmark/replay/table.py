@@ -11,12 +11,11 @@ from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.serial_dates import is_serial_date, seconds_of_fraction
 from consensus.benchmark.replay.times import is_date, is_date_only, is_time_of_day
-from consensus.spreadsheets import repair_legacy_encoding
-from consensus.text_files import whole_line
 from consensus.text_files.headers import COMMON_NAMES, HEADER_LINES, RARER_HEADINGS, normalise
 from consensus.text_files.numbers import Numbers
 from consensus.text_files.rows import DIVIDER, RowError, printable
 from consensus.text_files.tables import CELL_CHARS_MAX, read_rows
+from consensus.text_files.text import whole_line
 
 SEPARATORS: Final = (",", ";", "\t", "|", " ", DIVIDER)
 PAYSIM: Final = (
@@ -87,9 +86,8 @@ class Table(NamedTuple):
 
     def error(self, text: str) -> ColumnsError:
         """An error that another choice among these columns may mend."""
-        names = [repair_legacy_encoding(name) for name in self.names]
-        found = {field: names[index] for field, index in self.columns.items()}
-        return ColumnsError(text, [name for name in names if name], found)
+        found = {field: self.names[index] for field, index in self.columns.items()}
+        return ColumnsError(text, [name for name in self.names if name], found)
 
 
 def read_sample(file: TextSource) -> list[str]:
@@ -242,7 +240,7 @@ def column_like_times(table: Table, rows: Sequence[Sequence[str]]) -> str:
                 and not needs_name
                 and 2 * sum(map(is_time, cells)) > len(cells)
             ):
-                return repair_legacy_encoding(name) or str(index + 1)
+                return name or str(index + 1)
     return ""
 
 
@@ -367,7 +365,7 @@ def _is_number(cell: str) -> bool:
 def _columns_error(
     path: str, names: list[str], index_by_field: Mapping[str, int], user_mapping: Mapping[str, str]
 ) -> ColumnsError:
-    printable_names = [repair_legacy_encoding(name)[:LISTED_MAX] for name in names[:LISTED_MAX] if name]
+    printable_names = [name[:LISTED_MAX] for name in names[:LISTED_MAX] if name]
     column_list = printable(", ".join(printable_names))
 
     has_no_header = any(map(_is_value, names))
@@ -378,7 +376,7 @@ def _columns_error(
         return ColumnsError(
             text,
             printable_names,
-            {field: repair_legacy_encoding(names[index]) for field, index in index_by_field.items()},
+            {field: names[index] for field, index in index_by_field.items()},
         )
 
     if not printable_names:

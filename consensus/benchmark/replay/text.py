@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import itertools
 import math
+import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, TextIO
 
@@ -13,78 +15,44 @@ import msgspec
 
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
-from consensus.spreadsheets import COMPRESSED_MAGICS, ZIP, NoTextError
-from consensus.text_files import DECOMPRESSION_ERRORS, open_as_text, strict_json, workbooks
+from consensus.text_files import NoTextError, strict_json, workbooks
+from consensus.text_files.kinds import PACKED
 from consensus.text_files.rows import DIVIDER
+from consensus.text_files.text import open_text
 
-BLOCK_BYTES: Final = 1 << 20
-UNPACKED_CHARS_MIN: Final = 256 << 20
+BLOCK_CHARS: Final = 1 << 20
+UNPACKED_BYTES_MIN: Final = 256 << 20
 """Any file may unpack to this much, and a larger one to ``UNPACKED_RATIO_MAX`` times its size."""
 UNPACKED_RATIO_MAX: Final = 100
 
 
-def open_text(path: str) -> TextIO:
+@contextmanager
+def open_trace(path: str) -> Iterator[TextIO]:
+    """A later byte that does not fit the encoding becomes a lone surrogate, and does no harm in a memo."""
+    size = os.path.getsize(path) if os.path.isfile(path) else math.inf
+    bytes_max = max(UNPACKED_BYTES_MIN, UNPACKED_RATIO_MAX * size)
     try:
-        return open_as_text(path)
+        with open_text(Path(path), bytes_max, errors="surrogateescape") as file:
+            yield file
     except NoTextError as error:
         raise LoadError(f"replay: {path} {error}") from error
-    except DECOMPRESSION_ERRORS as error:
-        raise LoadError(f"replay: {path} cannot be read: {error}") from error
 
 
 def check_line_count(path: str) -> None:
-    """Reject a file that has too many lines to replay. Reading stops as soon as the answer is clear."""
-    line_count = 0
-    try:
-        if not Path(path).is_file():
-            return  # a pipe can be read only once
-        with Path(path).open("rb") as file:
-            if file.read(len(ZIP)).startswith((ZIP, *COMPRESSED_MAGICS)):
-                _check_unpacked(path)
-                return
-            file.seek(0)
-            while block := file.read(BLOCK_BYTES):
-                line_count += block.count(b"\n")
-                file_bytes, bytes_read = Path(path).stat().st_size, file.tell()
-                # The whole file has about line_count * file_bytes / bytes_read lines. Stop reading if that
-                # estimate is below half the limit.
-                if line_count * file_bytes < bytes_read * due.REPLAY_ROWS_MAX / 2:
-                    return  # clearly below the limit, unless the first lines are much longer than the others
-                if line_count > due.REPLAY_ROWS_MAX + 1:  # one extra line for the header
-                    raise too_many_rows_error(path)
-    except DECOMPRESSION_ERRORS as error:
-        raise LoadError(f"replay: {path} cannot be read: {error}") from error
-
-
-def _check_unpacked(path: str) -> None:
-    """The size of a packed file says nothing about its lines. Counting them is much faster than parsing."""
-    with Path(path).open("rb") as packed:
-        if workbooks.is_workbook(packed):
+    """Reject a file that has too many lines to replay. Counting them is much faster than parsing."""
+    if not (os.path.isfile(path) and os.access(path, os.R_OK)):
+        return  # a pipe can be read only once
+    with Path(path).open("rb") as stored:
+        if workbooks.is_workbook(stored):
             return  # it has limits of its own
-    line_count, meter = 0, Meter(path)
-    with open_text(path) as file:
-        while text := meter.counted(file.read(BLOCK_BYTES)):
-            line_count += text.count("\n")
-            if line_count > due.REPLAY_ROWS_MAX + 1:
-                raise too_many_rows_error(path)
-
-
-class Meter:
-    """Counts the text that comes out of a file, so that a small upload cannot cause much work."""
-
-    def __init__(self, path: str) -> None:
-        self._path, self._chars = path, 0
-        size = Path(path).stat().st_size if Path(path).is_file() else math.inf
-        self._chars_max = max(UNPACKED_CHARS_MIN, UNPACKED_RATIO_MAX * size)
-
-    def counted(self, text: str) -> str:
-        self._chars += len(text)
-        if self._chars > self._chars_max:
-            raise LoadError(
-                f"replay: {self._path} unpacks to more than {self._chars_max:,} characters, "
-                "which is the limit for a file of its size; replay it as plain CSV"
-            )
-        return text
+        start = stored.read(BLOCK_CHARS)
+    estimate = start.count(b"\n") * Path(path).stat().st_size / (len(start) or 1)
+    if estimate < due.REPLAY_ROWS_MAX / 2 and not start.startswith(PACKED):
+        return  # clearly below the limit, unless the first lines are much longer than the others
+    with open_trace(path) as file:
+        counts = (text.count("\n") for text in iter(lambda: file.read(BLOCK_CHARS), ""))
+        if any(count > due.REPLAY_ROWS_MAX + 1 for count in itertools.accumulate(counts)):  # with a header
+            raise too_many_rows_error(path)
 
 
 def too_many_rows_error(path: str) -> LoadError:

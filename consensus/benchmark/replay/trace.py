@@ -6,7 +6,6 @@ table from another source, whose columns and notations are detected.
 
 from __future__ import annotations
 
-import csv
 import itertools
 import sys
 import tempfile
@@ -47,29 +46,28 @@ from consensus.benchmark.replay.table import (
     without_times,
 )
 from consensus.benchmark.replay.text import (
-    Meter,
+    BLOCK_CHARS,
     ObjectRows,
     check_line_count,
     is_json_lines,
-    open_text,
+    open_trace,
     too_many_rows_error,
 )
 from consensus.benchmark.replay.transfers import RECORD, STEPS_S, SUFFIX, Transfers, Writer
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
 from consensus.protocol.types import BALANCE_MAX
-from consensus.spreadsheets import NoTextError, repair_legacy_encoding
-from consensus.text_files import DECOMPRESSION_ERRORS, graph_formats, whole_line, whole_lines
+from consensus.text_files import graph_formats
 from consensus.text_files.headers import HEADER_LINES, normalise
 from consensus.text_files.numbers import MARKS, Numbers
 from consensus.text_files.rows import DIVIDER, RowError, quote_cell
 from consensus.text_files.tables import CELL_CHARS_MAX, QuoteError, read_rows
+from consensus.text_files.text import SAVE_AS_UTF8, is_guess, whole_line, whole_lines
 from consensus.text_files.typed_lists import IN_BRACKETS, first_in_brackets
 
 PROGRESS_S: Final = 1.0
 PREVIEW_TRANSFERS: Final = 3
 SAMPLED_NAMES: Final = 100
 SAMPLED_TRANSFERS: Final = 1_500
-BLOCK_CHARS: Final = 1 << 20
 QUOTED_LINES_MAX: Final = 1_000
 """Maximum number of extra lines read to complete a quoted cell at the end of a block."""
 
@@ -188,15 +186,13 @@ def prepare(
     leaves_out_times = user_mapping.get("time", "").lower() == NO_COLUMN
     if leaves_out_times:
         del user_mapping["time"]
-    with open_text(path) as file:
+    with open_trace(path) as file:
         try:
             sample_lines = read_sample(file)
             rest_of_file: TextSource = file
             has_objects = is_json_lines(sample_lines)
             if has_objects:
-                rest_of_file = ObjectRows(
-                    sample_lines, map(Meter(path).counted, whole_lines(file, CELL_CHARS_MAX))
-                )
+                rest_of_file = ObjectRows(sample_lines, whole_lines(file, CELL_CHARS_MAX))
                 sample_lines = read_sample(rest_of_file)
             graph_format = graph_formats.format_of("".join(sample_lines))
             spacing = None if has_objects else spaced.detect(sample_lines)
@@ -220,7 +216,7 @@ def prepare(
             )
             with closing(Writer(Path(folder) / "rows", plan.steps_s)) as writer:
                 blocks = _read_blocks(
-                    plan.table, sample_lines, rest_of_file, has_objects, spacing, Meter(path)
+                    plan.table, sample_lines, rest_of_file, has_objects, spacing, is_guess(file.encoding)
                 )
                 _write_transfers(path, plan, blocks, writer, reading.rows, on_progress)
                 if not writer.count:
@@ -229,10 +225,6 @@ def prepare(
                 return msgspec.structs.replace(trace, where=reading.where)
         except QuoteError as error:
             raise LoadError(f"replay: {path}: {error}") from error
-        except NoTextError as error:
-            raise LoadError(f"replay: {path} {error}") from error
-        except (*DECOMPRESSION_ERRORS, csv.Error) as error:
-            raise LoadError(f"replay: {path} cannot be read: {error}") from error
 
 
 def _no_transfers_error(path: str, plan: _Plan) -> LoadError:
@@ -358,11 +350,11 @@ def _read_blocks(
     file: TextSource,
     has_objects: bool,
     spacing: spaced.Spaced | None,
-    meter: Meter,
+    has_code_page: bool,
 ) -> Iterator[Block]:
 
     def read_lines(chars: int) -> str:
-        text = meter.counted(file.read(chars) + whole_line(file, CELL_CHARS_MAX))
+        text = file.read(chars) + whole_line(file, CELL_CHARS_MAX)
         return spacing.rewritten(text) if spacing else text
 
     Block("".join(lines[: table.lines]), table.separator)  # a quote in the header could take in rows, too
@@ -376,7 +368,7 @@ def _read_blocks(
             text += line  # the quoted cell continues on this line
             quote_count += line.count('"')
         try:
-            block = Block(text, table.separator, lines_before)
+            block = Block(text, table.separator, lines_before, has_code_page)
         except QuoteError as error:
             # Counting quotes is misled by one inside a cell, as in 5" disk.
             if not error.is_open or len(text) > CELL_CHARS_MAX // 4 or not (more := read_lines(len(text))):
@@ -401,7 +393,9 @@ def _write_transfers(
             plan.tally.add(block, plan.parser.taken_rows)
         except RowError as error:
             line_suffix = f", line {block.line(error.byte_offset)}" if error.byte_offset else ""
-            raise LoadError(f"replay: {path}{line_suffix}: {error}") from error
+            is_garbled = block.has_code_page and not str(error).isascii() and SAVE_AS_UTF8 not in str(error)
+            advice = f"; {SAVE_AS_UTF8}" if is_garbled else ""
+            raise LoadError(f"replay: {path}{line_suffix}: {error}{advice}") from error
         if limit and writer.count == limit:
             break
         lines_read += block.lines
@@ -451,8 +445,8 @@ def _finish_trace(
     return Trace(
         path=str(sorted_path),
         source=path,
-        names=[repair_legacy_encoding(name) for name in table.names if name],
-        columns={field: repair_legacy_encoding(table.names[index]) for field, index in table.columns.items()},
+        names=[name for name in table.names if name],
+        columns={field: table.names[index] for field, index in table.columns.items()},
         times=plan.time_format,
         transfers=writer.count,
         left_out=left_out.rows,
@@ -468,7 +462,7 @@ def _finish_trace(
         first_named=[(name_of(payer), name_of(payee), amount) for payer, _, payee, amount in preview_legs],
         renumbering=_renumbering(plan.names, bank_account_count) if is_renumbered else "",
         left_out_for=left_out.by_reason,
-        clock="" if table.clock is None else repair_legacy_encoding(table.names[table.clock]),
+        clock="" if table.clock is None else table.names[table.clock],
         reversed=plan.parser.reversed if isinstance(plan.parser, ForeignFormatParser) else 0,
         lowest=writer.lowest if account_numbers is None else int(account_numbers.min()),
         busiest_payer=next(itertools.islice(plan.names, busiest_payer, None), str(busiest_payer)),

@@ -21,15 +21,15 @@ from consensus.benchmark.parameters import BY_NAME, FILE, site_parameter_names
 from consensus.benchmark.replay import crowding
 from consensus.benchmark.replay.length import describe_length
 from consensus.benchmark.replay.name_book import NameBook
-from consensus.benchmark.replay.text import open_text
+from consensus.benchmark.replay.text import open_trace
 from consensus.benchmark.replay.times import TIME_OF_DAY
 from consensus.cli.common.command import UsageError
 from consensus.client.admin_client import AdminClient
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
-from consensus.spreadsheets import COMPRESSED_MAGICS, ZIP, repair_legacy_encoding
 from consensus.supervisor.temporary_bank import to_stderr
-from consensus.text_files import DECOMPRESSION_ERRORS, read_start
+from consensus.text_files import read_start
+from consensus.text_files.kinds import PACKED
 from consensus.text_files.rows import printable, quote_cell
 
 if TYPE_CHECKING:
@@ -103,14 +103,11 @@ def print_rows_read(rows: int) -> None:
 def request_fields(options: dict[str, Any]) -> dict[str, Any]:
     if not options["replay"]:
         return {}
-    with open_text(options["replay"]) as file:
-        try:
-            text = repair_legacy_encoding(file.read(SITE_BYTES_MAX))
-        except DECOMPRESSION_ERRORS as error:
-            raise UsageError(f"--replay: {options['replay']} cannot be read: {error}") from error
+    with open_trace(options["replay"]) as file:
+        text = file.read(SITE_BYTES_MAX)
     if len(json.dumps(text)) >= SITE_BYTES_MAX - OTHER_FIELDS_BYTES:
         data = read_start(Path(options["replay"]), SITE_BYTES_MAX)
-        text = base64.b64encode(data).decode() if data.startswith((ZIP, *COMPRESSED_MAGICS)) else text
+        text = base64.b64encode(data).decode() if data.startswith(PACKED) else text
     if len(json.dumps(text)) >= SITE_BYTES_MAX - OTHER_FIELDS_BYTES:
         raise UsageError(
             f"--replay: a site takes files of up to {SITE_BYTES_MAX >> 20} MB; replay a part of this one, or "

@@ -14,7 +14,7 @@ from consensus.course.mark.export import Export
 from consensus.course.mark.people import Person, PersonColumns, person_columns
 from consensus.course.mark.results import Entered, Marks, Unmatched
 from consensus.course.mark.table import Row, Table, check_size, one_line, read_table
-from consensus.spreadsheets import decode_file, encoding_of
+from consensus.text_files.text import decode, decode_file
 
 _NUMBERED: Final = re.compile(r"(?:participant |teilnehmer\D{0,5})?0*(\d{1,20})")
 """Moodle writes "Participant 7" in a worksheet, and 7 in an archive. Spreadsheets drop leading zeros."""
@@ -237,10 +237,8 @@ def _may_be_one(*people: Person) -> bool:
 
 def _with_cells(data: bytes, separator: str, column: int, cells: list[tuple[Row, str]]) -> bytes:
     """Course systems are strict about their own files, so encoding, quotes and line ends are all kept."""
-    encoding = encoding_of(data).removesuffix("-sig")
-    if encoding in ("utf-16", "utf-32"):
-        encoding += "-le" if data.startswith(b"\xff") else "-be"
-    text = data.decode(encoding, "surrogateescape")
+    text, encoding = decode(data)
+    mark = data.removesuffix(text.encode(encoding))
     line_starts = [0, *(end.end() for end in re.finditer("\r\n?|\n", text))]
     cell = re.compile(rf'(?: *"(?:[^"]++|"")*+")?[^{re.escape(separator)}\r\n]*')
     pieces, done = [], 0
@@ -255,4 +253,4 @@ def _with_cells(data: bytes, separator: str, column: int, cells: list[tuple[Row,
         is_quoted = text.startswith('"', start) or separator in new
         pieces += [text[done:start], missing, f'"{new}"' if is_quoted else new]
         done = end
-    return "".join([*pieces, text[done:]]).encode(encoding, "surrogateescape")
+    return mark + "".join([*pieces, text[done:]]).encode(encoding)

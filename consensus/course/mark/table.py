@@ -12,8 +12,16 @@ from typing import Final, Literal, NamedTuple
 from consensus.course.mark import headings as meaning
 from consensus.course.mark.links import links_in
 from consensus.sandbox.shape import RefusedError
-from consensus.spreadsheets import SEPARATORS, separator_of
-from consensus.text_files.tables import BAR, COLUMNS_MAX, QuoteError, check_is_table, numbered_rows, read_rows
+from consensus.text_files.tables import (
+    BAR,
+    COLUMNS_MAX,
+    SEPARATORS,
+    QuoteError,
+    check_is_table,
+    numbered_rows,
+    read_rows,
+    separator_of,
+)
 
 BYTES_MAX: Final = 16 << 20
 ROWS_MAX: Final = 20_000
@@ -125,8 +133,12 @@ def check_size(size: int) -> None:
 
 
 def one_line(text: str) -> str:
-    """Without the characters that steer a terminal or turn the direction of writing."""
-    return " ".join(re.sub("[\0-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]", " ", text).split())
+    """Without the characters that steer a terminal or turn the direction of writing.
+
+    Those from 0x80 on are spelled out, since they may be letters of a code page that tell two names apart.
+    """
+    text = re.sub("[\x80-\x9f]", lambda control: ascii(control[0])[1:-1], text)
+    return " ".join(re.sub("[\0-\x1f\x7f\u202a-\u202e\u2066-\u2069]", " ", text).split())
 
 
 def _has_moves(cell: str) -> bool:

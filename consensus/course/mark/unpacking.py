@@ -20,8 +20,10 @@ from consensus.course.mark.table import (
     read_table,
 )
 from consensus.sandbox.shape import RefusedError
-from consensus.spreadsheets import ZIP, NoTextError, decode_file
-from consensus.text_files import DECOMPRESSION_ERRORS, workbooks
+from consensus.text_files import NoTextError, workbooks
+from consensus.text_files.kinds import DAMAGE_ERRORS
+from consensus.text_files.text import decode_file
+from consensus.text_files.workbooks import ZIP
 
 _TABLES: Final = (".csv", ".tsv", ".xls", ".xlsx")
 _TEXTS: Final = (".html", ".htm", ".txt", ".md", ".url")
@@ -53,7 +55,7 @@ def table_in(data: bytes) -> tuple[Table, list[str]]:
             if len(files) == 1 and _is_table(archive, files[0]):
                 return _table_of(_unpacked(archive, files[0])), []
             return _submissions(archive, files)
-    except (*DECOMPRESSION_ERRORS, UnicodeError, RuntimeError) as error:  # the last is for a password
+    except (*DAMAGE_ERRORS, UnicodeError, RuntimeError) as error:  # the last is for a password
         raise RefusedError(f"is an archive that cannot be unpacked ({error})") from error
 
 

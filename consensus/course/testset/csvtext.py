@@ -8,67 +8,36 @@ from __future__ import annotations
 
 import io
 import re
-import unicodedata
 from collections.abc import Iterator
 from typing import Final
 
 from consensus.course.testset.errors import Cell, FaultError, Row, slice_cell
-from consensus.spreadsheets import NoTextError, check_text, encoding_of
-from consensus.text_files import typed_lists, workbooks
+from consensus.text_files import NoTextError, typed_lists
 from consensus.text_files.tables import COLUMNS_MAX
+from consensus.text_files.text import Decoded, plain_forms, read_text
 from consensus.text_files.transfer_table import dialect_of
 
 BYTES_MAX: Final = 16 << 20
 
 _LOOK_ALIKES: Final = str.maketrans(
     {
-        **dict.fromkeys("\u2010\u2011\u2012\u2013\u2014\u2212\udc96\udc97", "-"),
-        **dict.fromkeys("\u201c\u201d\u201e\u2018\u2019\udc91\udc92\udc93\udc94", '"'),
+        **dict.fromkeys("\u2010\u2011\u2012\u2013\u2014\u2212", "-"),
+        **dict.fromkeys("\u201c\u201d\u201e\u2018\u2019", '"'),
         **dict.fromkeys("\u200b\u2060\ufeff", ""),
-        "\udca0": " ",
     }
 )
-"""Maps the typographic dashes, quotes and spaces of word processors and web pages to ASCII.
-
-Zero-width characters are removed. The keys from U+DC80 to U+DCFF are surrogate escapes: they stand for the
-same characters in a file that was saved in the Windows encoding cp1252.
-"""
+"""Maps the typographic dashes and quotes of word processors to ASCII, and drops zero-width characters."""
 COMMENT: Final = typed_lists.COMMENT
 _SPACES_AND_QUOTES: Final = " \t\n\r\f\v\"'`"
 
 
-def decode(data: bytes) -> str:
-    """Decode a file in UTF-8, or in UTF-16 or UTF-32 as written by spreadsheets. A workbook becomes CSV.
-
-    A byte that is not valid UTF-8 becomes a surrogate escape. Such a byte does no harm in a comment. If it
-    makes a cell invalid, :func:`~consensus.course.testset.errors.cell_error` reports the wrong encoding.
-    """
+def decode(data: bytes) -> Decoded:
     if len(data) > BYTES_MAX:
         raise FaultError(1, 1, f"the file has more than {BYTES_MAX} bytes; split it")
     try:
-        if workbooks.is_workbook(io.BytesIO(data)):
-            return _within_limit(workbooks.as_csv(io.BytesIO(data)))
-        check_text(data)
+        return read_text(io.BytesIO(data), BYTES_MAX)
     except NoTextError as error:
         raise FaultError(1, 1, f"the file {error}") from error
-    encoding = encoding_of(data)
-    if encoding == "utf-8-sig":
-        return data.decode(encoding, "surrogateescape")
-    try:
-        return data.decode(encoding)
-    except UnicodeDecodeError as error:
-        encoding_name = encoding[: len("utf-16")].upper()  # UTF-16 or UTF-32, without the byte order
-        cause = (
-            f"not {encoding_name} text, though it begins like it ({error.reason}); "
-            "save the file as CSV in UTF-8"
-        )
-        raise FaultError(1, 1, cause) from error
-
-
-def _within_limit(sheet_text: str) -> str:
-    if len(sheet_text) > BYTES_MAX:
-        raise FaultError(1, 1, f"the sheet has more than {BYTES_MAX} characters; split it")
-    return sheet_text
 
 
 def tidy(cell: Cell) -> Cell:
@@ -77,7 +46,7 @@ def tidy(cell: Cell) -> Cell:
     if not text:
         return cell
     if not text.isascii():
-        text = unicodedata.normalize("NFKC", text.translate(_LOOK_ALIKES))
+        text = plain_forms(text.translate(_LOOK_ALIKES))
         cell = Cell(text, cell.line, cell.column)
     stripped_text = text.strip(_SPACES_AND_QUOTES)
     if stripped_text == text:

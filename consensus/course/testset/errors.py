@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from typing import Final, NamedTuple
-
-_UNDECODABLE_BYTE: Final = re.compile("[\udc80-\udcff]")
+from typing import NamedTuple
 
 
 class FaultError(ValueError):
@@ -38,8 +35,4 @@ def slice_cell(cell: Cell, start: int, end: int) -> Cell:
 
 
 def cell_error(cell: Cell, cause: str) -> FaultError:
-    """Build the error for a cell. If the cell has an undecodable byte, report that instead of ``cause``."""
-    bad_byte = _UNDECODABLE_BYTE.search(cell.text)
-    if bad_byte is not None:
-        cell, cause = slice_cell(cell, *bad_byte.span()), "not UTF-8 text; save the file as CSV in UTF-8"
     return FaultError(cell.line, cell.column, cause)

@@ -46,8 +46,8 @@ from consensus.course.testset.commands import (
 from consensus.course.testset.csvtext import BYTES_MAX, Table, decode, tidy
 from consensus.course.testset.errors import Cell, FaultError, Row, cell_error
 from consensus.protocol.types import NodeId
-from consensus.spreadsheets import whole_number
 from consensus.text_files import read_start, transfer_table
+from consensus.text_files.numbers import whole_number
 from consensus.text_files.transfer_table import TableError
 
 __all__ = ["COLUMNS", "COMMANDS_MAX", "LEVELS", "Command", "TestSet", "parse", "parse_command", "read"]
@@ -101,7 +101,16 @@ def read_data(path: Path) -> bytes:
 
 def parse(data: bytes) -> list[TestSet]:
     """The sets in file order. The first error raises :class:`FaultError`."""
-    first_rows, table = _first_rows_and_others(data)
+    decoded = decode(data)
+    try:
+        return _sets_in(data, decoded.text)
+    except FaultError as error:
+        advice = decoded.advice_on(error.line)
+        raise FaultError(error.line, error.column, error.cause.removesuffix(advice) + advice) from error
+
+
+def _sets_in(data: bytes, text: str) -> list[TestSet]:
+    first_rows, table = _first_rows_and_others(text)
     try:
         columns = find_columns(first_rows)
     except FaultError as error:
@@ -121,14 +130,13 @@ def parse(data: bytes) -> list[TestSet]:
 def has_sets(data: bytes) -> bool:
     """Whether the file can be read as sets with numbers and live nodes, whatever other columns it has."""
     try:
-        first_rows, table = _first_rows_and_others(data)
+        first_rows, table = _first_rows_and_others(decode(data).text)
         return bool(_read_sets(first_rows, table, find_columns(first_rows)))
     except FaultError:
         return False
 
 
-def _first_rows_and_others(data: bytes) -> tuple[list[Row], Table]:
-    text = decode(data)
+def _first_rows_and_others(text: str) -> tuple[list[Row], Table]:
     if not text.strip():
         raise FaultError(1, 1, "the file is empty")
     table = Table(text)
@@ -160,7 +168,7 @@ def _plain_set(data: bytes, first_rows: list[Row], other_rows: Table, error_as_s
             raise error_as_sets from None
         if error.line is None:
             raise FaultError(1, 1, f"the file {error}") from error
-        raise FaultError(error.line, plain_list.column_of(error, decode(data)), error.cause) from error
+        raise FaultError(error.line, plain_list.column_of(error, decode(data).text), error.cause) from error
 
 
 def _table_with_headings_like_sets(data: bytes, top_rows: list[Row], error_as_sets: FaultError) -> TestSet:

@@ -17,10 +17,8 @@ A line that begins with ``%`` is a comment. In this module, a *row* is a line th
 from __future__ import annotations
 
 import contextlib
-import gzip
 import io
 import re
-import zlib
 from collections import Counter
 from dataclasses import dataclass
 from typing import Final, NamedTuple, NoReturn
@@ -28,9 +26,9 @@ from typing import Final, NamedTuple, NoReturn
 import numpy as np
 
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
-from consensus.spreadsheets import NoTextError, check_text, encoding_of, is_archive
-from consensus.text_files import graph_formats
+from consensus.text_files import NoTextError, graph_formats
 from consensus.text_files.tables import check_is_table
+from consensus.text_files.text import read_text
 
 VERTICES_MAX: Final = 10_000_000
 """As many as a bank can have accounts. A header may announce them in a few bytes, and each takes memory."""
@@ -43,7 +41,6 @@ DIGITS_MAX: Final = 18
 CHUNK: Final = 8 << 20
 """The number of bytes parsed at a time. This limits memory use, which is several times this size."""
 GRAPH_SUFFIXES: Final = (".graph", ".metis")
-GZIP_MAGIC: Final = b"\x1f\x8b"
 _LIST_OF_EDGES: Final = "a list of edges"
 _ADVICE: Final = "convert it to a METIS graph or an hMETIS hypergraph"
 _SAMPLE_LINES: Final = 30
@@ -103,8 +100,6 @@ class _Rows(NamedTuple):
 def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> ParsedHypergraph:
     """Parse ``data``, the content of a file. ``name`` is the file's name.
 
-    The file may be compressed with gzip. UTF-16, a byte-order mark and CRLF line ends are accepted.
-
     Raises:
         HmetisError: the file is not in the format, or has more than ``bytes_max`` bytes of text.
     """
@@ -162,7 +157,6 @@ def _format_with_words(start: str) -> str | None:
     if graph_format := graph_formats.format_of(start):
         return f"a graph in the format {graph_format}"
     try:
-        check_text(start.encode())
         check_is_table(start)
     except NoTextError as error:
         return str(error).removeprefix("is ").partition(";")[0]
@@ -313,24 +307,10 @@ def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
 
 def _unpacked_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
     """In UTF-8, with LF as line ends."""
-    bytes_max = TEXT_BYTES_MAX if bytes_max is None else bytes_max
-    if data.startswith(GZIP_MAGIC):
-        try:
-            with gzip.GzipFile(fileobj=io.BytesIO(data)) as file:
-                data = file.read(bytes_max + 1)
-        except (OSError, EOFError, zlib.error) as error:
-            _fail(name, 0, f"the gzip file is damaged: {error}")
-    if is_archive(data):
-        _fail(name, 0, "it is an archive; unpack it, since only a single file in gzip is read")
-    if len(data) > bytes_max:
-        _fail(name, 0, f"more than {bytes_max >> 20} MB of text")
-    encoding = encoding_of(data)
-    if encoding != "utf-8-sig":
-        data = data.decode(encoding, "replace").encode()
-    data = data.removeprefix("\N{ZERO WIDTH NO-BREAK SPACE}".encode())  # the byte-order mark
-    if b"\r" in data:
-        data = data.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
-    return data
+    try:
+        return read_text(io.BytesIO(data), TEXT_BYTES_MAX if bytes_max is None else bytes_max).text.encode()
+    except NoTextError as error:
+        _fail(name, 0, f"it {error}")
 
 
 def _without_comments(data: bytes) -> bytes:

@@ -15,8 +15,8 @@ from consensus.sandbox.boards.rules import MOVE_RULES, RULES, SOLUTIONS
 from consensus.sandbox.conditions import BROKEN
 from consensus.sandbox.exercises.exercise import Exercise, check
 from consensus.sandbox.shape import RefusedError
-from consensus.spreadsheets import NoTextError, decode_file
-from consensus.text_files import read_start, strict_yaml
+from consensus.text_files import NoTextError, read_start, strict_yaml
+from consensus.text_files.text import decode_file
 
 FILE_BYTES_MAX: Final = 1 << 20
 POINTS_MAX: Final = 1_000
@@ -94,8 +94,8 @@ def entries_in(file: Path) -> list[tuple[Any, int]]:
         line = f"line {error.problem_mark.line + 1}: " if error.problem_mark else ""
         advice = ". Put a text that has a colon in quotes" if "mapping values" in str(error.problem) else ""
         raise RefusedError(f"{line}{error.problem}{advice}") from None
-    except (NoTextError, yaml.YAMLError) as error:
-        raise RefusedError(str(error).partition("\n")[0]) from None
+    except NoTextError as error:
+        raise RefusedError(str(error)) from None
     if isinstance(root, yaml.SequenceNode):
         return [(entry, node.start_mark.line + 1) for entry, node in zip(document, root.value, strict=True)]
     return [(document, root.start_mark.line + 1)] if root else []

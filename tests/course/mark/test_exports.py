@@ -15,7 +15,7 @@ from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.marking import mark
 from consensus.sandbox.exercises.files import built_in
 from consensus.sandbox.shape import RefusedError
-from consensus.spreadsheets import NoTextError
+from consensus.text_files import NoTextError
 from tests.course.mark.test_marking import EXERCISE, RIGHT, SANDBOX, TASK, WRONG, table_of
 
 SHEET = [EXERCISE, msgspec.structs.replace(built_in()["old-balance"], points=10)]
@@ -263,7 +263,7 @@ def filled(answers, book, column="", students=""):
 CLASS = csv_of("Name,ID,Email,Link", ("Ü One", 71, A, RIGHT), ("Ü Two", 72, B, WRONG))
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32", "cp1252"])
 @pytest.mark.parametrize(
     ("book", "cells"),
     [

@@ -87,8 +87,6 @@ def test_consistency_levels_accept_synonyms(name: str, level: Level) -> None:
         ("-1E+03", 5, 3, "may be a rounded number; write the balance of an account as (1002)"),
         ("(21, B, 3)", 5, 8, "one account is a letter"),
         ("(21, 22, 3) and more", 5, 15, "not a command: 'and more'"),
-        ("(21, even\udce9tual)", 5, 12, "not UTF-8 text"),
-        ("(21, \udce9, 3)", 5, 8, "not UTF-8 text"),
     ],
 )
 def test_invalid_command_is_rejected_with_its_position(text: str, line: int, column: int, cause: str) -> None:

@@ -156,12 +156,12 @@ def test_malformed_file_is_rejected_with_position_and_cause(
 
 
 def test_invalid_utf8_is_rejected() -> None:
-    with pytest.raises(FaultError, match="line 2, column 4: not UTF-8"):
+    with pytest.raises(FaultError, match=r"line 2, column 4: .* not UTF-8"):
         parse(HEADER.encode() + b"1,(\xff),[n1]\n")
 
 
 def test_invalid_utf16_is_rejected() -> None:
-    with pytest.raises(FaultError, match="not UTF-16 text"):
+    with pytest.raises(FaultError, match="UTF-16 that is damaged"):
         parse(HEADER.encode("utf-16") + b"x")
 
 
