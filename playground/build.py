@@ -21,11 +21,11 @@ import msgspec
 
 from bankweb.light_command import load_site_without_data
 from consensus.course.mark.table import BYTES_MAX
+from consensus.files.small_graph import graph_of
 from consensus.project import shell_path
 from consensus.redistribution.partitioner.small import step
 from consensus.sandbox.exercises.exercise import Exercise
 from consensus.sandbox.play import play_json
-from consensus.text_files.small_graph import graph_of
 from playground import pages, runtime
 from playground.record import RECORDING
 from playground.shelf import (

@@ -11,11 +11,11 @@ from typing import Any, Final
 import msgspec
 from django.utils.text import slugify
 
+from consensus.files import read_start
 from consensus.sandbox.exercises.exercise import GRAPH, warnings_on
 from consensus.sandbox.exercises.files import FILE_BYTES_MAX, entries_in, exercises_in, is_exercise
 from consensus.sandbox.play import Request, play
 from consensus.sandbox.stories import Story
-from consensus.text_files import read_start
 from playground.tools import BuildError, node
 
 EMPTY_BANK: Final = Request().bank

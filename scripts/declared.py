@@ -14,9 +14,9 @@ COLUMNS: Final = 120
 
 
 def _faults_and_figures() -> dict[str, tuple[str, Any]]:
+    from consensus.files.small_graph import LETTERS
     from consensus.protocol import faults
     from consensus.protocol.messages import node_status
-    from consensus.text_files.small_graph import LETTERS
     from consensus.trace import events
 
     actions, outages = faults.NODE_ACTIONS.values(), faults.OUTAGES.values()

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from consensus.cli.shell import payments
 from consensus.course.testset.parser import parse
-from consensus.text_files import transfer_table
+from consensus.files import transfer_table
 
 
 def by_rest(path):

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from consensus.text_files.account_ranges import describe, merged, parse
+from consensus.files.account_ranges import describe, merged, parse
 
 
 @pytest.mark.parametrize(

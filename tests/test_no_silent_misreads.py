@@ -17,12 +17,12 @@ from consensus.cli import check_history as check_history_command
 from consensus.course.testset import parser
 from consensus.course.testset.banks import BankSize, remarks_on
 from consensus.course.testset.errors import FaultError
+from consensus.files import strict_json, strict_yaml
 from consensus.protocol import topology_file
 from consensus.redistribution.partitioner import hgr
 from consensus.scenarios import parser as lessons
 from consensus.scenarios.steps import ScenarioError
 from consensus.simulation import schedule
-from consensus.text_files import strict_json, strict_yaml
 
 DEEP = "[" * 5_000 + "]" * 5_000
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from consensus.text_files.payable import Choice, decide
-from consensus.text_files.transfer_table import TableError, read
+from consensus.files.payable import Choice, decide
+from consensus.files.transfer_table import TableError, read
 
 
 def decision(title, cells, *where, allows_copies=False):

@@ -7,8 +7,8 @@ import io
 
 import pytest
 
-from consensus.text_files.downloads import csv_text
-from consensus.text_files.tables import QuoteError, dialect_of, numbered_rows
+from consensus.files.downloads import csv_text
+from consensus.files.tables import QuoteError, dialect_of, numbered_rows
 
 
 def test_each_row_has_the_line_on_which_it_begins() -> None:

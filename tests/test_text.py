@@ -18,8 +18,8 @@ from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import trace
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.testset import parser
-from consensus.text_files import NoTextError, transfer_table
-from consensus.text_files.text import decode, decode_file, open_text, read_text
+from consensus.files import NoTextError, transfer_table
+from consensus.files.text import decode, decode_file, open_text, read_text
 
 TEXT = "name,sum\nJürgen,5\n"
 
@@ -110,7 +110,7 @@ def test_reading_a_topology_does_not_import_the_library() -> None:
 def test_the_beginning_may_end_inside_a_character(encoding: str, monkeypatch: pytest.MonkeyPatch) -> None:
     text = "é ü€,a\n" * 20 if encoding == "cp1252" else "é€😀,a\n" * 20
     for size in range(8, 64, 4):
-        monkeypatch.setattr("consensus.text_files.text.BEGINNING_BYTES", size)
+        monkeypatch.setattr("consensus.files.text.BEGINNING_BYTES", size)
         with open_text(io.BytesIO(text.encode(encoding)), 999) as file:
             assert file.read() == text
 
@@ -153,7 +153,7 @@ def test_a_replay_reads_the_amounts_of_windows(tmp_path: Path) -> None:
 def test_bytes_that_do_not_fit_the_beginning_matter_only_where_they_are_read(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("consensus.text_files.text.BEGINNING_BYTES", 32)
+    monkeypatch.setattr("consensus.files.text.BEGINNING_BYTES", 32)
     start = b"payer,payee,amount,memo\n" + b"a,b,1,x\n" * 3
     assert replay(tmp_path, start + b"a,b,1,M\xe4rz\n").transfers == 4
     for row in (b"J\xf6rg,b,1,x\n", b"a,b,1\xa0200,x\n"):

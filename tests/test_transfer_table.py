@@ -14,10 +14,10 @@ from openpyxl.styles.colors import Color
 from openpyxl.styles.differential import DifferentialStyle
 from openpyxl.styles.numbers import NumberFormat
 
-from consensus.text_files import workbooks
-from consensus.text_files.headers import COMMON_NAMES, GUESSED_NAMES
-from consensus.text_files.payable import Choice, decide
-from consensus.text_files.transfer_table import TableError, read
+from consensus.files import workbooks
+from consensus.files.headers import COMMON_NAMES, GUESSED_NAMES
+from consensus.files.payable import Choice, decide
+from consensus.files.transfer_table import TableError, read
 from tests.sweeps import sweep
 from tests.test_workbooks import edited, workbook
 

@@ -14,7 +14,7 @@ from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.trace import prepare
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import parse
-from consensus.text_files import NoTextError, workbooks
+from consensus.files import NoTextError, workbooks
 
 HEADER = ["date", "payer", "payee", "amount"]
 SETS = [["Set", "Transactions", "Live Nodes"], [3, "(7, 8, 2)", "[n1, n2]"], [None, -1002], [None, "F(n2)"]]

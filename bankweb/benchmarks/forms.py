@@ -26,8 +26,8 @@ from consensus.benchmark.parameters import (
     Parameter,
     site_parameter_names,
 )
-from consensus.text_files import NoTextError
-from consensus.text_files.text import read_text
+from consensus.files import NoTextError
+from consensus.files.text import read_text
 
 TEXT_BYTES_MAX = 64 << 20
 RIVALS = (("hash", "anywhere"), ("hash", "beside"))

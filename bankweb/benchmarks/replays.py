@@ -26,7 +26,7 @@ from consensus.benchmark.explain import counted
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.options import DEFAULT_BANK_SIZES
 from consensus.benchmark.replay.length import format_duration, speed_suggestion
-from consensus.text_files.kinds import START_BYTES, is_archive
+from consensus.files.kinds import START_BYTES, is_archive
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace

@@ -7,13 +7,13 @@ from typing import Any, Final
 import msgspec
 from django.urls import reverse
 
+from consensus.files.small_graph import graph_of
 from consensus.sandbox.boards.rules import RULES as BANK_RULES
 from consensus.sandbox.exercises.files import exercises, opening_of, puzzles
 from consensus.sandbox.fm.stories import graph_stories
 from consensus.sandbox.one_value.rules import RULES
 from consensus.sandbox.stories import CHAPTERS, chapter_of, one_value_stories, stories
 from consensus.sandbox.variants import VARIANTS
-from consensus.text_files.small_graph import graph_of
 
 FIRST_PATH: Final = ("agreeing", "one-round", "leader-dies", "plain-commit", "across-clusters", "plain-move")
 """The stories that Learn shows first, above its chapters."""

@@ -10,10 +10,10 @@ from bankweb.ledger import schemas
 from bankweb.ledger.bulks import Transfers
 from bankweb.rest.problems import Problem
 from consensus.client.arguments import check_columns
+from consensus.files import paid_sheet, payable, transfer_table
+from consensus.files.paid_sheet import Sheet
+from consensus.files.transfer_table import TableError, TransferTable
 from consensus.protocol.types import TransferError
-from consensus.text_files import paid_sheet, payable, transfer_table
-from consensus.text_files.paid_sheet import Sheet
-from consensus.text_files.transfer_table import TableError, TransferTable
 
 
 class _Remarks(msgspec.Struct):

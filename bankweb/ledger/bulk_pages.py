@@ -27,9 +27,9 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.rest.views import attachment
 from consensus.client.results import COMMITTED, UNKNOWN
-from consensus.text_files.marks import MAY_BE_PAID
-from consensus.text_files.paid_sheet import Sheet, as_csv
-from consensus.text_files.payable import Choice
+from consensus.files.marks import MAY_BE_PAID
+from consensus.files.paid_sheet import Sheet, as_csv
+from consensus.files.payable import Choice
 
 FORM_WAIT_S: Final = 0.5
 ROWS_SHOWN: Final = 20

@@ -15,9 +15,9 @@ from bankweb.ledger.gateway import gateway
 from bankweb.ledger.models import UNFINISHED, Bulk
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
+from consensus.files.marks import MAY_BE_PAID
+from consensus.files.payment_totals import Totals
 from consensus.protocol.messages.client import Level
-from consensus.text_files.marks import MAY_BE_PAID
-from consensus.text_files.payment_totals import Totals
 
 PAYERS_CHECKED: Final = 50
 PAYERS_SHOWN: Final = 5

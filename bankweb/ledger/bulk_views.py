@@ -26,9 +26,9 @@ from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
 from consensus.client.arguments import check_columns
+from consensus.files.payable import Choice
+from consensus.files.transfer_table import MEDIA_TYPES, WORKBOOK_TYPE
 from consensus.protocol.types import TransferError
-from consensus.text_files.payable import Choice
-from consensus.text_files.transfer_table import MEDIA_TYPES, WORKBOOK_TYPE
 
 CSV_TYPE: Final = "text/csv"
 REST_WAIT_S: Final = 20.0

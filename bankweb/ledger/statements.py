@@ -26,7 +26,7 @@ from bankweb.store import read
 from consensus.client.site_client import STATEMENT_LINES_MAX
 from consensus.client.statement import Gap, Line, Statement
 from consensus.client.statement_words import describe_gap, remarks, time_text
-from consensus.text_files.downloads import csv_text
+from consensus.files.downloads import csv_text
 
 _log = logging.getLogger(__name__)
 

@@ -23,10 +23,10 @@ from django.views.decorators.http import require_http_methods
 from bankweb.redistribution.partitions import TEXT_BYTES_MAX, VERTICES_MAX
 from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.file_input import LimitedFileInput
+from consensus.files import small_graph
+from consensus.files.small_graph import Net, SmallGraph, graph_of
 from consensus.sandbox.exercises.files import exercises
 from consensus.sandbox.fm.stories import graph_stories
-from consensus.text_files import small_graph
-from consensus.text_files.small_graph import Net, SmallGraph, graph_of
 
 if TYPE_CHECKING:
     from consensus.redistribution.partitioner.small import Steps

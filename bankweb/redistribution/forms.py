@@ -12,8 +12,8 @@ from django.utils.text import capfirst
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution.models import Trigger
 from bankweb.rest.file_input import FORM_OVERHEAD_BYTES, LimitedFileInput
+from consensus.files import account_ranges
 from consensus.redistribution.partitioner import K_MAX
-from consensus.text_files import account_ranges
 
 PARAMETER_RANGES = {"parts": (2, 2, K_MAX), "imbalance_pct": (3, 0, 1_000), "seed": (0, 0, 2**31 - 1)}
 """Default, minimum and maximum of each numeric partitioning parameter."""

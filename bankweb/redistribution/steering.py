@@ -26,9 +26,9 @@ from bankweb.redistribution.records import DRAIN, FILL, MOVE, PLANNED, REFUSED, 
 from bankweb.redistribution.service import new_row, redistributions, require_feasible
 from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.problems import Problem, invalid
+from consensus.files import account_ranges
 from consensus.protocol.types import AccountId, ClusterId
 from consensus.redistribution.mover import ABORTED, DONE
-from consensus.text_files import account_ranges
 
 LOGGED_ACCOUNTS_MAX: Final = 20
 

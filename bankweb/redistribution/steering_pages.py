@@ -32,8 +32,8 @@ from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.problems import Problem, to_response
 from bankweb.rest.snippets import post_snippets
 from bankweb.rest.views import answer
+from consensus.files import account_ranges
 from consensus.protocol.types import AccountId, ClusterId
-from consensus.text_files import account_ranges
 
 if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Sample

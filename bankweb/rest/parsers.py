@@ -15,8 +15,8 @@ from rest_framework.negotiation import BaseContentNegotiation
 from rest_framework.parsers import BaseParser
 
 from bankweb.rest.problems import Problem
-from consensus.text_files import strict_json
-from consensus.text_files.strict_json import NESTING_MAX, is_nested_too_deeply
+from consensus.files import strict_json
+from consensus.files.strict_json import NESTING_MAX, is_nested_too_deeply
 
 MEDIA_TYPE = "application/json"
 DIGITS_MAX: Final = 400

@@ -20,11 +20,11 @@ from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet, parse
 from consensus.course.testset.parser_process import LENGTH_BYTES, append_frame, decode
+from consensus.files.kinds import PACKED
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_keys import TopologyError
 from consensus.supervisor.process_lifetime import make_die_with_parent_hook
-from consensus.text_files.kinds import PACKED
 
 NODES_MAX: Final = 25
 """Maximum number of node processes in one private bank."""

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from consensus.benchmark.epochs import report
-from consensus.text_files.downloads import csv_text
+from consensus.files.downloads import csv_text
 
 SCALAR_FIELDS = (
     "throughput_tps",

@@ -17,7 +17,7 @@ from typing import Any, Final
 from consensus.benchmark.epochs import report
 from consensus.benchmark.explain import Figures, explain_result, number
 from consensus.benchmark.parameters import format_value, label
-from consensus.text_files import templates
+from consensus.files import templates
 
 KINDS: Final = {"all": "all", "intra": "within a cluster", "cross": "across clusters", "read": "reads"}
 LATENCIES: Final = (

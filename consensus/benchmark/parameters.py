@@ -14,8 +14,8 @@ from consensus.benchmark.engines import ENGINES, PAXOS, TITLES
 from consensus.benchmark.pace import ARRIVALS, POISSON
 from consensus.benchmark.replay import times
 from consensus.benchmark.workloads import WORKLOADS
+from consensus.files import numbers
 from consensus.protocol.messages.client import Level
-from consensus.text_files import numbers
 
 PRESETS: Final[dict[str, dict[str, Any]]] = {
     "default": {

@@ -14,10 +14,10 @@ from typing import Any, Final, NamedTuple
 from consensus.benchmark.distribution import HOTSPOT, UNIFORM, ZIPF
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD, SKEWNESS
-from consensus.text_files import NoTextError
-from consensus.text_files.numbers import Numbers
-from consensus.text_files.rows import RowError, quote_cell
-from consensus.text_files.text import read_text
+from consensus.files import NoTextError
+from consensus.files.numbers import Numbers
+from consensus.files.rows import RowError, quote_cell
+from consensus.files.text import read_text
 
 FILE_CHARS_MAX: Final = 1 << 20
 NUMERIC_OPTIONS: Final = {

@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 
 from consensus.cli.common.command import EXIT_FAILED, EXIT_USAGE, print_json
-from consensus.text_files import NoTextError, strict_json
-from consensus.text_files.text import json_lines
+from consensus.files import NoTextError, strict_json
+from consensus.files.text import json_lines
 from consensus.verification.checker.history import HistoryError, parse
 from consensus.verification.checker.judge import judge
 

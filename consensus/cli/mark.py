@@ -22,10 +22,10 @@ from consensus.course.mark import gradebook, marking
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.results import Marks
 from consensus.course.mark.table import BYTES_MAX, ColumnError, Purpose
+from consensus.files import NoTextError, read_start
 from consensus.sandbox.exercises import files
 from consensus.sandbox.exercises.exercise import Exercise, fragment_of, warnings_on
 from consensus.sandbox.shape import RefusedError
-from consensus.text_files import NoTextError, read_start
 
 NAME: Final = "mark"
 _OPTIONS: Final[dict[Purpose, str]] = {

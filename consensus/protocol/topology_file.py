@@ -14,6 +14,8 @@ from typing import Any, TypeVar
 import msgspec
 import yaml
 
+from consensus.files import NoTextError, strict_yaml
+from consensus.files.text import decode_file
 from consensus.protocol import topology_keys
 from consensus.protocol.topology import Cluster, Limits, Node, Timings, Topology
 from consensus.protocol.topology_checks import abbreviated, check_host, validate, warnings
@@ -27,8 +29,6 @@ from consensus.protocol.topology_keys import (
     Key,
     TopologyError,
 )
-from consensus.text_files import NoTextError, strict_yaml
-from consensus.text_files.text import decode_file
 
 __all__ = [
     "BASE_PORT",

@@ -9,8 +9,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from consensus.files import strict_yaml
 from consensus.sandbox.shape import shape_of
-from consensus.text_files import strict_yaml
 
 
 class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

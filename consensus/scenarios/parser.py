@@ -10,11 +10,11 @@ from typing import Any, Final
 import msgspec
 import yaml
 
+from consensus.files import NoTextError, strict_yaml
+from consensus.files.text import decode_file
 from consensus.protocol.faults import LinkFault
 from consensus.scenarios import checking, steps
 from consensus.scenarios.steps import FIRST_SCENARIO, Question, Scenario, ScenarioError, Step
-from consensus.text_files import NoTextError, strict_yaml
-from consensus.text_files.text import decode_file
 
 BYTES_MAX: Final = 64 << 10
 MISTAKES_LISTED_MAX: Final = 10

@@ -6,6 +6,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from consensus.files import read_start
 from consensus.scenarios.parser import BYTES_MAX, parse
 from consensus.scenarios.steps import (
     ACTIONS,
@@ -27,7 +28,6 @@ from consensus.scenarios.steps import (
     Trade,
     Transfer,
 )
-from consensus.text_files import read_start
 
 __all__ = [
     "ACTIONS",

@@ -13,11 +13,11 @@ from typing import Any, Final
 
 import msgspec
 
+from consensus.files import NoTextError, read_start, strict_json
+from consensus.files.text import decode_file
 from consensus.protocol.faults import SIMULATION, names
 from consensus.protocol.types import NodeId
 from consensus.simulation.seeded_random import SeededRandom
-from consensus.text_files import NoTextError, read_start, strict_json
-from consensus.text_files.text import decode_file
 
 KINDS: Final = names(SIMULATION)
 DAMAGE: Final = ("lose_disk", "flip_bit", "damage_checkpoint")

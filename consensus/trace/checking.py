@@ -7,8 +7,8 @@ from typing import IO, Any, Final
 
 import msgspec
 
-from consensus.text_files import NoTextError, strict_json
-from consensus.text_files.text import json_lines
+from consensus.files import NoTextError, strict_json
+from consensus.files.text import json_lines
 from consensus.trace import fold as folding
 from consensus.trace.copy_on_write import State
 from consensus.trace.events import SCHEMA_VERSION, SOURCES, TraceError, is_newer

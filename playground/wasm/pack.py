@@ -14,9 +14,9 @@ from importlib.util import MAGIC_NUMBER, cache_from_source
 from pathlib import Path
 from zipfile import ZipFile, ZipInfo
 
+from consensus.files.text import decode
 from consensus.redistribution.partitioner.stepped import steps_json
 from consensus.sandbox.play import play_json
-from consensus.text_files.text import decode
 
 UNCHECKED_HEADER = MAGIC_NUMBER + b"\1" + bytes(11)
 """With this, Python takes compiled code without comparing it with its source (PEP 552)."""

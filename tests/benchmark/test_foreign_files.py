@@ -15,9 +15,9 @@ from consensus.benchmark.replay import table, text, trace
 from consensus.cli.bench.replay import describe_trace
 from consensus.course.testset import parser
 from consensus.course.testset.errors import FaultError
+from consensus.files import NoTextError, transfer_table
+from consensus.files.text import decode_file
 from consensus.redistribution.partitioner import hgr
-from consensus.text_files import NoTextError, transfer_table
-from consensus.text_files.text import decode_file
 from consensus.trace.checking import plain_lines
 from consensus.trace.events import TraceError
 from tests.benchmark.test_traces import read_trace

@@ -10,9 +10,9 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from bankweb.redistribution.by_hand import EXAMPLE
+from consensus.files.small_graph import LETTERS
 from consensus.sandbox.exercises.exercise import fragment_of
 from consensus.sandbox.fm.stories import graph_stories
-from consensus.text_files.small_graph import LETTERS
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.stage import beats, save

@@ -21,12 +21,12 @@ import pytest
 from playwright.sync_api import expect
 
 from consensus import client
+from consensus.files.small_graph import graph_of
 from consensus.redistribution.partitioner.small import step
 from consensus.sandbox.exercises.files import built_in
 from consensus.sandbox.fm.stories import graph_stories
 from consensus.sandbox.play import play_json
 from consensus.sandbox.stories import one_value_stories, stories
-from consensus.text_files.small_graph import graph_of
 from tests.browser.accessibility import serious_violations
 from tests.browser.stage import choose, draw_every_card, play_to_the_end, settled
 from tests.browser.test_exercise_page import copied_answer, deliver

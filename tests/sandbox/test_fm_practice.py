@@ -10,12 +10,12 @@ import pytest
 import yaml
 
 from consensus.course.mark.links import links_in
+from consensus.files.small_graph import LETTERS, graph_of
 from consensus.redistribution.partitioner.small import step
 from consensus.sandbox.exercises.exercise import fragment_of
 from consensus.sandbox.exercises.files import exercises_in
 from consensus.sandbox.play import Request, play
 from consensus.sandbox.shape import RefusedError
-from consensus.text_files.small_graph import LETTERS, graph_of
 from tests.course.mark.test_marking import marks_of
 
 MANUAL = (Path(__file__).parents[2] / "docs/howto/fm.md").read_text(encoding="utf-8")

@@ -8,8 +8,8 @@ import pytest
 
 from bankweb.ledger import bulk_files
 from consensus.benchmark import csvfile
-from consensus.text_files.paid_sheet import as_csv
-from consensus.text_files.payable import Choice
+from consensus.files.paid_sheet import as_csv
+from consensus.files.payable import Choice
 from tests.test_workbooks import workbook
 
 FORMULAS = ["=A1", "+A1", "-2+3", "@NOW()", "\t=A1", "  =A1", "\n=A1", "＝A1"]

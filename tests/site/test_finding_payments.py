@@ -129,7 +129,7 @@ async def test_looking_does_not_disturb_a_payment_on_its_way(site, bank, databas
 
 @pytest.mark.parametrize("reference", ['=1+1;@x, "<b>"', "a;=b", "-1", " =x", "plain text"])
 async def test_both_statements_show_a_reference_escaped(site, workers, reference):
-    from consensus.text_files.downloads import csv_text
+    from consensus.files.downloads import csv_text
 
     await site.post(URL, TRANSFER)
     await site.post(URL, {**TRANSFER, "reference": reference})

@@ -18,9 +18,9 @@ from typing import Any, Final, NamedTuple, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from consensus.text_files.rows import DIVIDER, RowError, quote_cell
-from consensus.text_files.tables import numbered_rows
-from consensus.text_files.text import SAVE_AS_UTF8
+from consensus.files.rows import DIVIDER, RowError, quote_cell
+from consensus.files.tables import numbered_rows
+from consensus.files.text import SAVE_AS_UTF8
 
 T = TypeVar("T")
 IntArray = NDArray[np.int64]

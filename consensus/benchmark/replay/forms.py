@@ -25,10 +25,10 @@ from consensus.benchmark.replay.names import NO_ACCOUNT, Accounts, Names, Spelli
 from consensus.benchmark.replay.table import Table, looks_like_comment, mark_stands_alone
 from consensus.benchmark.replay.times import TIME_OF_DAY, Times, is_date, is_time_of_day, parse_time_of_day
 from consensus.benchmark.replay.transfers import RECORD
+from consensus.files.numbers import NOISE_DIGITS, Numbers
+from consensus.files.rows import RowError, quote_cell
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
 from consensus.protocol.types import AMOUNT_MAX, TransferError, transfer_legs
-from consensus.text_files.numbers import NOISE_DIGITS, Numbers
-from consensus.text_files.rows import RowError, quote_cell
 
 VALID: Final = 0
 BLANK_OR_COMMENT: Final = 1

@@ -10,9 +10,9 @@ import numpy as np
 
 from consensus.benchmark.replay.cells import Block, IntArray
 from consensus.benchmark.replay.table import Table
-from consensus.text_files import further_columns
-from consensus.text_files.numbers import currency_of
-from consensus.text_files.where import Where
+from consensus.files import further_columns
+from consensus.files.numbers import currency_of
+from consensus.files.where import Where
 
 VALUE_BYTES_MAX: Final = 100
 """Only so much of a status is looked at."""

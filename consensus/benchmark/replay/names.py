@@ -24,8 +24,8 @@ from consensus.benchmark.replay.cells import (
     Words,
     packed,
 )
+from consensus.files.rows import DIVIDER, RowError, quote_cell
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
-from consensus.text_files.rows import DIVIDER, RowError, quote_cell
 
 MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", "nil", "inf"))
 _SPREADSHEET_ERROR: Final = re.compile(r"#[A-Z/0]+[!?]?")

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from consensus.benchmark.replay.table import find_columns
-from consensus.text_files.rows import DIVIDER
+from consensus.files.rows import DIVIDER
 
 _NUMBER: Final = r"[+-]?\.?\d[\d.]*(?:[eE][+-]?\d+)?"
 _NUMBERS: Final = re.compile(rf"{_NUMBER}(?:\s+{_NUMBER})++")

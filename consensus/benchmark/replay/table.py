@@ -11,12 +11,12 @@ from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.serial_dates import is_serial_date, seconds_of_fraction
 from consensus.benchmark.replay.times import is_date, is_date_only, is_time_of_day
-from consensus.text_files.headers import COMMON_NAMES, HEADER_LINES, RARER_HEADINGS, normalise
-from consensus.text_files.numbers import Numbers
-from consensus.text_files.rows import DIVIDER, RowError, printable
-from consensus.text_files.tables import CELL_CHARS_MAX, read_rows
-from consensus.text_files.text import whole_line
-from consensus.text_files.where import find_column
+from consensus.files.headers import COMMON_NAMES, HEADER_LINES, RARER_HEADINGS, normalise
+from consensus.files.numbers import Numbers
+from consensus.files.rows import DIVIDER, RowError, printable
+from consensus.files.tables import CELL_CHARS_MAX, read_rows
+from consensus.files.text import whole_line
+from consensus.files.where import find_column
 
 SEPARATORS: Final = (",", ";", "\t", "|", " ", DIVIDER)
 PAYSIM: Final = (

@@ -15,10 +15,10 @@ import msgspec
 
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
-from consensus.text_files import NoTextError, strict_json, workbooks
-from consensus.text_files.kinds import PACKED
-from consensus.text_files.rows import DIVIDER
-from consensus.text_files.text import open_text
+from consensus.files import NoTextError, strict_json, workbooks
+from consensus.files.kinds import PACKED
+from consensus.files.rows import DIVIDER
+from consensus.files.text import open_text
 
 BLOCK_CHARS: Final = 1 << 20
 UNPACKED_BYTES_MIN: Final = 256 << 20

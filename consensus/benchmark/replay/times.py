@@ -17,8 +17,8 @@ from typing import Final
 
 from consensus.benchmark.replay.serial_dates import seconds_of_fraction
 from consensus.benchmark.replay.zones import Zones, split_zone
-from consensus.text_files.numbers import CHARS_MAX, Numbers
-from consensus.text_files.rows import RowError, quote_cell
+from consensus.files.numbers import CHARS_MAX, Numbers
+from consensus.files.rows import RowError, quote_cell
 
 SECONDS_PER_UNIT: Final = {
     "nanoseconds": 1e-9,

@@ -54,16 +54,16 @@ from consensus.benchmark.replay.text import (
     too_many_rows_error,
 )
 from consensus.benchmark.replay.transfers import RECORD, STEPS_S, SUFFIX, Transfers, Writer
+from consensus.files import graph_formats
+from consensus.files.headers import HEADER_LINES, normalise
+from consensus.files.numbers import MARKS, Numbers
+from consensus.files.rows import DIVIDER, RowError, quote_cell
+from consensus.files.tables import CELL_CHARS_MAX, QuoteError, read_rows
+from consensus.files.text import SAVE_AS_UTF8, is_guess, whole_line, whole_lines
+from consensus.files.typed_lists import IN_BRACKETS, first_in_brackets
+from consensus.files.where import Where
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
 from consensus.protocol.types import BALANCE_MAX
-from consensus.text_files import graph_formats
-from consensus.text_files.headers import HEADER_LINES, normalise
-from consensus.text_files.numbers import MARKS, Numbers
-from consensus.text_files.rows import DIVIDER, RowError, quote_cell
-from consensus.text_files.tables import CELL_CHARS_MAX, QuoteError, read_rows
-from consensus.text_files.text import SAVE_AS_UTF8, is_guess, whole_line, whole_lines
-from consensus.text_files.typed_lists import IN_BRACKETS, first_in_brackets
-from consensus.text_files.where import Where
 
 PROGRESS_S: Final = 1.0
 PREVIEW_TRANSFERS: Final = 3

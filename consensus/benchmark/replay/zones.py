@@ -9,7 +9,7 @@ from typing import Final
 from zoneinfo import ZoneInfo, available_timezones
 
 from consensus.benchmark.generator import LoadError
-from consensus.text_files.rows import RowError, quote_cell
+from consensus.files.rows import RowError, quote_cell
 
 _HOURS: Final = {
     "": 0, "Z": 0, "UT": 0, "UTC": 0, "GMT": 0,

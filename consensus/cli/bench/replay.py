@@ -25,12 +25,12 @@ from consensus.benchmark.replay.text import open_trace
 from consensus.benchmark.replay.times import TIME_OF_DAY
 from consensus.cli.common.command import UsageError
 from consensus.client.admin_client import AdminClient
+from consensus.files import read_start
+from consensus.files.kinds import PACKED
+from consensus.files.rows import printable, quote_cell
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
 from consensus.supervisor.temporary_bank import to_stderr
-from consensus.text_files import read_start
-from consensus.text_files.kinds import PACKED
-from consensus.text_files.rows import printable, quote_cell
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace

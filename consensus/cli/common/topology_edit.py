@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from consensus import project
+from consensus.files.text import decode_file
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.supervisor.folder import write_durably
-from consensus.text_files.text import decode_file
 
 
 def edit(path: Path, change: Callable[[Topology], Topology]) -> Topology:

@@ -23,10 +23,10 @@ from consensus.client.statement_words import describe_gap, remarks
 from consensus.course.testset.parser import LEVELS, TestSet
 from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import SetReport
+from consensus.files import account_ranges
+from consensus.files.payable import Choice
 from consensus.percentiles import percentile
 from consensus.protocol.messages.client import Level
-from consensus.text_files import account_ranges
-from consensus.text_files.payable import Choice
 
 LOG_LINES: Final = 10
 STATEMENT_LINES: Final = 20

@@ -17,10 +17,10 @@ from consensus.client.results import COMMITTED, UNKNOWN
 from consensus.course.testset import plain_list
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import COMMANDS_MAX, Command, TestSet, has_sets, parse, read_data
+from consensus.files.payable import Choice, decide
+from consensus.files.transfer_table import TableError
 from consensus.protocol.types import AccountId, TransferError
 from consensus.supervisor.temporary_bank import to_stderr
-from consensus.text_files.payable import Choice, decide
-from consensus.text_files.transfer_table import TableError
 
 NOT_RUN: Final = "not_run"
 ORDERED_ROWS_MAX: Final = 10_000

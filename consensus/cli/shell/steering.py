@@ -7,8 +7,8 @@ from itertools import pairwise
 from typing import Final
 
 from consensus.client.site_clusters import ClusterState, Redistribution
+from consensus.files import account_ranges
 from consensus.protocol.types import ClusterId
-from consensus.text_files import account_ranges
 
 LISTED_MOVES_MAX: Final = 20
 _CLUSTER: Final = re.compile(r"[cC]?(\d{1,9})", re.ASCII)

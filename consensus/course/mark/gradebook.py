@@ -14,7 +14,7 @@ from consensus.course.mark.export import Export
 from consensus.course.mark.people import Person, PersonColumns, person_columns
 from consensus.course.mark.results import Entered, Marks, Unmatched
 from consensus.course.mark.table import Row, Table, check_size, one_line, read_table
-from consensus.text_files.text import decode, decode_file
+from consensus.files.text import decode, decode_file
 
 _NUMBERED: Final = re.compile(r"(?:participant |teilnehmer\D{0,5})?0*(\d{1,20})")
 """Moodle writes "Participant 7" in a worksheet, and 7 in an archive. Spreadsheets drop leading zeros."""

@@ -7,9 +7,9 @@ import msgspec
 from consensus.course.mark import gradebook
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.marking import Progress, mark
+from consensus.files import NoTextError
 from consensus.sandbox.exercises.exercise import Exercise
 from consensus.sandbox.shape import RefusedError
-from consensus.text_files import NoTextError
 
 
 class _File(msgspec.Struct):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from consensus.text_files.downloads import csv_text
+from consensus.files.downloads import csv_text
 
 
 class Mark(msgspec.Struct):

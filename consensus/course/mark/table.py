@@ -11,8 +11,7 @@ from typing import Final, Literal, NamedTuple
 
 from consensus.course.mark import headings as meaning
 from consensus.course.mark.links import links_in
-from consensus.sandbox.shape import RefusedError
-from consensus.text_files.tables import (
+from consensus.files.tables import (
     BAR,
     COLUMNS_MAX,
     SEPARATORS,
@@ -22,6 +21,7 @@ from consensus.text_files.tables import (
     read_rows,
     separator_of,
 )
+from consensus.sandbox.shape import RefusedError
 
 BYTES_MAX: Final = 16 << 20
 ROWS_MAX: Final = 20_000

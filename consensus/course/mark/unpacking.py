@@ -19,11 +19,11 @@ from consensus.course.mark.table import (
     one_line,
     read_table,
 )
+from consensus.files import NoTextError, workbooks
+from consensus.files.kinds import DAMAGE_ERRORS
+from consensus.files.text import decode_file
+from consensus.files.workbooks import ZIP
 from consensus.sandbox.shape import RefusedError
-from consensus.text_files import NoTextError, workbooks
-from consensus.text_files.kinds import DAMAGE_ERRORS
-from consensus.text_files.text import decode_file
-from consensus.text_files.workbooks import ZIP
 
 _TABLES: Final = (".csv", ".tsv", ".xls", ".xlsx")
 _TEXTS: Final = (".html", ".htm", ".txt", ".md", ".url")

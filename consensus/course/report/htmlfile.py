@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from consensus.course.testset.prints import balances_text
-from consensus.text_files import templates
+from consensus.files import templates
 
 
 def render_html(document: dict[str, Any]) -> str:

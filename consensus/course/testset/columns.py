@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from consensus.course.testset.csvtext import COMMENT, tidy
 from consensus.course.testset.errors import FaultError, Row, cell_error
-from consensus.text_files.numbers import whole_number
+from consensus.files.numbers import whole_number
 
 COLUMNS: Final = ("set number", "transactions", "live nodes")
 SET_NUMBER_COLUMN, COMMANDS_COLUMN, LIVE_NODES_COLUMN = COLUMNS

@@ -17,10 +17,10 @@ import msgspec
 
 from consensus.course.testset.csvtext import COMMENT, tidy
 from consensus.course.testset.errors import Cell, cell_error, slice_cell
+from consensus.files.numbers import whole_number
+from consensus.files.typed_lists import LETTER_ACCOUNT, letter_account
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, NodeId
-from consensus.text_files.numbers import whole_number
-from consensus.text_files.typed_lists import LETTER_ACCOUNT, letter_account
 
 NODE: Final = r"(?:(?:node|server|replica|process|n|s|p|r)[\s_-]*)?(0*[1-9]\d{0,4})(?![^\W_])"
 """With ``re.IGNORECASE``, matches ``n3``, ``N_3``, ``S3``, ``server 3`` or ``3``. The group is the number."""

@@ -12,10 +12,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from consensus.course.testset.errors import Cell, FaultError, Row, slice_cell
-from consensus.text_files import NoTextError, typed_lists
-from consensus.text_files.tables import COLUMNS_MAX
-from consensus.text_files.text import Decoded, plain_forms, read_text
-from consensus.text_files.transfer_table import dialect_of
+from consensus.files import NoTextError, typed_lists
+from consensus.files.tables import COLUMNS_MAX
+from consensus.files.text import Decoded, plain_forms, read_text
+from consensus.files.transfer_table import dialect_of
 
 BYTES_MAX: Final = 16 << 20
 
@@ -62,7 +62,7 @@ def rows(text: str) -> list[Row]:
 class Table:
     """Iterates over the rows of CSV text (RFC 4180). Lines may end in LF, CRLF or CR.
 
-    :func:`~consensus.text_files.transfer_table.dialect_of` finds the separator. In a cell without
+    :func:`~consensus.files.transfer_table.dialect_of` finds the separator. In a cell without
     quotes, a separator between brackets is part of the cell: ``1,(1, 2, 3),[n1, n2]`` has three cells.
 
     The last line needs no line end. Iteration raises :class:`FaultError` if a quote is never closed, or if

@@ -45,10 +45,10 @@ from consensus.course.testset.commands import (
 )
 from consensus.course.testset.csvtext import BYTES_MAX, Table, decode, tidy
 from consensus.course.testset.errors import Cell, FaultError, Row, cell_error
+from consensus.files import read_start, transfer_table
+from consensus.files.numbers import whole_number
+from consensus.files.transfer_table import TableError
 from consensus.protocol.types import NodeId
-from consensus.text_files import read_start, transfer_table
-from consensus.text_files.numbers import whole_number
-from consensus.text_files.transfer_table import TableError
 
 __all__ = ["COLUMNS", "COMMANDS_MAX", "LEVELS", "Command", "TestSet", "parse", "parse_command", "read"]
 

@@ -15,10 +15,10 @@ from consensus.course.testset import columns
 from consensus.course.testset.commands import Command, read_commands
 from consensus.course.testset.csvtext import COMMENT, Table, tidy
 from consensus.course.testset.errors import Cell, FaultError, Row, cell_error
-from consensus.text_files import legends, transfer_table
-from consensus.text_files.headers import HEADER_LINES
-from consensus.text_files.transfer_table import TableError, TransferTable
-from consensus.text_files.typed_lists import letter_account
+from consensus.files import legends, transfer_table
+from consensus.files.headers import HEADER_LINES
+from consensus.files.transfer_table import TableError, TransferTable
+from consensus.files.typed_lists import letter_account
 
 _ACCOUNT: Final = r"(?:\d++|[a-j]|s\d++)\b"
 _VERB: Final = r"(?:transfer|send|pay|tx|balance|read|print\w++|fail|recover|[tfr])"

@@ -25,10 +25,10 @@ from typing import Final, NamedTuple, NoReturn
 
 import numpy as np
 
+from consensus.files import NoTextError, graph_formats
+from consensus.files.tables import check_is_table
+from consensus.files.text import read_text
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
-from consensus.text_files import NoTextError, graph_formats
-from consensus.text_files.tables import check_is_table
-from consensus.text_files.text import read_text
 
 VERTICES_MAX: Final = 10_000_000
 """As many as a bank can have accounts. A header may announce them in a few bytes, and each takes memory."""

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import numpy as np
 
+from consensus.files import read_start
 from consensus.redistribution.partitioner.compiled import Ids
 from consensus.redistribution.partitioner.hgr import (
     TEXT_BYTES_MAX,
@@ -21,7 +22,6 @@ from consensus.redistribution.partitioner.hgr import (
     parse_partition,
 )
 from consensus.redistribution.partitioner.hypergraph import LOAD, Hypergraph, build
-from consensus.text_files import read_start
 
 __all__ = [
     "VERTICES_MAX", "WEIGHT_MAX", "HmetisError", "read", "read_partition", "write", "write_partition",

@@ -13,8 +13,8 @@ import msgspec
 import numpy as np
 
 from consensus import project
+from consensus.files.small_graph import Net, SmallGraph
 from consensus.redistribution.partitioner.traffic import Ids, Ints
-from consensus.text_files.small_graph import Net, SmallGraph
 
 PIECE_HALF: Final = 7
 """A piece of a large graph consists of two neighbourhoods of this many vertices."""

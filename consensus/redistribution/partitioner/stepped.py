@@ -17,6 +17,7 @@ from typing import Any, Final
 import msgspec
 import numpy as np
 
+from consensus.files.small_graph import Net, SmallGraph, graph_of
 from consensus.redistribution.partitioner import fm
 from consensus.redistribution.partitioner.buckets import Buckets
 from consensus.redistribution.partitioner.coarsen import contract
@@ -34,7 +35,6 @@ from consensus.redistribution.partitioner.hypergraph import Hypergraph, build
 from consensus.redistribution.partitioner.multilevel import multilevel
 from consensus.redistribution.partitioner.refine import refine
 from consensus.redistribution.partitioner.small import Level, Pass, Position, Steps
-from consensus.text_files.small_graph import Net, SmallGraph, graph_of
 
 COARSEST_VERTICES_PER_BLOCK: Final = 2
 """The planner stops coarsening at 40, which would leave a small graph as it is."""

@@ -10,13 +10,13 @@ from typing import Any, Final
 import msgspec
 import yaml
 
+from consensus.files import NoTextError, read_start, strict_yaml
+from consensus.files.text import decode_file
 from consensus.sandbox.bank import SENT_EARLY
 from consensus.sandbox.boards.rules import MOVE_RULES, RULES, SOLUTIONS
 from consensus.sandbox.conditions import BROKEN
 from consensus.sandbox.exercises.exercise import Exercise, check
 from consensus.sandbox.shape import RefusedError
-from consensus.text_files import NoTextError, read_start, strict_yaml
-from consensus.text_files.text import decode_file
 
 FILE_BYTES_MAX: Final = 1 << 20
 POINTS_MAX: Final = 1_000

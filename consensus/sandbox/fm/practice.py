@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from consensus.files.small_graph import LETTERS, Net, SmallGraph, graph_of
 from consensus.sandbox.shape import RefusedError
-from consensus.text_files.small_graph import LETTERS, Net, SmallGraph, graph_of
 from consensus.wording import listed
 
 _NETS_NAMED_MAX: Final = 3

@@ -8,8 +8,8 @@ from typing import Literal
 
 import msgspec
 
+from consensus.files import strict_yaml
 from consensus.sandbox.stories import Question
-from consensus.text_files import strict_yaml
 
 
 class Graph(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -13,9 +13,9 @@ import pytest
 from consensus.course.mark import gradebook
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.mark.marking import mark
+from consensus.files import NoTextError
 from consensus.sandbox.exercises.files import built_in
 from consensus.sandbox.shape import RefusedError
-from consensus.text_files import NoTextError
 from tests.course.mark.test_marking import EXERCISE, RIGHT, SANDBOX, TASK, WRONG, table_of
 
 SHEET = [EXERCISE, msgspec.structs.replace(built_in()["old-balance"], points=10)]

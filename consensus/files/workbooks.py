@@ -15,8 +15,8 @@ from datetime import datetime, time, timedelta
 from itertools import count, islice, repeat
 from typing import IO, Any, Final, NamedTuple
 
-from consensus.text_files import NoTextError
-from consensus.text_files.sheet_view import PLAIN, Look, View, is_row_hidden
+from consensus.files import NoTextError
+from consensus.files.sheet_view import PLAIN, Look, View, is_row_hidden
 
 ZIP: Final = b"PK\x03\x04"
 """The first bytes of a ZIP archive. A workbook is one, too."""

@@ -16,16 +16,16 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from consensus.text_files import NoTextError, legends, number_formats, tables, workbooks
-from consensus.text_files.headers import CURRENCY, HEADER_LINES, RARER_HEADINGS, USUAL_HEADINGS, normalise
-from consensus.text_files.numbers import CHARS_MAX, Numbers, whole_number
-from consensus.text_files.rows import RowError, joined, listed, printable, quote_cell
-from consensus.text_files.sheet_view import PLAIN, View
-from consensus.text_files.tables import SEPARATORS
-from consensus.text_files.text import Decoded, read_text
-from consensus.text_files.totals import row_of_totals
-from consensus.text_files.typed_lists import COMMENT, IN_BRACKETS, first_in_brackets, letter_account
-from consensus.text_files.workbooks import Row
+from consensus.files import NoTextError, legends, number_formats, tables, workbooks
+from consensus.files.headers import CURRENCY, HEADER_LINES, RARER_HEADINGS, USUAL_HEADINGS, normalise
+from consensus.files.numbers import CHARS_MAX, Numbers, whole_number
+from consensus.files.rows import RowError, joined, listed, printable, quote_cell
+from consensus.files.sheet_view import PLAIN, View
+from consensus.files.tables import SEPARATORS
+from consensus.files.text import Decoded, read_text
+from consensus.files.totals import row_of_totals
+from consensus.files.typed_lists import COMMENT, IN_BRACKETS, first_in_brackets, letter_account
+from consensus.files.workbooks import Row
 
 WORKBOOK_TYPE: Final = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
 MEDIA_TYPES: Final = ("text/csv", WORKBOOK_TYPE)

@@ -9,8 +9,8 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from consensus.text_files.further_columns import is_status
-from consensus.text_files.headers import normalise
+from consensus.files.further_columns import is_status
+from consensus.files.headers import normalise
 
 OWN_TITLES: Final = ("status", "transfer status")
 """Of the column that the download of a bulk adds. The second is for a file that has a ``status`` already."""

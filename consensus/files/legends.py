@@ -14,7 +14,7 @@ from functools import lru_cache
 from itertools import groupby, pairwise
 from typing import Final, Literal
 
-from consensus.text_files.headers import CURRENCY, RARER_HEADINGS, USUAL_HEADINGS, normalise
+from consensus.files.headers import CURRENCY, RARER_HEADINGS, USUAL_HEADINGS, normalise
 
 Role = Literal["sender", "receiver", "amount", "other", "unknown"]
 """What a heading stands for. ``other`` is a column that is known to be none of the three."""

@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from consensus.text_files.headers import CURRENCY, normalise
-from consensus.text_files.rows import listed, quote_cell
+from consensus.files.headers import CURRENCY, normalise
+from consensus.files.rows import listed, quote_cell
 
 VALUES_SHOWN: Final = 8
 

@@ -18,8 +18,8 @@ from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from typing import IO, Any, Final, cast
 
-from consensus.text_files import NoTextError, workbooks
-from consensus.text_files.workbooks import ZIP
+from consensus.files import NoTextError, workbooks
+from consensus.files.workbooks import ZIP
 
 START_BYTES: Final = 512
 """So many of its first bytes show what a file is."""

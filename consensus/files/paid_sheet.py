@@ -7,12 +7,12 @@ from typing import Final
 
 import msgspec
 
-from consensus.text_files import further_columns, marks
-from consensus.text_files.downloads import csv_text
-from consensus.text_files.headers import normalise
-from consensus.text_files.payable import Decision, Question
-from consensus.text_files.rows import quote_cell
-from consensus.text_files.transfer_table import TransferTable, make_numbers_readable
+from consensus.files import further_columns, marks
+from consensus.files.downloads import csv_text
+from consensus.files.headers import normalise
+from consensus.files.payable import Decision, Question
+from consensus.files.rows import quote_cell
+from consensus.files.transfer_table import TransferTable, make_numbers_readable
 
 _PLAIN_HEADER: Final = ["sender", "receiver", "amount"]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from consensus.text_files.headers import normalise
-from consensus.text_files.rows import printable, quote_cell
+from consensus.files.headers import normalise
+from consensus.files.rows import printable, quote_cell
 
 NAMES_LISTED_MAX: Final = 40
 

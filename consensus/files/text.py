@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any, Final, NamedTuple, TextIO
 
-from consensus.text_files import NoTextError, kinds
+from consensus.files import NoTextError, kinds
 
 SAVE_AS_UTF8: Final = "save the file as UTF-8"
 BEGINNING_BYTES: Final = 4 << 20

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from typing import Final, NamedTuple
 
-from consensus.text_files import further_columns, marks
-from consensus.text_files.rows import listed, quote_cell
-from consensus.text_files.transfer_table import TableError, TransferTable
-from consensus.text_files.where import Where
+from consensus.files import further_columns, marks
+from consensus.files.rows import listed, quote_cell
+from consensus.files.transfer_table import TableError, TransferTable
+from consensus.files.where import Where
 
 VALUES_OFFERED: Final = 8
 VALUES_JOINED_MAX: Final = 100

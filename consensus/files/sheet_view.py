@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from consensus.text_files.number_formats import GENERAL, section_for, shows_the_number
+from consensus.files.number_formats import GENERAL, section_for, shows_the_number
 
 HEIGHT_MIN: Final = 3.0
 """Nothing can be read in a lower row, or in a smaller font. It is in points."""

@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from consensus.text_files import NoTextError
+from consensus.files import NoTextError
 
 SEPARATORS: Final = (",", ";", "\t")
 SEPARATOR_PREFIX: Final = "sep="

@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from decimal import Decimal
 from typing import Final
 
-from consensus.text_files.rows import RowError, quote_cell
-from consensus.text_files.text import plain_forms
+from consensus.files.rows import RowError, quote_cell
+from consensus.files.text import plain_forms
 
 POINT: Final = "point"
 COMMA: Final = "comma"
