@@ -32,7 +32,7 @@ from consensus.sandbox.boards.failed_run import FailedRun
 from consensus.sandbox.boards.play import MOVES_MAX
 from consensus.sandbox.boards.process import Request
 from consensus.sandbox.boards.rules import RULES
-from consensus.sandbox.boards.view import Board, View
+from consensus.sandbox.boards.view import View
 from consensus.sandbox.boards.words import move_in_words
 from consensus.supervisor.folder import cause_of
 from consensus.trace.events import TraceError
@@ -111,7 +111,6 @@ async def board_beats(request: HttpRequest) -> HttpResponse:
 
 
 def _beat(view: View, next_move: str) -> dict[str, Any]:
-    assert isinstance(view.board, Board)
     caption = view.board.caption or "You are the network: click a message or a node."
     if next_move and not view.end and not (view.run and view.turns):
         caption = f"One step before the violation. Next: {move_in_words(next_move)}."
@@ -122,10 +121,9 @@ def _beat(view: View, next_move: str) -> dict[str, Any]:
         "next": "" if view.end else next_move,
         "state": view.hash,
     }
-    offers = {each.key: each.moves for each in view.board.offers}
     return {name: value for name, value in beat.items() if value} | {
         "scene": view.board.scene,
-        "offers": offers,
+        "offers": view.board.offers,
     }
 
 

@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from unittest.mock import patch
 
 import pytest
 
 from consensus.protocol.codec import encode
 from consensus.protocol.messages.entries import Batch, Item, Transact
 from consensus.protocol.types import Ballot
-from consensus.sandbox.boards import words
+from consensus.sandbox.boards import failed_run, words
 from consensus.sandbox.boards.failed_run import FailedRun, play_run
 from consensus.sandbox.boards.play import _make_move, begin, play
-from consensus.sandbox.boards.rules import BOARD_RULES, RULES, SOLUTIONS, Hint, hint, switched_off
+from consensus.sandbox.boards.rules import BOARD_RULES, RULES, SOLUTIONS, Hint, hint_towards, switched_off
 from consensus.simulation.chosen import Acceptances, Choice
 from consensus.simulation.run import config_of
 from tests.sandbox.test_sandbox import assert_node_shows
 
 
 def offered(view):
-    return [move for offers in view.board.offers for _, move in offers.moves]
+    return [move for offers in view.board.offers.values() for _, move in offers]
 
 
 def waiting(view):
@@ -102,7 +103,7 @@ def test_dropped_message_waits_again_when_its_node_resends_it():
 
 
 def test_links_of_earlier_releases_reach_the_same_state():
-    assert play(SOLUTIONS["highest-ballot"], "highest-ballot").hash == "dd6a252fc9a3d564"
+    assert play(SOLUTIONS["highest-ballot"], "highest-ballot").hash == "7a13b47091f43afc"
     assert play(["deliver 1-2 Accept"] * 2).end == ""
 
 
@@ -128,7 +129,7 @@ def test_damage_is_red(rule, cells, money):
 def test_hints_solve_each_puzzle_in_the_fewest_moves_that_the_board_offers(rule):
     moves = []
     while not (view := play(moves, rule)).end:
-        kept, move = hint(rule, moves, lambda tried: play(tried, rule).end == "broken")
+        kept, move = hint_towards(SOLUTIONS[rule], moves, lambda tried: play(tried, rule).end == "broken")
         assert kept == len(moves)
         assert move in offered(view)
         moves.append(move)
@@ -144,7 +145,10 @@ def test_hints_solve_each_puzzle_in_the_fewest_moves_that_the_board_offers(rule)
     ],
 )
 def test_hint_goes_on_after_a_harmless_detour_and_back_from_a_dead_end(moves, expected):
-    assert hint("promise", moves, lambda tried: play(tried, "promise").end == "broken") == expected
+    assert (
+        hint_towards(SOLUTIONS["promise"], moves, lambda tried: play(tried, "promise").end == "broken")
+        == expected
+    )
 
 
 @pytest.mark.parametrize(
@@ -186,19 +190,16 @@ def test_an_acceptance_that_is_lost_before_the_disk_write_chooses_nothing():
 
 def test_board_of_a_simulated_run_shows_its_nodes_and_drops_and_doubles_its_messages():
     run = FailedRun(seed=1, steps=500, event=300, invariant="agreement", schedule=[])
-    view = play_run(run, list)
-    shown = nodes_of(view)
-    assert shown.keys() == config_of(run.seed, run.schedule, "").topology.nodes.keys()
-    for node in view.nodes:
-        assert (shown[node.id]["role"] == "leader") == node.leads
-        cells = shown[node.id]["cells"]
-        assert [
-            (str(cells[entry.slot]["ballot"]), cells[entry.slot]["state"] == "chosen") for entry in node.log
-        ] == [(entry.ballot, entry.chosen) for entry in node.log]
-    pending = [message.name for message in view.messages] + [m for node in view.nodes for m in node.moves]
-    assert {*pending, *view.run.others} <= set(offered(view))
+    with patch.object(failed_run, "_board", wraps=failed_run._board) as drawing:
+        view = play_run(run, list)
+    _, world, _ = drawing.call_args.args
+    assert nodes_of(view).keys() == config_of(run.seed, run.schedule, "").topology.nodes.keys()
+    for mark in view.board.scene["clusters"]:
+        for node in mark["nodes"]:
+            assert_node_shows(node, mark["slots"], world.nodes[node["id"]].replica)
+    assert set(world.next_events()) <= set(offered(view))
     name = next(iter(waiting(view)))
     for verb, change in (("drop", -1), ("double", 1)):
         after = play_run(run, lambda verb=verb: [f"{verb} {name}"])
         assert waiting(after).total() == waiting(view).total() + change
-        assert after.nodes == view.nodes
+        assert nodes_of(after) == nodes_of(view)

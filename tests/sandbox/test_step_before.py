@@ -18,6 +18,7 @@ from consensus.sandbox.boards.view import View
 from consensus.simulation.exhaustive import SCOPES
 from consensus.simulation.run import run_seed
 from tests.mutations import cluster as mutations
+from tests.sandbox.test_board import offered
 from tests.simulation.counterexamples import check_counterexample
 
 pytestmark = pytest.mark.long
@@ -98,9 +99,7 @@ def test_user_can_choose_other_moves_than_the_failing_one(monkeypatch: pytest.Mo
     moves: list[str] = []
     for _ in range(8):
         assert view.run is not None
-        deliveries = [message.name for message in view.messages]
-        node_moves = [move for node in view.nodes for move in node.moves]
-        possible_moves = [*deliveries, *node_moves, *view.run.others]
+        possible_moves = [move for move in offered(view) if not move.startswith("restart")]
         other_move = next(move for move in possible_moves if move != view.run.next)
         moves.append(other_move)
         view = open_run(run, *moves)

@@ -13,12 +13,13 @@ import msgspec
 import pytest
 
 from consensus.sandbox.boards.counterexample import moves_of
-from consensus.sandbox.boards.play import View, play, play_with_rule_on
+from consensus.sandbox.boards.play import play, play_with_rule_on
 from consensus.sandbox.boards.rules import BOARD_RULES, RULES, SOLUTIONS, switched_off
 from consensus.sandbox.boards.words import move_in_words
 from consensus.simulation.exhaustive import SCOPES, Search, State
 from consensus.simulation.small_world import EventEffect, NodeSnapshot, ViolationError
 from consensus.trace.checking import validate_recording
+from tests.simulation.counterexamples import possible_moves
 from tests.sweeps import sweep
 
 SCOPE_BY_RULE = {"promise-on-disk": "restarts", "accepted-on-disk": "restarts", "highest-ballot": "ballots"}
@@ -107,23 +108,17 @@ def test_hand_written_counterexamples_are_shortest(rule):
     for _ in range(RULES[rule].fewest_moves - 1):
         longer_paths = []
         for path in paths:
-            for move in _possible_moves(play(path, rule)):
+            for move in possible_moves(play(path, rule), rule):
                 view = play([*path, move], rule)
                 assert view.end != "broken", [*path, move]
                 state_key = msgspec.json.encode(
-                    (view.nodes, sorted(message.name for message in view.messages))
+                    (view.board.scene["clusters"], sorted(possible_moves(view, rule)))
                 )
                 if view.end == "" and state_key not in visited_states:
                     visited_states.add(state_key)
                     longer_paths.append([*path, move])
         paths = longer_paths
     assert paths
-
-
-def _possible_moves(view: View) -> list[str]:
-    node_moves = [move for node in view.nodes for move in node.moves]
-    deliveries = [f"deliver {message.name}{crash}" for message in view.messages for crash in ("", " crash")]
-    return node_moves + deliveries
 
 
 def test_an_impossible_move_ends_the_play_with_the_reason():

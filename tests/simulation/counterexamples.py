@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from consensus.sandbox.boards.counterexample import create_search, step_before
-from consensus.sandbox.boards.play import play
+from consensus.sandbox.boards.play import begin, play
 from consensus.sandbox.boards.rules import switched_off
+from consensus.sandbox.boards.view import View
 from consensus.simulation.breadth_first import Found
 
 STATES_MAX = 60_000
@@ -12,6 +15,15 @@ STATES_MAX = 60_000
 
 def assert_within_state_limit(result: Found) -> None:
     assert result.states < STATES_MAX, f"no violation was found in {STATES_MAX} states"
+
+
+def possible_moves(view: View, rule: str, **board: Any) -> list[str]:
+    """The nodes' own moves, and the delivery of each message that was ever sent."""
+    with switched_off(rule):
+        names = [sent.name for sent in begin(rule, **board).sent]
+    names += [name for turn in view.turns for name in turn.sent]
+    own = [move for key, offers in view.board.offers.items() if key.startswith("node") for _, move in offers]
+    return own + [f"deliver {name}{crash}" for name in names for crash in ("", " crash")]
 
 
 def check_counterexample(scope: str, rule: str = "") -> None:
@@ -29,10 +41,6 @@ def check_counterexample(scope: str, rule: str = "") -> None:
     assert len(step.moves) == len(result.way) - 1
     view_before = play(step.moves, rule, commit=step.commit, searched=step.searched)
     assert (view_before.end, view_before.hash) == ("", step.hash), view_before.reason
-    delivery_moves = [
-        f"deliver {message.name}{crash}" for message in view_before.messages for crash in ("", " crash")
-    ]
-    node_moves = [move for node in view_before.nodes for move in node.moves]
-    assert step.last in [*delivery_moves, *node_moves]
+    assert step.last in possible_moves(view_before, rule, commit=step.commit, searched=step.searched)
     view_after = play([*step.moves, step.last], rule, commit=step.commit, searched=step.searched)
     assert view_after.end == "broken", result.violation

@@ -19,8 +19,9 @@ from consensus.sandbox import scene as scenes
 from consensus.sandbox.boards import labels
 from consensus.sandbox.boards.cluster import BALANCE, CLIENT, Sent, SteppedCluster
 from consensus.sandbox.boards.two_clusters import LEG_BY_NODE
-from consensus.sandbox.boards.view import Board, Offers, Turn, View
+from consensus.sandbox.boards.view import Board, Turn, View
 from consensus.simulation.invariants import Checker
+from consensus.wording import listed
 
 Mark = dict[str, Any]
 Replicas = Mapping[NodeId, Replica | None]
@@ -71,9 +72,14 @@ def conflict_of(view: View, topology: Topology, replicas: Replicas) -> Conflict 
 
 
 def draw(
-    view: View, topology: Topology, replicas: Replicas, waiting: list[Waiting], first_slot: Slot = 1
+    view: View,
+    topology: Topology,
+    replicas: Replicas,
+    moves: Mapping[NodeId, list[str]],
+    waiting: list[Waiting],
+    first_slot: Slot = 1,
 ) -> Board:
-    """The board of ``view``, without accounts and caption. Slots below ``first_slot`` recede."""
+    """Without accounts and caption. ``moves`` are the nodes' own. Slots below ``first_slot`` recede."""
     conflict = conflict_of(view, topology, replicas)
     actor = actor_of(view.turns[-1].move if view.turns else view.run.next if view.run else "")
     scene: Mark = {"clusters": [], "messages": [], "requests": [], "faults": {}}
@@ -89,16 +95,12 @@ def draw(
             scenes.mark_conflict(mark, *own_conflict)
         if actor in cluster.members:
             scene["active"] = cluster.id
-    offers = [
-        Offers(f"node {node.id}", f"n{node.id}", [(labels.of_node_move(move), move) for move in node.moves])
-        for node in view.nodes
-    ]
+    offers = {f"node {node}": [(labels.of_node_move(move), move) for move in moves[node]] for node in moves}
     for each in waiting:
         pill = scenes.message_of(each.source, each.target, each.message)
         scene["messages"].append(pill | {"id": each.id, "name": each.name})
-        title = f"{labels.of_message(each.message)} from n{each.source} to n{each.target}"
-        offers.append(Offers(f"message {each.id}", title, _message_moves(each)))
-    return Board(scene, [] if view.end else offers, [labels.of_turn(turn.move) for turn in view.turns])
+        offers[f"message {each.id}"] = _message_moves(each)
+    return Board(scene, {} if view.end else offers)
 
 
 def draw_choices(scene: Mark, checkers: Mapping[int, Checker]) -> None:
@@ -220,7 +222,7 @@ def caption_of_turn(
         opening += f", below its promise {promise}"
     if not deeds:
         return f"{opening}." if verb == "announce" else f"{opening}. Its log stays as it is."
-    return f"{opening}. It {', '.join(deeds[:-1])}{' and ' if deeds[:-1] else ''}{deeds[-1]}."
+    return f"{opening}. It {listed(deeds)}."
 
 
 def caption_of_choice(before: Mapping[NodeId, Glance], after: Mapping[NodeId, Glance], node: NodeId) -> str:

@@ -19,17 +19,7 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.types import NodeId
 from consensus.sandbox.boards import board, words
 from consensus.sandbox.boards.rules import switched_off
-from consensus.sandbox.boards.view import (
-    Board,
-    End,
-    MessageView,
-    Offers,
-    RunView,
-    Turn,
-    View,
-    node_view,
-    with_hash,
-)
+from consensus.sandbox.boards.view import Board, End, RunView, Turn, View, with_board
 from consensus.simulation.config import Config
 from consensus.simulation.network import decoded
 from consensus.simulation.node import FAR_US, SimNode
@@ -38,7 +28,6 @@ from consensus.simulation.schedule import Fault
 from consensus.simulation.tracing import Tracer
 from consensus.simulation.world import World
 
-SLOTS_SHOWN: Final = 6
 MOVES_MAX: Final = 100
 CRASH_SUFFIX: Final = " crash"
 QueuedEvent = tuple[int, int, Callable[[Any], None], Any]
@@ -266,45 +255,17 @@ def play_run(run: FailedRun, get_moves: Callable[[], list[str]], tracer: Tracer 
             assert isinstance(final_world, SteppedWorld)
             world = final_world
             reason = f"The run no longer reaches the event that this link refers to. {reason}"
-        return _view(run, world, turns, end, reason)
+        return _view(world, turns, end, reason)
 
 
-def _view(run: FailedRun, world: SteppedWorld, turns: list[Turn], end: End, reason: str) -> View:
+def _view(world: SteppedWorld, turns: list[Turn], end: End, reason: str) -> View:
     event_by_move = {} if end else world.next_events()
-    moves_by_node: dict[NodeId, list[str]] = {node: [] for node in world.nodes}
-    messages: list[MessageView] = []
-    other_moves: list[str] = []
-    for move, (_, _, callback, argument) in event_by_move.items():
-        verb, _, operands = move.partition(" ")
-        if verb == "deliver":
-            source, target, payload, _ = argument
-            message = decoded(payload)[0]
-            text = words.describe_message(message)
-            messages.append(MessageView(move, source, target, type(message).__name__, text, arrived=0))
-        elif verb == "request":
-            target, connection, requests = argument
-            text = " ".join(map(words.describe_message, requests))
-            client = world.client_of(connection)
-            # A negative source marks a client.
-            messages.append(MessageView(move, -client, target, type(requests[0]).__name__, text, arrived=0))
-        elif callback.__name__ in _MOVE_BY_NODE_CALLBACK:
-            node_id = int(operands.split(" ")[0])
-            moves_by_node[node_id].append(move)
-        else:
-            other_moves.append(move)
-    nodes = [
-        node_view(node, world.nodes[node].replica, [*moves, f"restart {node}"], SLOTS_SHOWN)
-        for node, moves in moves_by_node.items()
-    ]
-    queue_head_moves = (move for move, event in event_by_move.items() if event is world._queue[0])
-    next_move = next(queue_head_moves, "")
-    run_view = RunView(run.seed, world.events, world.now_us / 1e3, next_move, other_moves, run.invariant)
-    view = with_hash(View(nodes, messages, turns, end, reason, run=run_view))
-    view.board = _board(view, world)
-    return view
+    next_move = next((move for move, event in event_by_move.items() if event is world._queue[0]), "")
+    view = View(turns, end, reason, run=RunView(world.events, next_move))
+    return with_board(view, _board(view, world, event_by_move))
 
 
-def _board(view: View, world: SteppedWorld) -> Board:
+def _board(view: View, world: SteppedWorld, event_by_move: dict[str, QueuedEvent]) -> Board:
     waiting = [
         board.Waiting(str(number), move.removeprefix("deliver "), source, target, decoded(payload)[0])
         for move, (_, number, _, argument) in world.next_events().items()
@@ -312,18 +273,24 @@ def _board(view: View, world: SteppedWorld) -> Board:
         for source, target, payload, _ in [argument]
     ]
     replicas = {node: sim_node.replica for node, sim_node in world.nodes.items()}
-    drawn = board.draw(view, world.config.topology, replicas, waiting)
+    own_moves: dict[NodeId, list[str]] = {node: [] for node in world.nodes}
+    further: list[tuple[str, str, str]] = []  # what each is about, its label and the move
+    for move, (_, _, callback, argument) in event_by_move.items():
+        if callback.__name__ in _MOVE_BY_NODE_CALLBACK:
+            own_moves[argument[0].id].append(move)
+        elif move.startswith("request "):
+            target, connection, requests = argument
+            label = f"{type(requests[0]).__name__} from client {world.client_of(connection)} arrives"
+            further.append((f"node {target}", label, move))
+            further.append((f"node {target}", f"{label}; crash before the disk write", move + CRASH_SUFFIX))
+        elif not move.startswith("deliver "):
+            further.append(("others", words.move_in_words(move), move))
+    own_moves = {node: [*moves, f"restart {node}"] for node, moves in own_moves.items()}
+    drawn = board.draw(view, world.config.topology, replicas, own_moves, waiting)
     board.draw_choices(drawn.scene, world.checkers)
     drawn.scene["open"] = [drawn.scene.get("active", drawn.scene["clusters"][0]["id"])]
-    for offers in drawn.offers:
-        for request in view.messages:
-            if request.source < 0 and offers.key == f"node {request.target}":
-                label = f"{request.kind} from client {-request.source} arrives"
-                offers.moves.append((label, request.name))
-                offers.moves.append((f"{label}; crash before the disk write", request.name + CRASH_SUFFIX))
-    if view.run and view.run.others:
-        others = [(words.move_in_words(move), move) for move in view.run.others]
-        drawn.offers.append(Offers("others", "Clients and faults", others))
+    for subject, label, move in further:
+        drawn.offers.setdefault(subject, []).append((label, move))
     drawn.caption = view.reason
     if view.end == "broken" and view.turns:
         invariant, _, detail = view.reason.partition(": ")

@@ -10,8 +10,6 @@ from consensus.protocol.types import Ballot
 from consensus.protocol.vocabulary import ENTRIES_BY_WORD, MESSAGES, TRANSFER
 from consensus.sandbox.scene import deeds_of
 
-CARGO_MAX: Final = 2
-_LABELS_BY_CLASS_NAME: Final = {kind.__name__: words.label for kind, words in MESSAGES.items()}
 _NODE_MOVES: Final = {
     "stand": "Fire its timer: stand for election",
     "announce": "Announce what is chosen",
@@ -38,17 +36,12 @@ def of_value(value: bytes) -> str:
     return f"{words} and {len(others)} more" if others else words
 
 
-def name_of_message(message: Message) -> str:
-    """The kind of a message between nodes, for a sentence."""
-    return MESSAGES[type(message)].noun
-
-
-def of_message(message: Message, is_short: bool = False) -> str:
+def of_message(message: Message) -> str:
     if type(message) not in MESSAGES:  # a client's request, or the answer to one
         return type(message).__name__
     label = MESSAGES[type(message)].label
     match message:
-        case paxos.Prepare() | paxos.Promise() | paxos.Nack() if not is_short:
+        case paxos.Prepare() | paxos.Promise() | paxos.Nack():
             return f"{label} {of_ballot(message.ballot)}"
         case paxos.Accept() | paxos.Accepted():
             return f"{label} slot {message.slot}"
@@ -72,32 +65,5 @@ def _verdict(message: Message, answers: set[bool]) -> str:
     return yes if answers == {True} else no if answers == {False} else f"{words.label}s"
 
 
-def of_cargo(message: Message, first_slot: int) -> list[str]:
-    """The values from ``first_slot`` on that a Promise reports or a Chosen brings."""
-    if not isinstance(message, paxos.Promise | paxos.Chosen):
-        return []
-    cargo = [
-        f"{entry.slot}: {of_value(entry.value)} {'chosen' if entry.chosen else of_ballot(entry.ballot)}"
-        for entry in message.entries
-        if entry.slot >= first_slot
-    ]
-    if len(cargo) > CARGO_MAX:
-        cargo[CARGO_MAX - 1 :] = [f"and {len(cargo) - CARGO_MAX + 1} more"]
-    return cargo
-
-
 def of_node_move(move: str) -> str:
     return _NODE_MOVES[move.partition(" ")[0]]
-
-
-def of_turn(move: str) -> str:
-    """A move in the tree of tries, such as ``Accept→n2``."""
-    verb, subject, kind = [*move.split(" "), "", ""][:3]
-    arrow = f"{_LABELS_BY_CLASS_NAME.get(kind, kind)}→n{subject.partition('-')[2]}"
-    if verb in ("deliver", "request"):
-        return arrow + (", crash" if move.endswith(" crash") else "")
-    if verb in ("drop", "double"):
-        return f"{verb} {arrow}"
-    if verb in _NODE_MOVES:
-        return f"n{subject} {({'stand': 'timer', 'restart': 'crash'}).get(verb, verb)}"
-    return verb[:12]

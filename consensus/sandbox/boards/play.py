@@ -21,19 +21,11 @@ from typing import Final
 import msgspec
 
 from consensus.sandbox.boards import board, words
-from consensus.sandbox.boards.cluster import ACCOUNTS, BALANCE, BrokenError, MoveError, SteppedCluster
+from consensus.sandbox.boards.cluster import ACCOUNTS, BrokenError, MoveError, SteppedCluster
 from consensus.sandbox.boards.rules import RULES, switched_off
 from consensus.sandbox.boards.searched_cluster import SearchedCluster
 from consensus.sandbox.boards.two_clusters import TwoClusters
-from consensus.sandbox.boards.view import (
-    Board,
-    End,
-    MessageView,
-    Turn,
-    View,
-    node_view,
-    with_hash,
-)
+from consensus.sandbox.boards.view import Board, End, Turn, View, with_board
 
 MOVES_MAX: Final = 100
 AMOUNT_MAX: Final = 1_000
@@ -85,8 +77,8 @@ def play(
             turns.append(Turn(move, cluster.effects, new_message_names))
             if end:
                 break
-        view = _view(cluster, turns, end, reason)
-        view.board = _board(view, cluster, before)
+        view = View(turns, end, reason)
+        view = with_board(view, _board(view, cluster, before))
         if cluster.film is not None:
             if end == "broken":
                 cluster.film.end(reason)
@@ -167,7 +159,8 @@ def _board(view: View, cluster: SteppedCluster, before: dict[int, board.Glance])
         for sent in sorted(cluster.sent, key=lambda sent: sent is cluster.overwriting)
         for copy in range(cluster.copies[sent.name])
     ]
-    drawn = board.draw(view, cluster.topology, replicas, waiting, _first_slot(cluster))
+    moves = {node: cluster.moves(node) for node in cluster.nodes}
+    drawn = board.draw(view, cluster.topology, replicas, moves, waiting, _first_slot(cluster))
     board.draw_choices(drawn.scene, cluster.checkers)
     conflict = board.conflict_of(view, cluster.topology, replicas)
     if isinstance(cluster, TwoClusters):
@@ -193,35 +186,3 @@ def _board(view: View, cluster: SteppedCluster, before: dict[int, board.Glance])
         drawn.caption = board.caption_of_turn(turn, message, sent_messages, before[node], after[node])
         drawn.caption += board.caption_of_choice(before, after, node)
     return drawn
-
-
-def _view(cluster: SteppedCluster, turns: list[Turn], end: End, reason: str) -> View:
-    delivery_counts: dict[str, int] = {}
-    for turn in turns:
-        # Other moves are counted too, but never match the name of a message.
-        message_name = turn.move.removeprefix("deliver ").removesuffix(" crash")
-        delivery_counts[message_name] = delivery_counts.get(message_name, 0) + 1
-    messages = [
-        MessageView(
-            sent.name,
-            sent.source,
-            sent.target,
-            type(sent.message).__name__,
-            words.describe_message(sent.message),
-            delivery_counts.get(sent.name, 0),
-        )
-        for sent in cluster.sent
-    ]
-    # In the exhaustive search, every proposed slot opens a session, so those slots must be visible.
-    show_sessions = isinstance(cluster, SearchedCluster)
-    nodes = [
-        node_view(
-            node,
-            cluster.replica(node),
-            cluster.moves(node),
-            initial_balance=BALANCE,
-            show_sessions=show_sessions,
-        )
-        for node in cluster.nodes
-    ]
-    return with_hash(View(nodes, messages, turns, end, reason))

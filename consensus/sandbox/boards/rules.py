@@ -280,10 +280,6 @@ class Hint(NamedTuple):
     move: str
 
 
-def hint(rule: str, moves: list[str], breaks: Callable[[list[str]], bool]) -> Hint:
-    return hint_towards(SOLUTIONS[rule], moves, breaks)
-
-
 def hint_towards(solution: list[str], moves: list[str], wins: Callable[[list[str]], bool]) -> Hint:
     """Go on with the moves of the solution that are still missing if that wins. Otherwise go back to it."""
     missing = list(solution)

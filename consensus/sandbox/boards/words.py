@@ -1,4 +1,4 @@
-"""Describes slot values, messages, moves and their effects in plain English, for the stepping page."""
+"""Describes slot values, moves and their effects in plain English, for the stepping page."""
 
 from __future__ import annotations
 
@@ -7,14 +7,7 @@ from typing import Any, Final
 from consensus.core.step_io import Event
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.client import (
-    Open,
-    Read,
-    Replies,
-    ResolveRequest,
-    Submit,
-    reason_name,
-)
+from consensus.protocol.messages.client import Replies, reason_name
 from consensus.protocol.messages.entries import (
     CrossPrepare,
     Decide,
@@ -25,21 +18,8 @@ from consensus.protocol.messages.entries import (
     PartPrepare,
     Transact,
 )
-from consensus.protocol.messages.paxos import (
-    Accept,
-    Accepted,
-    Chosen,
-    Commit,
-    Fetch,
-    Heartbeat,
-    NewViewNotice,
-    Prepare,
-    Promise,
-    SlotValue,
-)
 from consensus.protocol.messages.records import AcceptedValue, Promised, Record
-from consensus.protocol.messages.txn import TxAck, TxDecision, TxPending, TxPrepare, TxResolve, TxVote
-from consensus.protocol.vocabulary import ENTRIES, MESSAGES, word_of_decision
+from consensus.protocol.vocabulary import ENTRIES, word_of_decision
 
 NOTHING: Final = "nothing"
 SESSION: Final = "a client begins"
@@ -71,78 +51,12 @@ def _describe_payment(item: Item) -> str:
     return _describe_legs(item.legs)
 
 
-def _describe_accounts(accounts: tuple[int, ...]) -> str:
-    noun = "accounts" if len(accounts) > 1 else "account"
-    return f"{noun} {', '.join(map(str, accounts))}"
-
-
 def _describe_legs(legs: tuple[int, ...]) -> str:
     if not legs or len(legs) % 2:  # simulated clients send such requests on purpose
         return "a malformed transfer"
     return ", ".join(
         f"account {account} {change:+}" for account, change in zip(legs[::2], legs[1::2], strict=True)
     )
-
-
-def _describe_values(entries: list[SlotValue]) -> str:
-    parts = [
-        f"slot {entry.slot}: {describe_value(entry.value)}"
-        + (" (chosen)" if entry.chosen else f" in {entry.ballot}")
-        for entry in entries
-    ]
-    return "; ".join(parts) or NOTHING
-
-
-def describe_message(sent_message: Message) -> str:
-    """Describe a message as a sentence that its sender says to its receiver."""
-    match sent_message:
-        case Prepare():
-            return f"Promise me ballot {sent_message.ballot}."
-        case Promise():
-            return (
-                f"I promise {sent_message.ballot}. I have accepted {_describe_values(sent_message.entries)}."
-            )
-        case Accept():
-            return (
-                f"Accept in {sent_message.ballot}, slot {sent_message.slot}: "
-                f"{describe_value(sent_message.value)}."
-            )
-        case Accepted():
-            return f"I have accepted slot {sent_message.slot} in {sent_message.ballot}."
-        case Commit() | Heartbeat() | NewViewNotice():
-            return (
-                f"I lead in {sent_message.ballot}. Everything up to slot {sent_message.watermark} is chosen."
-            )
-        case Fetch():
-            return f"Send me what is chosen in slots {sent_message.first} to {sent_message.last}."
-        case Chosen():
-            return f"Chosen: {_describe_values(sent_message.entries)}."
-        case TxPrepare():
-            return (
-                f"Can you commit {'; '.join(_describe_legs(tuple(row.legs)) for row in sent_message.rows)}?"
-            )
-        case TxVote():  # a nonzero status is the reason to vote no
-            return " ".join("No, I cannot." if row.status else "Yes, I can." for row in sent_message.rows)
-        case TxDecision():
-            return " ".join(
-                "Commit the payment." if row.commit else "Abort the payment." for row in sent_message.rows
-            )
-        case TxAck():
-            return "I have applied the decision."
-        case TxResolve():
-            return "What was decided about the payment?"
-        case Submit():
-            return f"Change {'; '.join(_describe_legs(item.legs) for item in sent_message.items)}."
-        case Read():
-            return f"Read {'; '.join(_describe_accounts(item.accounts) for item in sent_message.items)}."
-        case ResolveRequest():
-            return f"What became of {', '.join(map(str, sent_message.numbers))}?"
-        case Open():
-            return "Begin a session."
-        case TxPending():
-            return "The payment is not decided yet."
-    words = MESSAGES.get(type(sent_message))
-    return words.meaning if words else type(sent_message).__name__  # only a client's messages have no row
 
 
 def move_in_words(move: str) -> str:
