@@ -83,5 +83,5 @@ limits:
   segment_bytes: 8388608
   # A connection to a node or client is closed if more than this is waiting to be sent.
   peer_queue_bytes: 8388608
-  # Size of each node's history of transfers; the oldest go first. Releases up to 0.6 refuse this key.
-  # history_bytes: 268435456
+  # Size of each node's history of transfers; the oldest go first.
+  history_bytes: 268435456

@@ -1,7 +1,6 @@
-"""The first release and the current code can read each other's messages and journals.
+"""The current code reads the first release's journals, and writes them as that did.
 
-``data/wire.json`` holds one sample of each kind of message, log entry and journal record. The samples are the
-bytes that the first release writes, in hexadecimal.
+``data/wire.json`` holds one sample of each kind of log entry and journal record, in hexadecimal.
 """
 
 from __future__ import annotations
@@ -14,17 +13,13 @@ import msgspec
 import pytest
 
 from consensus.protocol import codec
-from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.client import Leads
 from consensus.protocol.messages.entries import Entry
 from consensus.protocol.messages.records import Record
-from consensus.protocol.types import Ballot, ClusterId, NodeId
 
 RELEASED_SAMPLES: dict[str, dict[str, str]] = json.loads(
     (Path(__file__).parent / "data" / "wire.json").read_bytes()
 )
 DECODERS: dict[str, Any] = {
-    "message": msgspec.msgpack.Decoder(codec.AnyMessage),
     "entry": msgspec.msgpack.Decoder(Entry),
     "record": msgspec.msgpack.Decoder(Record),
 }
@@ -52,16 +47,3 @@ def _begins_with(current: Any, released: Any) -> bool:
     if isinstance(released, list) and isinstance(current, list):
         return len(current) >= len(released) and all(map(_begins_with, current, released))
     return bool(current == released)
-
-
-class ReleasedLeads(Message, tag=91):
-    """The ``Leads`` message as the first release declares it, without the field ``minority``."""
-
-    cluster: ClusterId
-    ballot: Ballot
-    leader: NodeId
-
-
-def test_first_release_ignores_an_appended_field() -> None:
-    current_bytes = codec.encode(Leads(1, Ballot(2, 3), 0, minority=(1,)))
-    assert msgspec.msgpack.decode(current_bytes, type=ReleasedLeads) == ReleasedLeads(1, Ballot(2, 3), 0)

@@ -59,7 +59,6 @@ async def cluster(request: HttpRequest) -> HttpResponse:
         "hosts": hosts.host_rows(),
         "exposed": hosts.exposed_nodes(),
         "waiting": hosts.waiting_nodes(),
-        "older": hosts.older_nodes(),
         "conflict": hosts.topology_conflict(),
     }
     return render(request, "cluster.html", context)

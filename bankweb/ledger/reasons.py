@@ -25,7 +25,7 @@ OF_OPEN_OUTCOMES: Final = {
     "in_doubt": "a two-phase commit on an account is undecided",
     "migrating": "an account is moving",
     "wrong_owner": "an account has moved",
-    "unsupported": "a node's release is too old for the request",
+    "unsupported": "a node has found the request malformed",
     "wrong_secret": "the nodes refuse the site's secret",
     "session_expired": "the bank has forgotten the site's session, and with it any outcome",
     "session_unknown": "the same, from a node of an earlier release",

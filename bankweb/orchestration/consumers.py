@@ -17,6 +17,7 @@ from django.conf import settings
 from bankweb.orchestration.bank import topology_in_file
 from bankweb.orchestration.node_connections import Connection, connections
 from bankweb.sockets import BusySocket
+from consensus.net import releases
 from consensus.protocol import codec
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Telemetry, Welcome
 
@@ -75,6 +76,9 @@ class WorkerConsumer(BusySocket):
         if len(bytes_data) > codec.FRAME_BYTES_MAX:
             await self._refuse(CLOSE_TOO_LARGE, f"a frame of {len(bytes_data)} bytes")
             return
+        if self._connection is None and (refusal := releases.refusal_of(bytes_data, "the site")):
+            await self._refuse(CLOSE_BAD_HELLO, refusal)
+            return
         try:
             incarnation, messages = codec.decode_frame(bytes_data)
         except codec.CodecError as error:
@@ -104,12 +108,8 @@ class WorkerConsumer(BusySocket):
                 await self._close_if_open(CLOSE_BAD_HELLO)
                 return False
             connections().follow_topology()
-        if (
-            message.version != PROTOCOL_VERSION
-            or message.role != Role.OPERATOR
-            or message.node not in connections().nodes
-        ):
-            hello_summary = f"version {message.version}, role {message.role!r}, node {message.node}"
+        if message.role != Role.OPERATOR or message.node not in connections().nodes:
+            hello_summary = f"role {message.role!r}, node {message.node}"
             await self._refuse(CLOSE_BAD_HELLO, f"the hello is not acceptable ({hello_summary})")
             return False
         # ``life`` is the node's generation number, which increases when a lost machine is replaced. The node
@@ -119,7 +119,7 @@ class WorkerConsumer(BusySocket):
         if life < node_view.life:
             await self._refuse(CLOSE_BAD_HELLO, "the node was replaced: another process has its id now")
             return False
-        node_view.life, node_view.feature_level = life, message.feature_level
+        node_view.life = life
         # The site is not a node, so it has no node id and no cluster id.
         welcome = Welcome(PROTOCOL_VERSION, node=0, cluster=0, incarnation=message.incarnation)
         await self._send(codec.frame(message.incarnation, [codec.encode(welcome)], count=1))
@@ -155,6 +155,6 @@ def _handshake_refusal(headers: dict[bytes, bytes]) -> str:
 
 def _bank_in(message: object) -> str:
     """A report names the bank too, because the node or the site may learn the identity after the hello."""
-    if isinstance(message, Hello) and message.affiliation is not None:
+    if isinstance(message, Hello):
         return message.affiliation.bank
     return str(message.status.get("bank", "")) if isinstance(message, Telemetry) else ""

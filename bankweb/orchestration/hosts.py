@@ -9,7 +9,6 @@ from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import state_of
 from bankweb.orchestration.processes import is_on_kubernetes, start_command
-from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.topology_hosts import nodes_by_host
 from consensus.protocol.types import NodeId
 
@@ -46,10 +45,6 @@ def waiting_nodes() -> list[NodeId]:
     if _unfinished_adding():
         return []
     return [node for node, view in connections().nodes.items() if view.status.get("formed") is False]
-
-
-def older_nodes() -> list[NodeId]:
-    return [node for node, view in connections().nodes.items() if view.feature_level < FEATURE_LEVEL]
 
 
 def topology_conflict() -> str:

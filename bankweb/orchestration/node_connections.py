@@ -24,7 +24,7 @@ from consensus.client.connection import BankIdentity
 from consensus.client.errors import OperatorError
 from consensus.client.pending_commands import PendingCommands
 from consensus.protocol import codec
-from consensus.protocol.messages.control import FEATURE_LEVEL, CommandReply, Telemetry
+from consensus.protocol.messages.control import CommandReply, Telemetry
 from consensus.protocol.types import NodeId
 from consensus.trace.convoys import MemberSteps
 
@@ -81,8 +81,6 @@ class NodeView:
 
         The number increases when a lost machine is replaced, so that the old process can be refused.
         """
-        self.feature_level = FEATURE_LEVEL
-        """Which protocol features the node supports. An earlier release has a lower level."""
         self.connection: Connection | None = None
         self.status: dict[str, Any] = {}
         self.reported_at = 0.0
@@ -251,13 +249,7 @@ class NodeConnections:
 
     async def _send_report_settings(self, node: NodeId) -> None:
         try:
-            try:
-                await self.call(node, "watch", hz=self._report_hz, **self._detail)
-            except Problem as problem:
-                if problem.code != "conflict":
-                    raise
-                # A node of release 0.3 or earlier refuses ``sample``.
-                await self.call(node, "watch", hz=self._report_hz, level=self._detail["level"])
+            await self.call(node, "watch", hz=self._report_hz, **self._detail)
         except Problem as problem:
             # The command is sent again when the node reconnects; until then its status is old.
             _log.info("watch: %s", problem)

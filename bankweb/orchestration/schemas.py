@@ -63,7 +63,7 @@ class Node(_NodeWithFigures):
     ]
     actions: Annotated[list[str], about("The actions that are possible now.")]
     reason: Annotated[str, about("Why it is down; empty in every other state.")]
-    history: Annotated[NodeHistory | None, about("Null until it has reported, and for releases up to 0.6.")]
+    history: Annotated[NodeHistory | None, about("Null until it has reported.")]
 
 
 class NodeDetail(Node):

@@ -212,18 +212,17 @@ async def _status(options: dict[str, Any]) -> int:
         command.print_json({node: statuses.get(node, {}).get("history") for node in nodes})
     else:
         sys.stdout.writelines(f"node {node}: {_describe(statuses.get(node))}\n" for node in nodes)
-    is_filling = any(status.get("history", {}).get("filling") for status in statuses.values())
+    is_filling = any(status["history"]["filling"] for status in statuses.values())
     return command.EXIT_FAILED if is_filling or not is_checked or len(statuses) < len(nodes) else 0
 
 
 def _describe(status: Status | None) -> str:
     if status is None:
         return "does not answer"
-    if (history := status.get("history")) is None:
-        return "runs an earlier release, which keeps no history"
+    history = status["history"]
     words = ["filling" if history["filling"] else "filled", f"{history['bytes'] / 2**20:,.1f} MiB in files"]
     if history["missing_slots"]:
         words.append(f"lacks {history['missing_slots']:,} slots")
-    if history.get("gives_way"):
+    if history["gives_way"]:
         words.append("gives way to payments, because the disk is nearly full")
     return ", ".join(filter(None, (*words, history["trouble"])))

@@ -18,6 +18,7 @@ from consensus.client.errors import OperatorError, SecretError
 from consensus.client.exclusive import Claim
 from consensus.client.operator import CALL_TIMEOUT_S, Operator
 from consensus.client.outage import SECRET_REFUSED
+from consensus.net.releases import is_mismatch
 from consensus.protocol.faults import ENDING
 from consensus.protocol.messages.control import RESTORES_FROM
 from consensus.protocol.shard_map import ShardMap
@@ -73,7 +74,7 @@ class AdminClient:
         """Send a command to several nodes concurrently. The result omits the nodes that did not reply.
 
         Raises:
-            OperatorError: a node refuses the command.
+            OperatorError: a node refuses the command; or none replies, and one has another protocol.
             SecretError: no node replies, and at least one node rejects the secret.
         """
         node_ids = list(nodes)
@@ -84,6 +85,9 @@ class AdminClient:
         }
         if not replies and any(self._operators[node].secret_refused for node in node_ids):
             raise SecretError(SECRET_REFUSED)
+        for node in () if replies else node_ids:
+            if is_mismatch(failure := self._operators[node].failure):
+                raise OperatorError(failure)
         return replies
 
     async def _call_or_none(self, node: NodeId, name: str, timeout_s: float, args: dict[str, Any]) -> Any:
@@ -238,13 +242,8 @@ class AdminClient:
         Raises:
             TimeoutError, ConnectionError: a node does not answer, and so may hold any.
         """
-        return set(await asyncio.gather(*map(self._upload_at, self._operators))) - {0}
-
-    async def _upload_at(self, node: NodeId) -> int:
-        try:
-            return int((await self.call(node, "origin")).get("upload", 0))
-        except OperatorError:  # early releases lack the command
-            return 0
+        replies = await asyncio.gather(*(self.call(node, "origin") for node in self._operators))
+        return {reply["upload"] for reply in replies} - {0}
 
     async def _unused_incarnation(self, statuses: dict[NodeId, Status]) -> int:
         """A node that has missed a reset may hold an upload for the next number, and would begin with it."""

@@ -52,6 +52,7 @@ from consensus.client.results import (
 from consensus.client.routing import Directory
 from consensus.client.session import OnDone, Pending, Session, Sessions, Unsettled
 from consensus.client.statement import Request, Statement
+from consensus.net.releases import is_mismatch
 from consensus.protocol.messages.client import (
     Leads,
     Level,
@@ -865,7 +866,9 @@ class BankClient:
         return True
 
     def _outage_message(self, cluster: ClusterId) -> str:
-        return self._channels[cluster].outage.no_majority_message(self.now())
+        failures = () if any(link.up for link in self._links.values()) else self.failures.values()
+        mismatch = next(filter(is_mismatch, failures), "")
+        return mismatch or self._channels[cluster].outage.no_majority_message(self.now())
 
     def operator(self, node: NodeId) -> Operator:
         return Operator(*self.link(node).address, self._secret, name=self._name, tls=self.topology.tls)
@@ -999,9 +1002,6 @@ class BankClient:
         self._channel_by_node[link.node.id].leadership.on_outcome()
         resolve_count = len(self._resolves)
         for number, outcome in zip(message.numbers, message.outcomes, strict=False):
-            if outcome.status and outcome.is_fence:
-                self._on_fence(TxId(message.session, number))
-                continue
             if resolve_count:
                 self._resolves.on_outcome(TxId(message.session, number), outcome, epoch)
             if session is None:
@@ -1023,15 +1023,6 @@ class BankClient:
                 (now - pending.started_s) * 1e3,
             )
             self._deliver(pending, located(result, self.topology))
-
-    def _on_fence(self, tx_id: TxId) -> None:
-        """A leader up to release 0.9 sends a fence like an abort. It answers no try in particular."""
-        reason = Refusal.SESSION_EXPIRED
-        self._resolves.on_refused(Refused(tx_id.session, [tx_id.number], reason, is_fenced=True))
-        session = self._sessions.get(tx_id.session)
-        if session is not None and (pending := session.pending.get(tx_id.number)) is not None:
-            pending.refusal = reason
-            self.give_up(pending)
 
     def clusters_of(self, legs: tuple[int, ...]) -> tuple[ClusterId, ...]:
         return self.directory.clusters_of(legs)

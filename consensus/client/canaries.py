@@ -98,7 +98,5 @@ async def open_bids(
     failure = await send(Open(session, in_doubt=True))
     if failure is None or failure.reason != SESSION_EXPIRED:
         return failure
-    # An answer about the canary may be old, so the leader that opens the session looks for it again. Nodes up
-    # to release 0.9 do not, and need the question.
-    canary = session[:_STEM_BYTES] + _SUFFIX
-    return await send(Open(canary, in_doubt=True)) or await send(Open(session, canary=canary))
+    # The leader that opens the session looks for the canary itself, since an answer about it may be old.
+    return await send(Open(session, canary=session[:_STEM_BYTES] + _SUFFIX))

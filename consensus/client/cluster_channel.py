@@ -19,8 +19,8 @@ from consensus.client.connection import NodeLink
 from consensus.client.outage import Outage
 from consensus.client.routing import Leadership
 from consensus.client.session import Pending, Session, Tries
-from consensus.protocol import codec, session_rules
-from consensus.protocol.messages.bulk import BulkRequest, level_of
+from consensus.protocol import codec
+from consensus.protocol.messages.bulk import BulkRequest
 from consensus.protocol.messages.client import Leads, Open, Opened, Refusal, Refused, Submit, WhoLeads
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import BALLOT_NONE, AccountId, ClusterId, NodeId, SessionId, payer_of
@@ -247,12 +247,9 @@ class ClusterChannel:
                     batch_session, batch, integer_count = pending_session, [], 0
                 batch.append(pending)
                 integer_count += 1 + len(item.legs) + len(item.conditions)
-            elif self.send_bulk(pending_session, pending.bulk):
-                pending.on_sent(link.node.id, self._serial)
             else:
-                pending.refusal = Refusal.UNSUPPORTED
-                self._host.give_up(pending)
-                continue
+                self.send_bulk(pending_session, pending.bulk)
+                pending.on_sent(link.node.id, self._serial)
             pending.queued = False
             pending.sent_to = link.node.id
             pending.resend_s = now + RESEND_S * (1 << min(pending.attempts, _DOUBLINGS_MAX))
@@ -276,9 +273,7 @@ class ClusterChannel:
         link.send(codec.encode(Submit(session.id, session.settled_below, items, serial)))
 
     def send_bulk(self, session: Session, bulk: BulkRequest) -> bool:
-        """Send a bulk to the leader, unless that is an older node, which would close the connection."""
-        link = self.leader_link
-        if link is None or link.welcome is None or link.welcome.feature_level < level_of(bulk):
+        if (link := self.leader_link) is None:
             return False
         request = replace(bulk, settled_below=session.settled_below, serial=self.next_serial())
         return link.send(codec.encode(request))
@@ -375,7 +370,7 @@ class ClusterChannel:
         elif reason == Refusal.UNSUPPORTED:
             for pending in refused:
                 self._host.give_up(pending)
-        elif session_rules.is_lost(reason, is_opened=self.id in session.opened):
+        elif reason == Refusal.SESSION_EXPIRED:
             if message.numbers and not refused:
                 # The refusal is for a late copy of a transaction, and nothing waits for its answer.
                 return
@@ -384,10 +379,6 @@ class ClusterChannel:
             self._host.session_lost(session)
             for pending in refused:
                 self._host.give_up(pending)
-        elif reason == Refusal.SESSION_UNKNOWN:
-            # The cluster has not opened the session yet, so it is safe to open it and try again.
-            self._open_sent_at.pop(session.id, None)
-            self.resend(refused)
         elif refused:
             # If the payer has a new owner, send the transaction there now. Retry the others here later.
             retry_here: list[Pending] = []

@@ -13,6 +13,7 @@ from consensus.client.bank import BankClient
 from consensus.client.connection import NodeLink
 from consensus.client.errors import SecretError, UnreachableError
 from consensus.client.sync import SyncBankClient
+from consensus.net.releases import is_mismatch
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
@@ -208,7 +209,10 @@ def _raise_unless_starting(client: BankClient, folder: Path, has_timed_out: bool
         raise UnreachableError(
             f"no bank runs in {folder}; another one uses the ports of its nodes{_start_advice()}"
         )
-    if len(failures) == len(client.topology.nodes) and not is_running:
+    have_all_failed = len(failures) == len(client.topology.nodes)
+    if have_all_failed and (mismatch := next(filter(is_mismatch, failures.values()), "")):
+        raise UnreachableError(f"the bank in {folder} refuses this program: {mismatch}")
+    if have_all_failed and not is_running:
         raise UnreachableError(f"no bank runs in {folder} ({sample_failure}){_start_advice()}")
     if has_timed_out:
         cause = "; its disk is full" if is_running and bank_folder.is_disk_full(folder) else ""

@@ -84,8 +84,6 @@ class BankIdentity:
 
     def _name_in(self, welcome: Welcome) -> str:
         """A new bank serves a moment before its proposal is its identity. It must not pass for the former."""
-        if welcome.affiliation is None:
-            return ""
         is_formed_anew = bool(self.name) and welcome.incarnation == 1
         return welcome.affiliation.bank or (welcome.affiliation.proposal if is_formed_anew else "")
 

@@ -45,12 +45,11 @@ class Claim:
             banks: set[str] = set()
             # The first node decides a tie. Otherwise two commands could each get some nodes and give up.
             for group in (node_ids[:1], node_ids[1:]):
-                # No reply: the node is down, or of a release without claims.
                 for reply in filter(None, await self._ask_all(group, "claim", title=self._titles[0])):
                     if not reply["granted"]:
                         raise BankBusyError(f"{reply['title']} is using the bank; nothing was done")
                     incarnation = max(incarnation, reply["incarnation"])
-                    banks.add(reply.get("bank", ""))
+                    banks.add(reply["bank"])
             if len(named := sorted(banks - {""})) > 1:
                 raise OperatorError(
                     f"nodes of the banks {' and '.join(named)} answer at these addresses; nothing was done"

@@ -39,8 +39,6 @@ T = TypeVar("T")
 ASK_TIMEOUT_S = 5.0
 CHECK_TIMEOUT_S: Final = 30.0
 PAUSE_S: Final = 0.2
-_UNKNOWN_COMMAND: Final = "there is no command"
-"""How releases up to 0.6 refuse."""
 
 
 class Source(NamedTuple):
@@ -84,7 +82,7 @@ class Window(NamedTuple):
 class Replicas:
     """Connections to ``nodes``, which are tried in their order, and what each has last said that it holds.
 
-    A node that is ``silent`` or ``outdated`` is not asked again. The ``busy`` ones are among the silent.
+    A node that is ``silent`` is not asked again. The ``busy`` ones are among the silent.
     """
 
     def __init__(self, source: Source, nodes: Iterable[NodeId], dial: Callable[[NodeId], Operator]) -> None:
@@ -93,7 +91,6 @@ class Replicas:
         self.holdings: dict[NodeId, Holdings] = {}
         self.silent: set[NodeId] = set()
         self.busy: set[NodeId] = set()
-        self.outdated: set[NodeId] = set()
         self._dial = dial
         self._operators: dict[NodeId, Operator] = {}
 
@@ -106,7 +103,7 @@ class Replicas:
     @property
     def candidates(self) -> list[NodeId]:
         """First come those that have answered before."""
-        nodes = (node for node in self.nodes if node not in self.silent and node not in self.outdated)
+        nodes = (node for node in self.nodes if node not in self.silent)
         return sorted(nodes, key=lambda node: node not in self.holdings)
 
     async def _ask(self, node: NodeId, name: str, reply_type: type[T], **args: int) -> T | None:
@@ -124,7 +121,7 @@ class Replicas:
 
     def _give_up_on(self, node: NodeId, reason: str) -> None:
         self.holdings.pop(node, None)
-        (self.outdated if _UNKNOWN_COMMAND in reason else self.silent).add(node)
+        self.silent.add(node)
         if BUSY in reason:
             self.busy.add(node)
 
@@ -163,7 +160,7 @@ class Replicas:
         """The slots that no node has which answered. Another may have those that would count as lost."""
         spans = (span for holdings in self.holdings.values() for span in holdings.spans)
         may_return = self.silent or any(common(each.aside, [whole]) for each in self.holdings.values())
-        unexcused: Cause = "unreachable" if may_return else "upgrade" if self.outdated else "lost"
+        unexcused: Cause = "unreachable" if may_return else "lost"
         parts = (part for gap in without(whole, spans) for part in explained(gap, self._excuses))
         return [Missing(span, unexcused if cause == "lost" else cause) for span, cause in parts]
 
@@ -171,7 +168,7 @@ class Replicas:
         """Why a commit of this cluster may not be found; None if they have every one."""
         causes = {each.cause for each in self.missing(Span(1, self.applied))}
         if not self.has_leader:
-            causes.add("upgrade" if self.outdated else "unreachable")
+            causes.add("unreachable")
         return max(causes, key=list(CAUSES).index, default=None)
 
     # --- when the gaps lie -------------------------------------------------------------------
@@ -277,16 +274,12 @@ class Replicas:
 async def check_files(admin: AdminClient) -> None:
     """Make each node notice the files that were deleted or cut short, so that its next status has the gaps.
 
-    A node that does not answer, or whose release is too early for this, is left out.
+    A node that does not answer is left out.
     """
 
     async def check(node: NodeId) -> None:
-        try:
-            if await admin.ask([node], "clock", timeout_s=ASK_TIMEOUT_S):
-                await admin.call(node, "history_check", timeout_s=CHECK_TIMEOUT_S)
-        except OperatorError as error:
-            if _UNKNOWN_COMMAND not in str(error):
-                raise
+        if await admin.ask([node], "clock", timeout_s=ASK_TIMEOUT_S):
+            await admin.call(node, "history_check", timeout_s=CHECK_TIMEOUT_S)
 
     await asyncio.gather(*map(check, admin.topology.nodes))
 

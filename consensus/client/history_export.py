@@ -21,7 +21,6 @@ from consensus.client.statement import time_of
 from consensus.history.blocks import Block, Transfer
 from consensus.history.holdings import CAUSES, Cause, Span
 from consensus.protocol.types import ClusterId, Slot
-from consensus.wording import numbered
 
 HEADER: Final = b"time,sender,receiver,amount,id\n"
 PATIENCE_S: Final = 10.0
@@ -227,9 +226,6 @@ def _open_end(replicas: Replicas) -> Gap | None:
     cluster = replicas.source.cluster
     if replicas.has_leader:
         return None
-    if replicas.outdated:
-        nodes = numbered("node", replicas.outdated)
-        return Gap(cluster, "upgrade", f"an earlier release, which keeps no history, runs on {nodes}")
     return Gap(
         cluster, "unreachable", "it has no leader" if replicas.holdings else "none of its nodes answers"
     )

@@ -125,10 +125,15 @@ class Operator:
         return self._link is not None and self._link.unauthorized
 
     @property
+    def failure(self) -> str:
+        """Why the node is not connected, if an attempt has failed."""
+        return "" if self._link is None or self._link.up else self._link.failure
+
+    @property
     def bank(self) -> str:
         """The identity of the node's bank; empty if it has none, or has not answered."""
         welcome = self._link and self._link.welcome
-        return welcome.affiliation.bank if welcome and welcome.affiliation else ""
+        return welcome.affiliation.bank if welcome else ""
 
     @property
     def _address(self) -> str:

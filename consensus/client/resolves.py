@@ -31,7 +31,7 @@ NEXT_CLUSTER_DELAY_S: Final = 0.02
 """Delay before asking the next cluster when the payer's owner is unknown, for example during a migration."""
 CATCH_UP_S: Final = 0.02
 """Time for a cluster to log a ``settled_below``, before the resolve that needs it is repeated."""
-_FINAL_REFUSALS: Final = (Refusal.SESSION_EXPIRED, Refusal.SESSION_UNKNOWN, Refusal.UNSUPPORTED)
+_FINAL_REFUSALS: Final = (Refusal.SESSION_EXPIRED, Refusal.UNSUPPORTED)
 
 OnResolved = Callable[[TxResult], None]
 
@@ -79,7 +79,7 @@ class PendingResolve(msgspec.Struct, eq=False):
     def is_answered_by(self, refusal: Refused, cluster: ClusterId) -> bool:
         """False for a late refusal, whose cause a redirect or an Open may have removed.
 
-        A fence holds for good. An older node names no serial, and neither does the refusal of an Open.
+        A fence holds for good. The refusal of an Open names no serial.
         """
         is_recent = not refusal.serial or 0 < self.first_serial <= refusal.serial
         return refusal.is_fenced or (is_recent and cluster in (0, self.clusters[0]))
@@ -181,9 +181,6 @@ class Resolves:
         if (own_session := self._host.session(session)) is not None:
             nodes = channel.leadership.cluster.members
             only_here |= {number for number in numbers if not own_session.may_have_run_outside(number, nodes)}
-            # An older node's refusal of this looks like that of an attempt, and must not strike one out.
-            for pending in filter(None, map(own_session.pending.get, numbers)):
-                pending.on_sent(link.node.id, serial)
         link.send(codec.encode(ResolveRequest(session, numbers, payers, serial, tuple(sorted(only_here)))))
 
     def leader_up(self, cluster: ClusterId) -> None:

@@ -43,8 +43,7 @@ class Pending(msgspec.Struct, gc=False, eq=False):
         deadline_s: when the client gives up, on the monotonic clock.
         sent_to: the node that the last attempt was sent to; 0 before the first attempt.
         resend_s: when the next attempt is due.
-        unanswered: the number of attempts and resolves that were not refused. If above 0, the transaction may
-            have run.
+        unanswered: the number of attempts that were not refused. If above 0, the transaction may have run.
         refusal: the reason of the last refusal; 0 if there was none.
         queued: whether the transaction is waiting to be sent, in its cluster's queue or after a delay.
         bulk: the request, if the transaction is a bulk. ``item`` then has only the number.
@@ -72,13 +71,9 @@ class Pending(msgspec.Struct, gc=False, eq=False):
         self.tries += ((node, serial),)
 
     def on_refused(self, node: NodeId, serial: int) -> None:
-        """Strike out the refused try. An older node names no serial, and so one of its tries is taken."""
-        tries = self.tries
-        for index, (its_node, its_serial) in enumerate(tries):
-            if its_node == node and serial in (its_serial, 0):
-                self.tries = tries[:index] + tries[index + 1 :]
-                self.unanswered -= 1
-                return
+        if (node, serial) in self.tries:
+            self.tries = tuple(each for each in self.tries if each != (node, serial))
+            self.unanswered -= 1
 
 
 class Unsettled(msgspec.Struct, gc=False):

@@ -137,5 +137,5 @@ class Clusters:
                 return msgspec.json.decode(data, type=kind)
             detail = json.loads(data)["detail"]
         except (ValueError, msgspec.DecodeError, LookupError, TypeError) as error:
-            raise UnreachableError(f"{address} is not the site of a bank of release 0.8 or later") from error
+            raise UnreachableError(f"{address} is not the site of a bank") from error
         raise UnreachableError(detail) if status in MAYBE_DONE else ClientError(detail)

@@ -20,7 +20,7 @@ The next in line does not time out behind a prepare whose decision is being logg
 **Turns.** Bulks and moves leave out the accounts that they find locked, and would never get a busy one. So
 they can take a *turn*, the first place in its queue. A turn that times out goes on without its account.
 
-That is all for the sandbox, and for a bank with older nodes. **With convoys** (feature level 6), an account
+That is all for the sandbox. **With convoys** (feature level 6), an account
 can serve hundreds of waiters at once, and these rules are added. docs/protocol/convoys.md has the reasons.
 
 * A place is no lock. A prepare gives way only to holders, and transactions within the cluster overtake all

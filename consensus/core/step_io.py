@@ -63,7 +63,7 @@ class Receive(msgspec.Struct, frozen=True, gc=False):
 class Requests(msgspec.Struct, frozen=True, gc=False):
     """The messages of one network frame from a client. ``connection`` is the id of its connection.
 
-    ``bank_level`` is the feature level that every node of the bank has announced. The default allows no
+    ``bank_level`` is the feature level of the entries that the replica may propose. The default allows no
     convoys, so that a bank that is stepped by hand, like the sandbox, shows plain two-phase commit.
     """
 

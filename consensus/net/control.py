@@ -15,15 +15,7 @@ from consensus.net.reconnect import Reconnecting, Target
 from consensus.net.tls import site_context
 from consensus.net.wire import Wire
 from consensus.protocol import codec
-from consensus.protocol.messages.control import (
-    FEATURE_LEVEL,
-    PROTOCOL_VERSION,
-    Command,
-    Hello,
-    Place,
-    Role,
-    Welcome,
-)
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Command, Hello, Place, Role, Welcome
 from consensus.protocol.types import NodeId
 
 BACK_OFF_S: Final = (0.1, 0.5)
@@ -109,7 +101,6 @@ class Control:
             wire.incarnation,
             name=f"node-{self._node_id}",
             place=self._place,
-            feature_level=FEATURE_LEVEL,
             affiliation=self._owner.membership.affiliation,
         )
         wire.send(codec.encode(hello))

@@ -12,7 +12,7 @@ class Doorkeeper(Protocol):
     """:class:`consensus.node.membership.Membership` implements it."""
 
     @property
-    def affiliation(self) -> Affiliation | None: ...
+    def affiliation(self) -> Affiliation: ...
 
     def objection(self, greeting: Hello | Welcome) -> str:
         """Why this node must not talk to the sender; empty if it may."""

@@ -18,15 +18,7 @@ from consensus.net.reconnect import Reconnecting, Target
 from consensus.net.tls import client_context
 from consensus.net.wire import OTHER_BANK, OVERLOADED, REPLACED, LamportClock, Wire
 from consensus.protocol import codec
-from consensus.protocol.messages.control import (
-    FEATURE_LEVEL,
-    IDENTIFIED_VERSION,
-    PROTOCOL_VERSION,
-    Hello,
-    Place,
-    Role,
-    Welcome,
-)
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Place, Role, Welcome
 from consensus.protocol.topology import Node
 from consensus.protocol.types import NodeId
 
@@ -149,7 +141,7 @@ class Peers:
             wire.turn_away(objection)
             return
         self._dialers[node].mark_hello_accepted()
-        wire.takes_pongs = welcome.takes_pongs
+        wire.takes_pongs = True
         self._owner.learn_places(welcome.places)
         self._owner.peer_incarnation(node, welcome.incarnation)
 
@@ -160,17 +152,15 @@ class Peers:
             self._connection_count += 1
             # The start time keeps the names distinct across restarts of this node.
             name = f"{self._started_at_ms:x}.{self._connection_count}"
-            affiliation = self._owner.membership.affiliation
             hello = Hello(
-                IDENTIFIED_VERSION if affiliation and affiliation.bank else PROTOCOL_VERSION,
+                PROTOCOL_VERSION,
                 Role.PEER,
                 self._node_id,
                 wire.incarnation,
                 name=name,
                 lease=self._uses_leases,
                 place=self._place,
-                feature_level=FEATURE_LEVEL,
-                affiliation=affiliation,
+                affiliation=self._owner.membership.affiliation,
             )
             wire.send(codec.encode(hello))
             wire.flush()  # a hello must be alone in its frame

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
+from consensus.net import releases
 from consensus.net.dial import DialError, dial
 from consensus.net.wire import (
     GOING_AWAY,
@@ -178,7 +179,8 @@ class Reconnecting:
             else:
                 wire.close(NORMAL, _MOVED)
             await self._disconnected.wait()
-            self._was_refused = wire.close_code in (UNKNOWN_VERSION, SETTINGS_DIFFER, REPLACED)
+            is_final = wire.close_code in (UNKNOWN_VERSION, SETTINGS_DIFFER, REPLACED)
+            self._was_refused = is_final or releases.is_mismatch(self.failure)
             self._met_other_bank = wire.close_code == OTHER_BANK
             return
         if self._on_failure is not None:
@@ -186,6 +188,8 @@ class Reconnecting:
 
     async def _dial(self) -> Wire:
         def on_lost(reason: str) -> None:
+            if not self._was_hello_accepted and releases.is_refused_by_older(wire):
+                reason = releases.mismatch(self._target.name, 0, "this process")
             self.failure = reason
             self.wire = None
             self._on_down(wire)

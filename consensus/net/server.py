@@ -16,11 +16,10 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Any, Final, Protocol, cast, get_args
 
-import msgspec
 from websockets.http11 import Request, Response
 from websockets.server import ServerProtocol
 
-from consensus.net import descriptors
+from consensus.net import descriptors, releases
 from consensus.net.dial import ROLE_HEADER
 from consensus.net.doorkeeper import Doorkeeper
 from consensus.net.tls import CertificateError, ServerCertificate
@@ -38,16 +37,7 @@ from consensus.net.wire import (
 )
 from consensus.protocol import codec
 from consensus.protocol.messages.client import ClientRequest
-from consensus.protocol.messages.control import (
-    FEATURE_LEVEL,
-    IDENTIFIED_VERSION,
-    PROTOCOL_VERSION,
-    Command,
-    Hello,
-    Place,
-    Role,
-    Welcome,
-)
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Command, Hello, Place, Role, Welcome
 from consensus.protocol.messages.migration import MigrationMessage
 from consensus.protocol.messages.paxos import PaxosMessage
 from consensus.protocol.messages.txn import TxnMessage
@@ -76,7 +66,6 @@ _ALLOWED_BY_ROLE: Final = {
     Role.OPERATOR: frozenset((Command,)),
 }
 _ALLOWED_IN_FIRST_FRAME: Final = frozenset((Hello,))
-_HELLO_TAG: Final = 120  # the first field of an encoded Hello, which identifies the type
 _PRIORITY_ROLES: Final = frozenset((Role.PEER, Role.OPERATOR))
 """Roles that the node accepts even when it has too many clients."""
 
@@ -316,15 +305,8 @@ class Server:
 
     def _on_undecodable_hello(self, wire: Wire, data: bytes, error: codec.CodecError) -> None:
         """Refuse a first frame that cannot be decoded. It may be a hello of another protocol version."""
-        try:
-            _incarnation, [first_message, *_] = msgspec.msgpack.decode(data)
-            tag, version, role = first_message[:3]
-        except (msgspec.DecodeError, ValueError, TypeError, LookupError, RecursionError, OverflowError):
-            wire.refuse(str(error))
-            return
-        # The roles are searched in a list because ``role`` may be unhashable.
-        if tag == _HELLO_TAG and (version != PROTOCOL_VERSION or role not in list(Role)):
-            wire.refuse(f"version {version!r} or role {role!r} is not supported", UNKNOWN_VERSION)
+        if refusal := releases.refusal_of(data, f"node {self._me.id}"):
+            wire.refuse(refusal, UNKNOWN_VERSION)
         else:
             wire.refuse(str(error))
 
@@ -333,10 +315,9 @@ class Server:
             wire.refuse("the first frame has to be one hello")
             return
         hello: Hello = messages[0]
-        if hello.version != PROTOCOL_VERSION and not (
-            hello.affiliation and hello.version == IDENTIFIED_VERSION
-        ):
-            wire.refuse(f"version {hello.version} is not supported, only {PROTOCOL_VERSION}", UNKNOWN_VERSION)
+        if hello.version != PROTOCOL_VERSION:
+            sender = f"node {hello.node}" if hello.node else "a client"
+            wire.refuse(releases.mismatch(sender, hello.version, f"node {self._me.id}"), UNKNOWN_VERSION)
         elif hello.role is Role.PEER and (hello.node not in self._nodes or hello.node == self._me.id):
             wire.refuse(f"node {hello.node} is not a peer of node {self._me.id}", UNKNOWN_VERSION)
         elif hello.role is Role.PEER and (objection := self._objection_to(hello)):
@@ -370,8 +351,7 @@ class Server:
         if self._logged_objections.get(hello.node) != objection:
             self._logged_objections[hello.node] = objection
             _log.warning("refused a connection from %s: %s", wire.peer, objection)
-        # A node without data learns its bank from this. An older release would follow our incarnation.
-        if hello.affiliation is not None and not self.silent:
+        if not self.silent:  # a node without data learns its bank from this
             wire.send(self._encode_welcome())
         wire.allowed = None
         wire.turn_away(objection)
@@ -426,10 +406,8 @@ class Server:
                 self._me.id,
                 self._cluster.id,
                 self._owner.incarnation,
-                takes_pongs=True,
                 places=self._owner.places,
                 added=self._added_clusters,
-                feature_level=FEATURE_LEVEL,
                 affiliation=self._owner.membership.affiliation,
             )
         )

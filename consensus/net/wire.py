@@ -33,7 +33,7 @@ GOING_AWAY: Final = 1001
 TOO_LARGE: Final = 1009
 MALFORMED: Final = 4400
 UNKNOWN_VERSION: Final = 4401
-"""The first message has an unsupported protocol version or role, or names a node that is not a peer."""
+"""The first message has another protocol version, or names a node that is not a peer."""
 SETTINGS_DIFFER: Final = 4402
 """The two nodes disagree on a setting that must be the same throughout their cluster."""
 REPLACED: Final = 4403
@@ -122,7 +122,7 @@ class Wire(asyncio.Protocol):
         self.life = 0
         """The life of the node at the other end."""
         self.takes_pongs = False
-        """Whether the other end accepts idle messages inside pongs."""
+        """Whether the other end accepts idle messages inside pongs, as a peer does after its Welcome."""
         self.sent = 0
         self.received = 0
         self.close_code = 0

@@ -1,6 +1,6 @@
 """Fills the gaps in a node's history from the other members of its cluster, newest slots first.
 
-It asks with operator commands, which an earlier release refuses harmlessly. Nothing waits for it.
+It asks with operator commands. Nothing waits for it.
 """
 
 from __future__ import annotations
@@ -108,8 +108,6 @@ class Filling:
         await self._take_back(peers)
         for peer, holdings in peers.holdings.items():  # one that is behind may yet apply further slots
             self._lacked_by[peer] = without(Span(1, holdings.applied), [*holdings.spans, *holdings.aside])
-        for peer in peers.outdated:
-            self._lacked_by[peer] = gaps
 
     async def _take_back(self, peers: Replicas) -> None:
         """What was set aside, and what no peer has or will apply, is the only copy."""

@@ -15,13 +15,11 @@ from typing import Final, Protocol
 
 from msgspec.structs import replace
 
-from consensus.protocol.messages.control import FEATURE_LEVEL, IDENTITY_LEVEL, Affiliation, Hello, Welcome
+from consensus.protocol.messages.control import Affiliation, Hello, Welcome
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId, majority
 from consensus.storage.label import Label, difference
 
-_NONE: Final = Affiliation()
-"""That of a release before 0.6."""
 _CALLERS_MAX: Final = 8
 _log = logging.getLogger(__name__)
 
@@ -36,19 +34,11 @@ class Member(Protocol):
     def relabel(self, label: Label) -> None:
         """Store the label durably, announce it, and close the connections that it rules out."""
 
-    def on_bank_level(self) -> None:
-        """``bank_level`` has changed."""
-
 
 class Membership:
-    """Keeps the identity and the level in the label of ``node`` up to date.
-
-    Attributes:
-        bank_level: the feature level of the log entries that every node can take; 0 until all have told.
-    """
+    """Keeps the identity in the label of ``node`` up to date."""
 
     def __init__(self, me: NodeId, topology: Topology, node: Member) -> None:
-        self.bank_level = 0
         self._me = me
         self._node = node
         self._nodes = topology.nodes
@@ -60,25 +50,20 @@ class Membership:
         self._answers: dict[NodeId, Welcome] = {}
         self._callers = {node: deque[str](maxlen=_CALLERS_MAX) for node in topology.nodes}
         """The last processes that have dialled this node under each id."""
-        self._levels = dict.fromkeys(topology.nodes, 0)
 
     @property
     def affiliation(self) -> Affiliation:
         label = self._node.label
-        return Affiliation(label.bank, label.proposal, label.level, self._process, label.shape)
+        return Affiliation(label.bank, label.proposal, self._process, label.shape)
 
     # --- whom to talk to -------------------------------------------------------------
 
     def objection(self, greeting: Hello | Welcome) -> str:
         """Why this node must not talk to the sender; empty if it may. Both ends come to the same verdict."""
-        ours, theirs = self._node.label, _of(greeting)
+        ours, theirs = self._node.label, greeting.affiliation
         answer = self._answers.get(greeting.node)
-        if not theirs.bank and theirs.process and answer and _of(answer).process == theirs.process:
-            theirs = _of(answer)  # a Hello is sent only once, so it may be out of date
-        if greeting.feature_level < ours.level:
-            return f"node {greeting.node} runs an older release than the bank of node {self._me} needs"
-        if theirs.level > FEATURE_LEVEL:
-            return f"node {self._me} runs an older release than the bank of node {greeting.node} needs"
+        if not theirs.bank and theirs.process and answer and answer.affiliation.process == theirs.process:
+            theirs = answer.affiliation  # a Hello is sent only once, so it may be out of date
         if (ours.bank or theirs.bank) and (ours.bank or ours.proposal) != (theirs.bank or theirs.proposal):
             return f"node {greeting.node} is of {_name(theirs.bank)}, node {self._me} of {_name(ours.bank)}"
         return ""
@@ -91,7 +76,9 @@ class Membership:
         """
         if self._node.label.bank:
             return True
-        nameless = {node: answer for node, answer in self._fitting_answers().items() if not _of(answer).bank}
+        nameless = {
+            node: answer for node, answer in self._fitting_answers().items() if not answer.affiliation.bank
+        }
         with_data = [node for node, answer in nameless.items() if answer.incarnation]
         return self._is_majority(with_data) or (bool(with_data) and self._is_everybody(nameless))
 
@@ -110,13 +97,10 @@ class Membership:
         objections = list(filter(None, map(self.objection, answers)))
         return objections[0] if len(self._members) - len(objections) < quorum else ""
 
-    def nodes_below(self, level: int) -> list[NodeId]:
-        return sorted(node for node, answer in self._answers.items() if answer.feature_level < level)
-
     # --- what the peers say ----------------------------------------------------------
 
     def on_hello(self, hello: Hello) -> None:
-        process, callers = _of(hello).process, self._callers[hello.node]
+        process, callers = hello.affiliation.process, self._callers[hello.node]
         if process not in callers:
             callers.append(process)
         self._hear(hello)
@@ -129,20 +113,10 @@ class Membership:
         self._answers.pop(node, None)
 
     def _hear(self, greeting: Hello | Welcome) -> None:
-        label, theirs = self._node.label, _of(greeting)
-        if not self.objection(greeting):
-            self._note_level(greeting.node, greeting.feature_level, theirs.level)
-            if theirs.bank:  # it is this node's identity or its proposal
-                self._store(replace(label, bank=theirs.bank, level=max(label.level, theirs.level)))
+        label, theirs = self._node.label, greeting.affiliation
+        if theirs.bank and not self.objection(greeting):  # it is this node's identity or its proposal
+            self._store(replace(label, bank=theirs.bank))
         self.review()
-
-    def _note_level(self, node: NodeId, supported: int, labelled: int) -> None:
-        """From ``IDENTITY_LEVEL`` on, a level counts only once the node's label stops older releases."""
-        earlier = self._levels[node] if self._levels[node] >= IDENTITY_LEVEL else 0
-        self._levels[node] = max(min(supported, IDENTITY_LEVEL - 1), labelled, earlier)
-        if (level := min(self._levels.values())) != self.bank_level:
-            self.bank_level = level
-            self._node.on_bank_level()
 
     # --- what follows from it --------------------------------------------------------
 
@@ -150,37 +124,29 @@ class Membership:
         """Draw the conclusions from the answers. The node calls this at the start of each incarnation."""
         label = self._node.label
         if not label.bank:
-            label = self._with_existing_identity(label) or self._with_next_step_of_agreement(label)
-        answers = self._answers.values()
-        own = [answer for answer in answers if label.bank in (_of(answer).bank, _of(answer).proposal)]
-        if label.bank and self._is_everybody(own):
-            supported = min([FEATURE_LEVEL, *(answer.feature_level for answer in own)])
-            label = replace(label, level=max(label.level, supported))
-        self._store(label)
-        self._note_level(self._me, FEATURE_LEVEL, self._node.label.level)
+            self._store(self._with_existing_identity(label) or self._with_next_step_of_agreement(label))
 
     def _with_existing_identity(self, label: Label) -> Label | None:
         answers = self._fitting_answers()
-        banks = {_of(answer).bank for answer in answers.values()} - {""}
+        banks = {answer.affiliation.bank for answer in answers.values()} - {""}
         # Nobody dials a replacement before it is admitted. If it has data, an operator has restored it.
         is_restored_replacement = self._nodes[self._me].life > 0 and self._node.incarnation > 1
         for bank in banks:
-            witnesses = [node for node, answer in answers.items() if _of(answer).bank == bank]
+            witnesses = [node for node, answer in answers.items() if answer.affiliation.bank == bank]
             is_undisputed = len(banks) == 1 and self._is_everybody(answers)
             is_vouched_for = is_restored_replacement or any(map(self._calls_back, witnesses))
             if self._is_majority(witnesses) or (is_undisputed and is_vouched_for):
-                level = max(label.level, *(_of(answers[node]).level for node in witnesses))
-                return replace(label, bank=bank, level=level)
+                return replace(label, bank=bank)
         return None
 
     def _with_next_step_of_agreement(self, label: Label) -> Label:
         if self._me != self._founder:
-            proposal = self._calls_back(self._founder) and _of(self._answers[self._founder]).proposal
+            proposal = self._calls_back(self._founder) and self._answers[self._founder].affiliation.proposal
             is_fitting = self._founder in self._fitting_answers()
             return replace(label, proposal=proposal) if proposal and is_fitting else label
         proposal = label.proposal or secrets.token_hex(8)
         # A node that has an identity has no proposal, so a founder that lost its disk founds no second bank.
-        agreed = [node for node, answer in self._answers.items() if _of(answer).proposal == proposal]
+        agreed = [node for node, answer in self._answers.items() if answer.affiliation.proposal == proposal]
         is_agreed = self._node.incarnation > 0 and self._is_everybody(agreed)
         return replace(label, proposal=proposal, bank=proposal if is_agreed else "")
 
@@ -189,7 +155,7 @@ class Membership:
             label = replace(label, proposal="")
         if label != self._node.label:
             if label.bank:
-                _log.info("this node is of bank %s, at feature level %d", label.bank, label.level)
+                _log.info("this node is of bank %s", label.bank)
             self._node.relabel(label)
 
     def _fitting_answers(self) -> dict[NodeId, Welcome]:
@@ -197,15 +163,13 @@ class Membership:
 
     def _misfit(self, answer: Welcome) -> str:
         """Why this node could not replay the sender's log. Either may not know of an added cluster yet."""
-        ours, theirs = self._node.label.shape, _of(answer)
-        if theirs.level > FEATURE_LEVEL:
-            return self.objection(answer)
+        ours, theirs = self._node.label.shape, answer.affiliation
         common = {name: value for name, value in theirs.shape.items() if name in ours}
         changed = "" if self._node.incarnation else difference(common, ours)
         return changed and f"the data of node {answer.node} do not fit this node's topology: {changed}"
 
     def _calls_back(self, node: NodeId) -> bool:
-        return node in self._answers and _of(self._answers[node]).process in self._callers[node]
+        return node in self._answers and self._answers[node].affiliation.process in self._callers[node]
 
     def _is_majority(self, nodes: Collection[NodeId]) -> bool:
         """Of this node's cluster, or of the whole bank."""
@@ -214,10 +178,6 @@ class Membership:
 
     def _is_everybody(self, others: Collection[object]) -> bool:
         return len(others) == len(self._nodes) - 1
-
-
-def _of(greeting: Hello | Welcome) -> Affiliation:
-    return greeting.affiliation or _NONE
 
 
 def _name(bank: str) -> str:

@@ -18,8 +18,6 @@ import msgspec
 
 from consensus import project
 from consensus.core.bank import audit
-from consensus.core.bank.origin import Origin
-from consensus.core.bank.state import BankState
 from consensus.core.replica import inspect
 from consensus.core.replica.replica import Replica
 from consensus.core.replica.transfer import StateReader
@@ -31,12 +29,10 @@ from consensus.node.clock import read_us
 from consensus.node.engine import Engine
 from consensus.node.faults import Faults
 from consensus.node.history import History, Refused
-from consensus.node.membership import Membership
 from consensus.node.telemetry import Telemetry
 from consensus.protocol import codec, topology_hosts
 from consensus.protocol.faults import LINK_ARGUMENTS, NODE_ACTIONS, LinkFault, Tampering
-from consensus.protocol.messages.control import FEATURE_LEVEL, IDENTITY_LEVEL, Command, CommandReply
-from consensus.protocol.messages.rows import Row, meta_number
+from consensus.protocol.messages.control import Command, CommandReply
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.storage.breakable_files import BreakableFiles
@@ -72,7 +68,6 @@ class Operated(Protocol):
     incarnation: int
     engine: Engine
     folder: NodeFolder
-    membership: Membership
     faults: Faults
     telemetry: Telemetry
     access: AccessRecords
@@ -86,7 +81,6 @@ class Operated(Protocol):
     def latency(self) -> dict[str, Any]: ...
     def skew_clock(self, offset_ms: float) -> None: ...
     def stop(self) -> None: ...
-    def announce_label(self) -> None: ...
     def begin_incarnation(self, incarnation: int, hold_us: int = 0) -> None: ...
     def confirm_reset(self) -> None: ...
     def switch_incarnation(self, incarnation: int, learner: bool) -> None: ...
@@ -180,7 +174,6 @@ class _SnapshotArgs(_Args):
     """The node captures its state for a backup when it reaches the audit cut with this ``number``."""
 
     number: Count
-    feature_level: Count = 0  # of the command; releases up to 0.6 do not say
 
 
 class _SnapshotRowsArgs(_Args):
@@ -286,10 +279,7 @@ class CommandHandler:
             "cut": (_CutArgs, lambda args, wire: node.engine.step(Cut(args.number))),
             "audit": (_CutArgs, self._audit),
             "cut_accounts": (_CutAccountsArgs, self._cut_accounts),
-            "snapshot": (
-                _SnapshotArgs,
-                lambda args, wire: node.replica.snapshot.expect(args.number, read_us(), args.feature_level),
-            ),
+            "snapshot": (_SnapshotArgs, lambda args, _: node.replica.snapshot.expect(args.number, read_us())),
             "snapshot_rows": (_SnapshotRowsArgs, self._snapshot_rows),
             "restore": (_RestoreArgs, self._restore),
             "move": (_MoveArgs, self._move),
@@ -468,23 +458,12 @@ class CommandHandler:
             reader.add(args.rows)
             if args.last:
                 self._restore_reader = None
-                self._require_level(meta_number(reader.rows, "level"))
-                node.folder.restore(args.incarnation, _without_stale_origin(reader.finish(), reader.rows))
+                reader.finish()  # verifies the hash
+                node.folder.restore(args.incarnation, reader.rows)
         except ValueError as error:
             raise CommandError(f"the state is damaged: {error}") from error
         except StorageError as error:
             raise CommandError(str(error)) from error
-
-    def _require_level(self, level: int) -> None:
-        """Before a state of this feature level is stored, the label must stop releases that lack it."""
-        node = self._node
-        if older := [node.me] if level > FEATURE_LEVEL else node.membership.nodes_below(level):
-            raise CommandError(
-                f"the backup is of a newer release than node {older[0]} runs; upgrade it first"
-            )
-        if level >= IDENTITY_LEVEL and level > node.folder.label.level:
-            node.folder.relabel(msgspec.structs.replace(node.folder.label, level=level))
-            node.announce_label()
 
     # --- faults ------------------------------------------------------------------------
 
@@ -615,12 +594,3 @@ def _refusal(command: Command, reason: str) -> CommandReply:
 
 def _reply_bytes(body: Any) -> int:
     return len(codec.encode(body)) + 32
-
-
-def _without_stale_origin(state: BankState, rows: list[Row]) -> list[Row]:
-    """The ``restore`` of release 0.2 uploads the saved origin, which does not say where the backup ends."""
-    # A later command checks that the node has kept the origin that it sent, even if that says nothing.
-    if not state.slot or state.origin.last_inherited_slot() in (state.slot, None):
-        return rows
-    unknown = Row("meta", "origin", (Origin.unnamed(state.slot).encode(),))
-    return [unknown if (row.table, row.key) == ("meta", "origin") else row for row in rows]

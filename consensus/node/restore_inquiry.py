@@ -2,8 +2,8 @@
 
 A reset begins with the initial balances, and a restore with a state that was uploaded beforehand. Both are
 announced by their number alone, so a node that has lost its disk in between would take the restore for a
-reset. Where the number allows both, the node first asks the others with the operator's command ``origin``,
-which earlier releases answer too. docs/protocol/operator-commands.md has the rules.
+reset. Where the number allows both, the node first asks the others with the operator's command ``origin``.
+docs/protocol/operator-commands.md has the rules.
 """
 
 from __future__ import annotations
@@ -46,15 +46,14 @@ class Finding(Enum):
 class _OriginReply(msgspec.Struct):
     incarnation: int
     origin: Origin | None
-    upload: int | None = None
-    """None from releases up to 0.6."""
+    upload: int
 
     def finding(self, incarnation: int) -> Finding | None:
         if self.upload == incarnation:
             return Finding.RESTORED
-        if self.incarnation > incarnation or (self.incarnation < incarnation and self.upload is None):
+        if self.incarnation > incarnation:
             return None
-        if self.incarnation < incarnation and (self.upload or 0) > incarnation:
+        if self.incarnation < incarnation and self.upload > incarnation:
             return None  # the upload of a later restore may have replaced this one's
         if self.origin is None:
             return Finding.LOST_DATA

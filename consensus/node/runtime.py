@@ -50,7 +50,7 @@ from consensus.protocol.messages.client import (
     Replies,
     Submit,
 )
-from consensus.protocol.messages.control import Place
+from consensus.protocol.messages.control import FEATURE_LEVEL, Place
 from consensus.protocol.messages.paxos import PreVote
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
@@ -64,7 +64,6 @@ EXIT_CONFIG: Final = 2
 EXIT_DISK: Final = 3
 GC_THRESHOLDS: Final = (50_000, 20, 50)
 """High, so that the garbage collector runs rarely. That costs little, because reference cycles are rare."""
-_NO_CONNECTION: Final = 0
 
 _log = logging.getLogger(__name__)
 
@@ -167,6 +166,7 @@ class Node:
 
     def _start_engine(self, stored_state: OpenedIncarnation) -> Engine:
         engine = Engine(self.me, self.topology, self.folder.files, stored_state, self)
+        engine.replica.scheduler.set_convoys(True)  # also for a leader that gets only prepares
         self.incarnation = stored_state.recovered.incarnation
         self._filling = Filling(engine.history, engine.replica.ctx.others, self._history_peers)
         self._missed_moves = MissedMoves(engine.replica, self._peer_wires, self._dial, self._is_of_this_bank)
@@ -359,14 +359,7 @@ class Node:
             self.folder.relabel(label)
         except StorageError as error:
             self.disk_failed(error)
-        else:
-            self.announce_label()
-
-    def on_bank_level(self) -> None:
-        """The level travels with requests, but a leader that only gets prepares must learn it too."""
-        self.engine.enqueue(Requests(_NO_CONNECTION, [], self.membership.bank_level))
-
-    def announce_label(self) -> None:
+            return
         self._server.close_strangers()
         self._peers.close_strangers()
         self._server.announce()
@@ -495,7 +488,7 @@ class Node:
                 self.access.read(message.items, now_us)
                 if self.telemetry.level >= 1:
                     self.telemetry.messages.reads.asked(connection, message)
-        self.engine.enqueue(Requests(connection, messages, self.membership.bank_level))
+        self.engine.enqueue(Requests(connection, messages, FEATURE_LEVEL))
 
     def _refuse_reads(self, connection: int, messages: list[Any], now_us: int) -> list[Any]:
         """Until a learner gets a state, it has the initial balances, which a restored bank never had.
@@ -677,7 +670,6 @@ class Node:
             self.engine.step(Freeze())  # the injected fault also applies to the new replica
         self.engine.step(Wake())
         self.membership.review()
-        self.on_bank_level()
 
     def _transaction_totals(self) -> Mapping[str, float]:
         counters = self.replica.ctx.counters

@@ -22,14 +22,6 @@ def is_in_doubt(waiting: Iterable[Attempted]) -> bool:
     return any(transaction.unanswered for transaction in waiting)
 
 
-def is_lost(reason: int, *, is_opened: bool) -> bool:
-    """Whether a refusal ends the session, whose transactions could run twice if it were opened again.
-
-    ``is_opened`` says whether the refusing cluster has ever confirmed the session to this client.
-    """
-    return reason == Refusal.SESSION_EXPIRED or (reason == Refusal.SESSION_UNKNOWN and is_opened)
-
-
 def may_open_to_resolve(reason: int, *, is_opened: bool) -> bool:
     """Whether a refused resolve is followed by an Open with ``in_doubt``, in case the first was lost."""
     return reason == Refusal.SESSION_EXPIRED and not is_opened

@@ -331,8 +331,7 @@ def dump(topology: Topology) -> str:
             value = getattr(settings, key)
             if value == int(value):
                 value = int(value)  # write 25 instead of 25.0
-            is_omitted = key in topology_keys.NEW_KEYS and value == getattr(type(settings)(), key)
-            lines += [f"  # {spec.comment}", f"  {'# ' * is_omitted}{key}: {value}"]
+            lines += [f"  # {spec.comment}", f"  {key}: {value}"]
     return "\n".join(lines) + "\n"
 
 

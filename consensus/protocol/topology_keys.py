@@ -118,10 +118,8 @@ LIMITS: Final = {
         1 << 30,
     ),
     "history_bytes": Key(
-        "Size of each node's history of transfers; the oldest go first. Releases up to 0.6 refuse this key.",
+        "Size of each node's history of transfers; the oldest go first.",
         1 << 20,
         1 << 40,
     ),
 }
-NEW_KEYS: Final = frozenset(("history_bytes",))
-"""While these have their defaults, they are written as comments, so that earlier releases read the file."""

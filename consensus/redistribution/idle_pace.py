@@ -56,7 +56,7 @@ class IdlePace:
         try:
             for next_answer in asyncio.as_completed(questions, timeout=ANSWER_S):
                 answer = await next_answer
-                if answer is None:  # the node is down, or of a release up to 0.4
+                if answer is None:  # the node is down
                     continue
                 if answer["quiet_ms"] is not None and answer["quiet_ms"] < quiet_ms:
                     return 0

@@ -286,7 +286,7 @@ class SimClient:
         self.checker = checkers[cluster.id]
         self.draining = False
         self.counts_refusals = False
-        """It counts them like a client of release 0.9, without serials. So not if the network duplicates."""
+        """It has no serials, so it can count refusals only if the network duplicates nothing."""
         self.committed = 0
         self.commit_times_us: list[int] = []
         self.aborted = 0
@@ -612,7 +612,7 @@ class SimClient:
         if reason in (Refusal.WRONG_OWNER, Refusal.MIGRATING):
             self._on_moved(now_us, place, message)
             return False
-        if not session_rules.is_lost(reason, is_opened=place.opened):
+        if reason != Refusal.SESSION_EXPIRED:
             return False
         if not message.numbers:
             self._on_open_refused(place)

@@ -29,6 +29,7 @@ from msgspec.structs import replace
 
 from consensus import bank_folder
 from consensus.core.step_io import Recovered
+from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
 from consensus.storage import checkpoint, label, segments
@@ -164,13 +165,14 @@ class NodeFolder:
             self.files.sync_folder(folder)
 
     def _record_shape(self, shape: dict[str, str], has_data: bool) -> None:
+        """The level is recorded with it, so that older releases are stopped before this one writes data."""
         changed = label.difference(self.label.shape, shape)
         if changed and has_data:
             raise WrongFolder(
                 f"{self.path} holds the data of another bank: {changed}; start with the bank's own "
                 "topology, or give a new bank empty data folders"
             )
-        self.relabel(replace(Label() if changed else self.label, shape=shape))
+        self.relabel(replace(Label() if changed else self.label, shape=shape, level=FEATURE_LEVEL))
 
     def relabel(self, new: Label) -> None:
         """Store the label durably.

@@ -23,7 +23,7 @@ class _Level(msgspec.Struct, frozen=True):
     """The part of a label that every later release keeps."""
 
     level: int = 0
-    """The feature level that a release needs to open the folder; 0 until the first upgrade is finished."""
+    """The feature level that a release needs to open the folder. A node raises it when it starts."""
 
 
 class Label(_Level, frozen=True):

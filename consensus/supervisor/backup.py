@@ -24,8 +24,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
-
 from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient, Status
 from consensus.client.errors import OperatorError
 from consensus.client.operator import CALL_TIMEOUT_S
@@ -33,7 +31,7 @@ from consensus.core.bank.origin import Ancestor, Origin
 from consensus.core.replica.recovery import genesis
 from consensus.core.replica.transfer import OutgoingTransfer
 from consensus.protocol import topology_hosts
-from consensus.protocol.messages.control import FEATURE_LEVEL, RESTORES_FROM
+from consensus.protocol.messages.control import RESTORES_FROM
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import backup_file
@@ -100,7 +98,7 @@ async def _capture(fleet: AdminClient, report: Report) -> tuple[Cut, dict[Cluste
         statuses = await fleet.statuses()
         for cluster in topology.clusters:
             sources[cluster.id] = _choose_sources(cluster, statuses)
-            banks.update(statuses[node].get("bank", "") for node in sources[cluster.id])
+            banks.update(statuses[node]["bank"] for node in sources[cluster.id])
         await asyncio.gather(*(_request_snapshots(fleet, nodes, cut_number) for nodes in sources.values()))
 
     report("The clusters agree on a moment.")
@@ -129,20 +127,13 @@ async def _request_snapshots(fleet: AdminClient, nodes: list[NodeId], cut_number
 
     async def request(node: NodeId) -> None:
         try:
-            await _request_snapshot(fleet, node, cut_number)
+            await fleet.call(node, "snapshot", number=cut_number)
         except (TimeoutError, ConnectionError):
             nodes.remove(node)
             if not nodes:
                 raise
 
     await asyncio.gather(*map(request, nodes))
-
-
-async def _request_snapshot(fleet: AdminClient, node: NodeId, cut_number: int) -> None:
-    try:
-        await fleet.call(node, "snapshot", number=cut_number, feature_level=FEATURE_LEVEL)
-    except OperatorError:  # nodes up to release 0.6 refuse the level; any other refusal comes again
-        await fleet.call(node, "snapshot", number=cut_number)
 
 
 def _prove_and_write(path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, bytes]) -> None:
@@ -189,7 +180,7 @@ async def _first_with_state(fleet: AdminClient, nodes: list[NodeId], cut_number:
     while len(hopeful) > 1 and time.monotonic() < deadline:
         node = hopeful.pop(0)
         body = await fleet.ask_one(node, "snapshot_rows", index=0, timeout_s=CALL_TIMEOUT_S)
-        if body is None or body.get("number", cut_number) == cut_number:  # a lost reply rules nobody out
+        if body is None or body["number"] == cut_number:  # a lost reply rules nobody out
             if body is not None and body["rows"] is not None:
                 return node
             hopeful.append(node)
@@ -202,7 +193,7 @@ async def _download_state(fleet: AdminClient, node: NodeId, cut_number: int) -> 
     deadline = time.monotonic() + CUT_TIMEOUT_S
     while True:
         body = await fleet.call(node, "snapshot_rows", index=len(chunks))
-        is_expected = body.get("number", cut_number) == cut_number  # nodes of release 0.2 do not say
+        is_expected = body["number"] == cut_number
         if is_expected and body["rows"] is not None:
             chunks.append(body["rows"])
             if body["last"]:
@@ -246,7 +237,6 @@ async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool
         report("The bank is reset to the restored state.")
         try:
             await fleet.reset(RESET_TIMEOUT_S + contents.metadata.accounts / 10_000, incarnation=incarnation)
-            await _confirm_origins(fleet, contents)
             cut = await take_cut(
                 fleet.topology, fleet.ask_one, nodes=lambda cluster: cluster.members, timeout_s=CUT_TIMEOUT_S
             )
@@ -258,30 +248,6 @@ async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool
     if not faults and cut.total != contents.metadata.total:
         raise UnconfirmedError(f"the bank has {cut.total:,}, the backup had {contents.metadata.total:,}")
     return contents.metadata._replace(total=cut.total)
-
-
-async def _confirm_origins(fleet: AdminClient, contents: Contents) -> None:
-    """A node of release 0.6 or earlier that has lost its upload begins with the initial balances.
-
-    The total would not show that.
-    """
-    for cluster, state in contents.states.items():
-        if not state.slot:  # nothing has happened in it, so a learner does not copy it
-            continue
-        for node in fleet.topology.cluster_by_id[cluster].members:
-            try:
-                origin = (await fleet.call(node, "origin", timeout_s=CUT_TIMEOUT_S))["origin"]
-            except OperatorError:  # early releases lack the command
-                continue
-            if origin and _incarnations(msgspec.convert(origin, Origin)) != _incarnations(state.origin):
-                raise UnconfirmedError(
-                    f"node {node} has begun without the restored state; repeat the command before any payment"
-                )
-
-
-def _incarnations(origin: Origin) -> tuple[bool, list[int]]:
-    """The part of an origin that the nodes of every release keep."""
-    return origin.complete, [ancestor.incarnation for ancestor in origin.ancestors]
 
 
 async def _common_incarnation(fleet: AdminClient) -> int:

@@ -251,8 +251,9 @@ async def _read_accounts(node_reports: list[_NodeReport], ask: Ask, timeout_s: f
         after: int | None = 0
         while after is not None:
             page = await _read_page(node_report, after, ask, timeout_s)
-            repeated = page.get("repeated", ())  # releases up to 0.5 have no convoys
-            owned = audit.audited_accounts(page["accounts"], node_report.report, committed_txs, repeated)
+            owned = audit.audited_accounts(
+                page["accounts"], node_report.report, committed_txs, page["repeated"]
+            )
             in_flight = audit.accounts_in_flight(page["arriving"], own, reports)
             accounts += [AccountRow(account, own, *state) for account, *state in (*owned, *in_flight)]
             after = page["next"]

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any
 
+from msgspec.structs import replace
 from websockets.asyncio.server import Server, ServerConnection, serve
 from websockets.http11 import Request, Response
 
@@ -35,6 +36,12 @@ SECRET = "test-secret"
 ACCOUNTS_PER_CLUSTER = 100
 Script = Callable[["FakeNode", Any], list[Any] | None]
 """Maps a node and a received message to the replies. If it returns None, the node answers normally."""
+
+
+def with_serial_of(request: Any, reply: Any) -> Any:
+    """A node's refusal names the request that it answers."""
+    is_unnumbered = isinstance(reply, Refused) and not reply.serial
+    return replace(reply, serial=getattr(request, "serial", 0)) if is_unnumbered else reply
 
 
 @dataclass
@@ -103,7 +110,8 @@ class FakeNode:
         if self.silent:
             return
         scripted_replies = self.script(self, message) if self.script is not None else None
-        await self._send(socket, self.answer(message) if scripted_replies is None else scripted_replies)
+        replies = self.answer(message) if scripted_replies is None else scripted_replies
+        await self._send(socket, [with_serial_of(message, reply) for reply in replies])
 
     def answer(self, message: Any) -> list[Any]:
         """Return a healthy node's replies: a follower redirects, and a leader serves every request."""

@@ -44,7 +44,7 @@ class Connection:
         self.on_frame(self.node.incarnation, list(messages))
 
     def welcome(self, **news):
-        self.say(Welcome(PROTOCOL_VERSION, self.node.id, self.node.cluster, 1, feature_level=99, **news))
+        self.say(Welcome(PROTOCOL_VERSION, self.node.id, self.node.cluster, 1, **news))
 
 
 class ScriptedBank:
@@ -73,7 +73,7 @@ def refuse(reason, **fields):
     def answer(node, message):
         numbers = [message.number] if hasattr(message, "number") else getattr(message, "numbers", [])
         numbers = [item.number for item in message.items] if isinstance(message, Submit) else numbers
-        return [Refused(message.session, numbers, reason, **fields)]
+        return [Refused(message.session, numbers, reason, serial=getattr(message, "serial", 0), **fields)]
 
     return answer
 

@@ -166,11 +166,10 @@ async def test_a_bulk_that_gets_no_locks_shrinks_keeps_its_age_and_is_given_up(b
 
 
 @on_scripted_bank
-async def test_a_cluster_without_bulks_gets_together_only_transfers_that_share_no_account(bank, client):
-    bank.answers = dict.fromkeys((SubmitBulk, SubmitPackedBulk), refuse(Refusal.UNSUPPORTED))
+async def test_a_cluster_that_refuses_bulks_gets_single_transfers_in_their_order(bank, client):
+    bank.answers = {SubmitPackedBulk: refuse(Refusal.UNSUPPORTED), SubmitBulk: ignore}
     assert (await client.transfer_many([1, 3, 4, 6, 8], [2, 4, 5, 7, 7], [1] * 5)).committed == 5
-    assert [[item.legs[0] for item in each.items] for each in bank.heard(Submit)] == [[1, 3], [4, 6], [8]]
-    assert len(bank.heard(SubmitPackedBulk)) == len(bank.heard(SubmitBulk)) == 1
+    assert [item.legs[0] for each in bank.heard(Submit) for item in each.items] == [1, 3, 4, 6, 8]
     bank.answers[Submit] = refuse(Refusal.UNSUPPORTED)
     assert (await client.transfer_many([1], [2], [1])).reason == "unsupported"
     bank.connections[1].drop()  # closing has outcomes to release, and no leader

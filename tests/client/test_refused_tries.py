@@ -8,21 +8,19 @@ from consensus.client import bank as client_module
 from consensus.client.errors import ClientSaturatedError
 from consensus.protocol.messages.bulk import SubmitPackedBulk
 from consensus.protocol.messages.client import Outcome, Refusal, Refused, Replies, ResolveRequest, Submit
-from consensus.protocol.messages.txn import MOVED
 from consensus.protocol.types import BALLOT_NONE
 from tests.client.scripted_bank import ignore, in_turn, on_scripted_bank
 from tests.mutations import callers
 
 
-def refusal_of(request, *, is_numbered=True):
+def refusal_of(request):
     number = request.items[0].number if isinstance(request, Submit) else request.number
-    return Refused(request.session, [number], Refusal.MIGRATING, serial=request.serial * is_numbered)
+    return Refused(request.session, [number], Refusal.MIGRATING, serial=request.serial)
 
 
-@pytest.mark.parametrize("is_numbered", [True, False], ids=["node", "older node"])
 @on_scripted_bank
-async def test_a_transfer_is_refused_if_each_try_is(bank, client, is_numbered):
-    bank.answers[Submit] = lambda node, request: [refusal_of(request, is_numbered=is_numbered)]
+async def test_a_transfer_is_refused_if_each_try_is(bank, client):
+    bank.answers[Submit] = lambda node, request: [refusal_of(request)]
     assert (await client.transfer(1, 2, 5, deadline_s=0.32)).outcome == "refused"
     assert len(bank.heard(Submit)) > 2
 
@@ -35,9 +33,9 @@ async def test_the_copy_of_a_refusal_does_not_answer_another_try(bank, client):
 
 
 @on_scripted_bank
-async def test_an_older_node_cannot_refuse_the_try_that_another_node_got(bank, client):
+async def test_a_node_cannot_refuse_the_try_that_another_node_got(bank, client):
     def refuse_elsewhere(node, request):
-        bank.loop.call_later(0.001, bank.connections[4].say, refusal_of(request, is_numbered=False))
+        bank.loop.call_later(0.001, bank.connections[4].say, refusal_of(request))
         return []
 
     bank.answers[Submit] = refuse_elsewhere
@@ -48,7 +46,7 @@ async def test_an_older_node_cannot_refuse_the_try_that_another_node_got(bank, c
     "test",
     [
         test_the_copy_of_a_refusal_does_not_answer_another_try,
-        test_an_older_node_cannot_refuse_the_try_that_another_node_got,
+        test_a_node_cannot_refuse_the_try_that_another_node_got,
     ],
 )
 def test_counting_refusals_is_detected(test, monkeypatch):
@@ -87,16 +85,6 @@ def test_vouching_too_much_is_detected(mutation, monkeypatch):
     mutation(monkeypatch)
     with pytest.raises(AssertionError, match="vouched"):
         test_a_client_vouches_only_for_what_it_has_given_up_and_sent_nowhere_else()
-
-
-@on_scripted_bank
-async def test_a_fence_from_an_older_leader_is_no_abort(bank, client):
-    tx, fence = client.new_tx_id(), Outcome(MOVED, 1, 0, BALLOT_NONE, (), payer=1)
-    bank.answers |= dict.fromkeys(
-        (Submit, ResolveRequest), lambda *_: [Replies(tx.session, [tx.number], [fence])]
-    )
-    for result in (await client.transfer(1, 2, 5, tx_id=tx), await client.resolve(tx)):
-        assert (result.outcome, result.reason) == ("unknown", "session_expired")
 
 
 @on_scripted_bank

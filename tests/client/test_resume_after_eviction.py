@@ -10,8 +10,7 @@ from consensus.client import BankClient, IncompleteError, bulk_call, canaries
 from consensus.client.bulks import Flight, Resumes, decode_progress, encode_progress
 from consensus.core.replica.inspect import cross_cluster_outcomes
 from consensus.core.step_io import Move, Requests
-from consensus.protocol.messages.bulk import BULK_LEVEL
-from consensus.protocol.messages.client import Open, Opened, Refusal, Refused, ResolveRequest, Status, Submit
+from consensus.protocol.messages.client import Open, Opened, Refusal, Refused, Submit
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import OPEN_NUMBERS_MAX
 from consensus.simulation.config import topology_of
@@ -30,7 +29,7 @@ ELSEWHERE = ACCOUNTS_PER_CLUSTER + 1
 class World(ManualCluster):
     def __init__(self, fakes):
         super().__init__(topology=topology_of(3, ACCOUNTS_PER_CLUSTER, 100, Limits(), clusters=2))
-        self.fakes, self.silent, self.level = fakes, (), 0
+        self.fakes, self.silent = fakes, ()
         self.run_due_events()
 
     def make_checker(self, topology, cluster):
@@ -39,7 +38,7 @@ class World(ManualCluster):
     def serve(self, node, message):
         if node.id in self.silent:
             return []
-        self.step(node.id, Requests(node.id, [message], self.level))
+        self.step(node.id, Requests(node.id, [message]))
         self.run(20)
         return self.answers.pop(node.id, [])
 
@@ -67,6 +66,7 @@ class World(ManualCluster):
 @pytest.fixture
 async def world(monkeypatch):
     monkeypatch.setattr(bulk_call, "OVERTIME_S", 30)
+    monkeypatch.setattr(bulk_call, "BULK_MAX", 1)  # single transfers
     with tightened(dict.fromkeys(SESSION_LIMIT_NAMES, SESSIONS_MAX)):
         world = World(await start_fake_bank(clusters=2))
         for node in world.fakes.nodes.values():
@@ -213,9 +213,6 @@ async def test_a_bulk_is_still_aborted_there(world):
         unsent = decode_progress((await client.transfer_many(*columns, deadline_s=0)).progress)
         progress = encode_progress(unsent._replace(flights=[Flight(tx_id, 2, 0, [0])]))
         assert (await successor.resolve_many(progress)).statuses == ["not_run"]
-        of_release_0_9 = ResolveRequest(tx_id.session, [tx_id.number + 1], (0,))
-        [answer] = world.serve(world.fakes.nodes[4], of_release_0_9)
-        assert answer.outcomes[0].status == Status.COORDINATOR_TIMEOUT
 
 
 @pytest.mark.parametrize(
@@ -305,8 +302,6 @@ async def test_a_former_owner_without_the_session_does_not_deny_a_commit_of_a_hi
 async def test_its_sender_can_abort_it(world):
     async with world.client() as client:
         tx_id, late_try = await lose_a_try(world, client, skipped_numbers=OPEN_NUMBERS_MAX)
-        world.level, link = BULK_LEVEL, client.link(4)
-        link.welcome = replace(link.welcome, feature_level=BULK_LEVEL)
         assert (await client.resolve(tx_id, deadline_s=30)).outcome == "aborted", "no outcome"
     world.serve(world.fakes.nodes[4], late_try)
     assert world.replica(4).machine.state.accounts[1].balance == 100

@@ -389,11 +389,11 @@ async def test_frames_of_an_earlier_incarnation_are_ignored(bank: FakeBank, conn
     assert (await pending_transfer).outcome == "unknown"
 
 
-async def test_session_unknown_to_the_cluster_is_not_reopened(bank: FakeBank, connect: Any) -> None:
+async def test_an_expired_session_is_not_reopened(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    bank.nodes[1].script = refusing_script(Refusal.SESSION_UNKNOWN, 1)
+    bank.nodes[1].script = refusing_script(Refusal.SESSION_EXPIRED, 1)
     first_result = await client.transfer(1, 2, 1)
-    assert (first_result.outcome, first_result.reason) == ("refused", "session_unknown")
+    assert (first_result.outcome, first_result.reason) == ("refused", "session_expired")
     assert (await client.transfer(1, 2, 1)).outcome == "committed"
     sessions = [submit.session for submit in bank.nodes[1].submits()]
     assert sessions[0] != sessions[1]

@@ -13,7 +13,6 @@ from consensus.core.paxos.paxos import Paxos
 from consensus.core.paxos.timers import ElectionTimer
 from consensus.core.replica import transfer
 from consensus.core.replica.checkpoints import Checkpoints
-from consensus.node import operator
 from consensus.node.runtime import Node
 from consensus.storage import checkpoint, segments
 from consensus.storage.folder import NodeFolder
@@ -121,10 +120,6 @@ def a_reset_takes_every_first_leader_for_a_voter(patch):
 
 def followers_wait_for_a_leader_that_is_a_learner(patch):
     patch.setattr(ElectionTimer, "on_leader_resigned", lambda timer: None)
-
-
-def an_uploaded_origin_is_believed(patch):
-    patch.setattr(operator, "_without_stale_origin", lambda state, rows: rows)
 
 
 def a_term_above_the_ballot_overtakes(patch):

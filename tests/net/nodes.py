@@ -14,7 +14,7 @@ from websockets.exceptions import ConnectionClosed
 from consensus.net.server import Server
 from consensus.net.wire import LamportClock, Wire
 from consensus.protocol import codec
-from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Place, Role
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Affiliation, Hello, Place, Role
 from consensus.protocol.topology import Cluster, Node, Topology
 from tests.waiting import until
 
@@ -24,7 +24,7 @@ SECRET = "open sesame"
 class OpenDoor:
     """A doorkeeper that admits every peer."""
 
-    affiliation = None
+    affiliation = Affiliation()
 
     def objection(self, greeting):
         return ""

@@ -21,10 +21,8 @@ from websockets.asyncio.server import ServerConnection, serve
 from consensus.net import sockets
 from consensus.net.control import Control, parse_url
 from consensus.net.peers import Peers
-from consensus.net.server import Server
 from consensus.protocol import codec
 from consensus.protocol.messages.control import (
-    FEATURE_LEVEL,
     PROTOCOL_VERSION,
     Command,
     CommandReply,
@@ -188,7 +186,7 @@ async def test_node_connects_to_the_site_as_operator_and_receives_commands() -> 
             f"Bearer {SECRET}",
             "/ws/worker/",
             3,  # the incarnation, which precedes the messages of each frame
-            Hello(PROTOCOL_VERSION, Role.OPERATOR, 5, 3, "node-5", feature_level=FEATURE_LEVEL),
+            Hello(PROTOCOL_VERSION, Role.OPERATOR, 5, 3, "node-5"),
             3,
             CommandReply(1, True, {}),
         ]
@@ -198,9 +196,7 @@ async def test_node_connects_to_the_site_as_operator_and_receives_commands() -> 
         await control.stop()
 
 
-async def test_idle_messages_are_sent_as_pongs_only_if_the_peer_supports_it(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+async def test_idle_messages_are_sent_as_pongs() -> None:
     """An idle message is one that the receiver may buffer and process later."""
     async with listening_node() as node, dialling(node.port) as (owner, peers, _):
         await owner.wait_for_events("incarnation")
@@ -208,15 +204,6 @@ async def test_idle_messages_are_sent_as_pongs_only_if_the_peer_supports_it(
         receiving_wire = node.server.peers[2][1]
         await until(lambda: receiving_wire._idle_messages)
         assert not node.owner.events_of("peer frame") and receiving_wire.process_idle()
-    # Imitate a node of the first release, which ignores pongs. Its Welcome (tag 121) has only four fields:
-    # version, node, cluster and incarnation.
-    welcome = codec.encode([121, PROTOCOL_VERSION, 1, 9, 3])  # type: ignore[arg-type]
-    monkeypatch.setattr(Server, "_encode_welcome", lambda self: welcome)
-    async with listening_node() as node, dialling(node.port) as (owner, peers, _):
-        await owner.wait_for_events("incarnation")
-        peers.wires[1].send_idle(NACK)
-        assert await node.owner.wait_for_events("peer frame") == [("peer frame", 2, 3, [Nack(Ballot(1, 1))])]
-        assert not node.server.peers[2][1]._idle_messages
 
 
 async def test_control_connection_dials_with_the_operator_role() -> None:

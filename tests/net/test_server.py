@@ -24,14 +24,14 @@ from consensus.net import wire as wire_module
 from consensus.net.dial import DialError, dial
 from consensus.protocol import codec
 from consensus.protocol.messages.client import WhoLeads
-from consensus.protocol.messages.control import FEATURE_LEVEL, PROTOCOL_VERSION, Command, Hello, Role, Welcome
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Command, Hello, Role, Welcome
 from consensus.protocol.messages.paxos import Heartbeat, Nack
 from consensus.protocol.messages.txn import TxAck
 from consensus.protocol.types import Ballot
 from tests.net.nodes import SECRET, hello_frame, listening_node, raw_connection, wait_for_close
 from tests.waiting import until
 
-WELCOME = (3, [Welcome(PROTOCOL_VERSION, 1, 9, 3, True, feature_level=FEATURE_LEVEL)])
+WELCOME = (3, [Welcome(PROTOCOL_VERSION, 1, 9, 3)])
 """The decoded frame with which the server answers a valid hello: (incarnation, messages)."""
 
 
@@ -110,9 +110,9 @@ async def test_each_role_is_welcomed_and_its_messages_are_delivered() -> None:
         (hello_frame(version=PROTOCOL_VERSION + 1), 4401),
         # Hellos written as lists: [tag 120, version, role, node, incarnation, name].
         (frame_of([120, PROTOCOL_VERSION + 1, "client", 0, 0, "x"]), 4401),
-        (frame_of([120, PROTOCOL_VERSION, "emperor", 0, 0, "x"]), 4401),
+        (frame_of([120, PROTOCOL_VERSION, "emperor", 0, 0, "x"]), 4400),
         (frame_of([120, PROTOCOL_VERSION, "client", "node", 0, "x"]), 4400),
-        (frame_of([120, [], {}, "node", 0, "x"]), 4401),
+        (frame_of([120, [], {}, "node", 0, "x"]), 4400),
         (hello_frame(Role.PEER, node=1), 4401),  # the server's own id
         (hello_frame(Role.PEER, node=5), 4401),  # not in the topology
     ],
@@ -257,7 +257,7 @@ async def test_new_incarnation_is_announced_to_connected_clients() -> None:
         node.owner.incarnation = 4
         node.server.set_incarnation(4)
         new_welcome = codec.decode_frame(await client.recv())
-        assert new_welcome == (4, [Welcome(PROTOCOL_VERSION, 1, 9, 4, True, feature_level=FEATURE_LEVEL)])
+        assert new_welcome == (4, [Welcome(PROTOCOL_VERSION, 1, 9, 4)])
         node.server.send_incarnation(1)
         assert codec.decode_frame(await client.recv()) == new_welcome
 

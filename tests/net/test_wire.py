@@ -20,7 +20,6 @@ from consensus.net.wire import Wire
 from consensus.protocol import codec
 from consensus.protocol.messages.client import WhoLeads
 from consensus.protocol.messages.control import (
-    FEATURE_LEVEL,
     PROTOCOL_VERSION,
     Command,
     CommandReply,
@@ -60,11 +59,7 @@ async def connect_as_peer(node: StubNode) -> tuple[Dialler, Wire]:
     wire = await dialler.dial(node)
     wire.incarnation = 3
     wire.send(HELLO)
-    await until(
-        lambda: (
-            dialler.frames == [(3, [Welcome(PROTOCOL_VERSION, 1, 9, 3, True, feature_level=FEATURE_LEVEL)])]
-        )
-    )
+    await until(lambda: dialler.frames == [(3, [Welcome(PROTOCOL_VERSION, 1, 9, 3)])])
     return dialler, wire
 
 

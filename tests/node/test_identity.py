@@ -62,7 +62,7 @@ async def test_a_node_that_inherits_an_address_of_another_bank_stays_in_its_own(
     assert await bank.identity() == identity != await other.identity()
 
 
-async def test_an_empty_node_believes_neither_one_stale_address_nor_a_caller_of_an_old_release(bank, other):
+async def test_an_empty_node_believes_neither_one_stale_address_nor_a_caller_without_an_identity(bank, other):
     await wipe(bank, 3)
     await bank.stop(2)
     bank.topology = with_address_of(bank, other, 1)
@@ -79,7 +79,6 @@ async def test_a_peer_without_an_identity_is_refused_once_the_bank_has_one(bank)
         await socket.send(hello_frame("peer", node=2, incarnation=9))
         assert (await wait_for_close(socket))[0] == 4404
     assert bank.nodes[1].node.incarnation == 1
-    await until(lambda: all(each.node.membership.bank_level == FEATURE_LEVEL for each in bank.nodes.values()))
 
 
 async def test_a_node_on_the_volume_of_another_bank_is_not_ready_and_names_both(bank, other):

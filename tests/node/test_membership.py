@@ -8,7 +8,7 @@ import pytest
 
 from consensus.node.membership import Membership
 from consensus.protocol import topology_file
-from consensus.protocol.messages.control import FEATURE_LEVEL, IDENTITY_LEVEL, Hello, Role, Welcome
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Welcome
 from consensus.storage.label import Label
 
 
@@ -19,17 +19,12 @@ class Process:
         self.membership.review()
 
     def relabel(self, label):
-        assert self.label.bank in ("", label.bank) and label.level >= self.label.level
+        assert self.label.bank in ("", label.bank)
         self.label = label
-
-    def on_bank_level(self):
-        pass
 
     def greeting(self, kind):
         fields = (Role.PEER, self.me) if kind is Hello else (self.me, 0)
-        return kind(
-            2, *fields, self.incarnation, feature_level=FEATURE_LEVEL, affiliation=self.membership.affiliation
-        )
+        return kind(PROTOCOL_VERSION, *fields, self.incarnation, affiliation=self.membership.affiliation)
 
     def hear(self, greeting):
         membership = self.membership
@@ -62,9 +57,6 @@ def test_nodes_end_with_one_identity(clusters, size):
             for link in links:  # what a dead process has sent may still arrive, but not what it was to get
                 if link[1] == lost:
                     links[link].clear()
-            if step < loss_at and nodes[receiver].membership.bank_level >= IDENTITY_LEVEL:
-                assert {node.label.level for node in nodes.values()} == {FEATURE_LEVEL}, seed
         for sender, receiver, kind in [*links] * 5:
             nodes[receiver].hear(nodes[sender].greeting(kind))
         assert {node.label.bank for node in nodes.values()} == {nodes[1].label.bank} != {""}, seed
-        assert {node.membership.bank_level for node in nodes.values()} == {FEATURE_LEVEL}, seed

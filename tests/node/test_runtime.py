@@ -20,7 +20,7 @@ from consensus.net.dial import dial
 from consensus.net.wire import Wire
 from consensus.protocol import codec
 from consensus.protocol.messages.client import Leads, WhoLeads
-from consensus.protocol.messages.control import FEATURE_LEVEL, PROTOCOL_VERSION, Hello, Role, Welcome
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Welcome
 from consensus.protocol.messages.paxos import Accepted, Heartbeat
 from consensus.protocol.messages.records import SegmentHead
 from consensus.protocol.types import BALLOT_NONE, Ballot
@@ -32,7 +32,7 @@ from tests.waiting import until
 
 
 def greeting_of(bank: Bank, node: int) -> dict[str, Any]:
-    return {"feature_level": FEATURE_LEVEL, "affiliation": bank.nodes[node].node.membership.affiliation}
+    return {"affiliation": bank.nodes[node].node.membership.affiliation}
 
 
 async def transfer(bank: Bank, amount: int = 1, deadline_s: float = 15.0) -> str:
@@ -100,9 +100,7 @@ async def test_a_failed_leader_is_replaced_and_follows_when_it_recovers(bank: Ba
 
 async def test_failed_node_ignores_clients_until_it_recovers(bank: Bank) -> None:
     address = bank.topology.nodes[2]
-    welcome = Welcome(
-        PROTOCOL_VERSION, node=2, cluster=1, incarnation=1, takes_pongs=True, **greeting_of(bank, 2)
-    )
+    welcome = Welcome(PROTOCOL_VERSION, node=2, cluster=1, incarnation=1, **greeting_of(bank, 2))
     received: list[Any] = []
     wire = await dial(
         address.host, address.port, SECRET, lambda _, messages: received.extend(messages), lambda _: None
@@ -252,9 +250,7 @@ async def test_frames_of_an_earlier_incarnation_have_no_effect(bank: Bank) -> No
     client = await send_stale_message(Role.CLIENT, 0, WhoLeads())
     await bank.wait_status(lambda statuses: statuses[1]["counters"].get("frames_stale") == stale_before + 2)
     await until(lambda: len(received) == 3)
-    welcome = Welcome(
-        PROTOCOL_VERSION, node=1, cluster=1, incarnation=2, takes_pongs=True, **greeting_of(bank, 1)
-    )
+    welcome = Welcome(PROTOCOL_VERSION, node=1, cluster=1, incarnation=2, **greeting_of(bank, 1))
     assert received == [(2, welcome)] * 3, (
         "each Hello gets a Welcome, and the client gets another for its stale request"
     )

@@ -1,4 +1,4 @@
-"""Runs nodes of earlier releases, from the repository's history."""
+"""Unpacks earlier releases from the repository's history."""
 
 import subprocess
 import sys
@@ -19,8 +19,6 @@ COMMITS = {
     "0.9": "a483f047",
     "0.10": "0a822ee7",
 }
-LEVELS = {"0.1": 1, "0.2": 2, "0.3": 3, "0.4": 3, "0.5": 4, "0.6": 6, "0.7": 6, "0.8": 6, "0.9": 6, "0.10": 6}
-"""The feature level of each release."""
 
 
 def unpack_release(commit, parent):
@@ -35,14 +33,3 @@ def unpack_release(commit, parent):
     # Or else all nodes would compile the same modules at once.
     subprocess.run([sys.executable, "-c", "import consensus.node.__main__"], cwd=folder, check=True)
     return folder
-
-
-def node_command(checkout_of):
-    """A ``command`` for ``LocalBank``, which starts each node from the folder ``checkout_of(node_id)``."""
-
-    def command(node, config, data, bootstrap):
-        python = ["env", "-C", checkout_of(node.id), "PYTHONPATH=.", sys.executable]
-        arguments = ["-m", "consensus.node", "--node", node.id, "--config", config, "--data", data]
-        return [*map(str, python + arguments), *["--bootstrap"] * bootstrap]
-
-    return command

@@ -1,11 +1,10 @@
-"""``transfer_many`` on real nodes: statuses, order, moves, killed nodes and upgrades."""
+"""``transfer_many`` on real nodes: statuses, order, moves and killed nodes."""
 
 from __future__ import annotations
 
 import asyncio
 import random
 from array import array
-from pathlib import Path
 
 import numpy as np
 import pytest
@@ -15,22 +14,9 @@ from consensus.protocol.types import AMOUNT_MAX
 from consensus.supervisor.launcher import LocalBank
 from tests.process.conftest import NewBank
 from tests.process.load import SETTLE_S, check_replicas_agree, leader_of
-from tests.process.releases import node_command, unpack_release
-from tests.process.served import ROOT
-from tests.process.small_bank import small_topology
 from tests.process.test_migration import move_accounts
 
 Columns = tuple[list[int], list[int], list[int]]
-
-
-@pytest.fixture
-async def bank(bank: LocalBank) -> LocalBank:
-    """A new bank takes bulks only once its leaders have heard from all nodes. These transfers all abort."""
-    async with BankClient(bank.topology, bank.secret) as client, asyncio.timeout(SETTLE_S):
-        while True:
-            result = await client.transfer_many([1, 21, 41], [2, 22, 42], [AMOUNT_MAX] * 3)
-            if result.complete and all(run.is_bulk for run in result.runs):
-                return bank
 
 
 class Books:
@@ -172,43 +158,3 @@ async def test_callers_that_share_turns_outlive_a_killed_cluster(new_bank, accou
         bank.spawn(1)
         await asyncio.gather(*calls)
     await books.check()
-
-
-@pytest.mark.deep
-@pytest.mark.timeout(300)
-@pytest.mark.parametrize(
-    ("commit", "has_bulks"), [("826920b7", False), ("66c66e5a", True)], ids=["0.2", "0.4"]
-)
-async def test_an_older_bank_is_upgraded_under_load_and_then_takes_packed_bulks(
-    tmp_path: Path, commit: str, has_bulks: bool
-) -> None:
-    released = unpack_release(commit, tmp_path)
-    upgraded: set[int] = set()
-    command = node_command(lambda node: ROOT if node in upgraded else released)
-    async with (
-        LocalBank(small_topology(2, 3, 60, 1_000), tmp_path / "bank", command=command) as bank,
-        BankClient(bank.topology, bank.secret) as client,
-    ):
-        books = Books(bank)
-        for node in (1, 4, 2, 3, 5, 6):
-            async with asyncio.timeout(SETTLE_S):
-                while has_bulks and len((await books.pay(client, 60)).runs) != 4:  # one for each pair
-                    pass
-            runs = (await books.pay(client, 60)).runs
-            assert any(run.is_bulk for run in runs) == has_bulks
-            assert all(len(set(run.destinations)) == 1 for run in runs)
-            for cluster in bank.topology.clusters:  # old and new nodes hash the same
-                await check_replicas_agree(bank, cluster.members)
-            load = asyncio.create_task(books.pay(client, 200_000 if has_bulks else 200))
-            await asyncio.sleep(0.05)
-            upgraded.add(node)
-            bank.restart(node)
-            await load
-            await bank.wait_ready()
-        async with asyncio.timeout(SETTLE_S):
-            while len((await books.pay(client, 60)).runs) != 2:  # one for each paying cluster
-                pass
-        await books.pay(client, 5_000)
-        await books.check()
-        for cluster in bank.topology.clusters:
-            await check_replicas_agree(bank, cluster.members)

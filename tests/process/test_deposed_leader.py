@@ -6,6 +6,7 @@ other two. All elections are suspended but those that the test asks for, and eac
 """
 
 import asyncio
+import sys
 from contextlib import asynccontextmanager
 
 import pytest
@@ -16,8 +17,6 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.operator import Operator
 from consensus.supervisor.launcher import LocalBank
 from tests.process.load import SETTLE_S, check_replicas_agree
-from tests.process.releases import COMMITS, node_command, unpack_release
-from tests.process.served import ROOT
 from tests.process.small_bank import CALM, small_topology
 from tests.waiting import until
 
@@ -126,9 +125,9 @@ async def deliver_copy_and_wake_second_leader(bank, admin, client):
     await has_prepared()
 
 
-async def balances_after_a_late_copy(checkout, folder):
+async def balances_after_a_late_copy(folder, **options):
     async with (
-        LocalBank(slow_topology(), folder, command=node_command(lambda _: checkout)) as bank,
+        LocalBank(slow_topology(), folder, **options) as bank,
         BankClient(bank.topology, bank.secret) as client,
         AdminClient(bank.topology, bank.secret) as admin,
     ):
@@ -164,12 +163,25 @@ async def balances_after_a_late_copy(checkout, folder):
 
 
 async def test_a_deposed_leader_cannot_commit_a_late_copy(tmp_path):
-    balances = await balances_after_a_late_copy(ROOT, tmp_path / "bank")
+    balances = await balances_after_a_late_copy(tmp_path / "bank")
     assert balances == {PAYER: BALANCE - AMOUNT, RECEIVER: BALANCE + AMOUNT}
 
 
+MUTATED_NODE = """
+import runpy, pytest
+from tests.mutations import two_phase
+two_phase.late_copies_are_committed(pytest.MonkeyPatch())
+runpy.run_module("consensus.node", run_name="__main__")
+"""
+
+
+def mutated_node(node, config, data, bootstrap):
+    arguments = ["--node", node.id, "--topology", config, "--data-dir", data, *["--bootstrap"] * bootstrap]
+    return [sys.executable, "-c", MUTATED_NODE, *map(str, arguments)]
+
+
 @pytest.mark.deep
-async def test_the_same_events_make_money_in_release_0_9(tmp_path):
+async def test_the_same_events_make_money_if_a_participant_obeys_any_commit(tmp_path):
     """So the other test does not pass merely because it misses the order of events."""
-    balances = await balances_after_a_late_copy(unpack_release(COMMITS["0.9"], tmp_path), tmp_path / "bank")
+    balances = await balances_after_a_late_copy(tmp_path / "bank", command=mutated_node)
     assert balances == {PAYER: BALANCE - AMOUNT, RECEIVER: BALANCE + 2 * AMOUNT}

@@ -1,8 +1,7 @@
-"""Statements of real processes under load: after a power cut, after replacements, and after an upgrade."""
+"""Statements of real processes under load: after a power cut, and after replacements."""
 
 import asyncio
 import shutil
-import sys
 from collections import Counter, defaultdict
 from contextlib import asynccontextmanager
 from random import Random
@@ -13,13 +12,10 @@ from msgspec.structs import replace
 from consensus.cli.replace import with_node_replaced
 from consensus.client import BankClient
 from consensus.client.admin_client import AdminClient
-from consensus.client.history import check_files
 from consensus.protocol import topology_file
-from consensus.supervisor import backup, ports
+from consensus.supervisor import ports
 from consensus.supervisor.launcher import LocalBank
 from tests.process.load import SETTLE_S
-from tests.process.releases import COMMITS, node_command, unpack_release
-from tests.process.served import ROOT
 from tests.process.small_bank import small_topology
 
 pytestmark = pytest.mark.process
@@ -119,66 +115,3 @@ async def test_statements_are_complete_after_each_node_of_a_cluster_was_replaced
                 await until_filled(bank, node)
                 await books.pay_more(50)
         await books.check_complete()
-
-
-async def test_an_upgrade_node_by_node_ends_with_true_statements_and_the_old_backup_works(tmp_path):
-    released, upgraded = unpack_release(COMMITS["0.6"], tmp_path), set()
-    command = node_command(lambda node: ROOT if node in upgraded else released)
-    async with (
-        LocalBank(topology(), tmp_path / "bank", command=command) as bank,
-        BankClient(bank.topology, bank.secret) as client,
-    ):
-        async with trading(client) as books:
-            for node in (2, 1, 4, 3, 5, 6):
-                gaps = (await client.statement(1, deadline_s=SETTLE_S)).gaps
-                assert "upgrade" in {gap.cause for gap in gaps}
-                upgraded.add(node)
-                bank.restart(node)
-                await bank.wait_ready()
-                await books.pay_more(50)
-        async with trading(client) as since:
-            for account, rows in books.told.items():
-                since.told[account].update(rows)
-        async for account, lines, gaps in since.statements():
-            assert since.told[account] - books.told[account] <= lines <= since.told[account]
-            assert {gap.cause for gap in gaps} == {"upgrade"}
-
-        code = "import sys, pathlib; from consensus.cli.backup import main as save; f, b = sys.argv[1:]"
-        code += "; sys.exit(save({'file': pathlib.Path(f), 'bank': b, 'topology': None}))"
-        arguments = (tmp_path / "backup.zip", bank.data_dir)
-        old = await asyncio.create_subprocess_exec(sys.executable, "-c", code, *arguments, cwd=released)
-        assert await old.wait() == 0
-        async with AdminClient(bank.topology, bank.secret) as admin:
-            await backup.restore(admin, tmp_path / "backup.zip", print)
-            await client.wait_for_incarnation((await admin.statuses())[1]["incarnation"])
-        async for _, lines, gaps in since.statements():
-            assert not lines and [(gap.cause, gap.brought_forward) for gap in gaps] == [("restore", True)]
-
-
-async def test_nodes_clients_and_folders_of_0_7_work_beside_those_of_this_release(tmp_path):
-    released, upgraded = unpack_release(COMMITS["0.7"], tmp_path), set()
-    command = node_command(lambda node: ROOT if node in upgraded else released)
-    code = "import sys; from consensus.client import connect"
-    code += "; sys.exit(not connect(sys.argv[1]).open().statement(1, deadline_s=30).complete)"
-    async with (
-        LocalBank(topology(), tmp_path / "bank", command=command) as bank,
-        BankClient(bank.topology, bank.secret) as client,
-        AdminClient(bank.topology, bank.secret) as admin,
-    ):
-        async with trading(client) as books:
-            # Node 3 is rebuilt from nodes of this release, and node 4 from those of 0.7. Node 1 goes back.
-            for node, is_upgraded in ((1, True), (2, True), (3, False), (4, True), (1, False)):
-                (upgraded.add if is_upgraded else upgraded.discard)(node)
-                if node in (3, 4):
-                    bank.kill(node)
-                    shutil.rmtree(bank.data_dir / f"node-{node}")
-                bank.restart(node)
-                await bank.wait_ready()
-                await until_filled(bank, node)
-                await books.pay_more(50)
-        await check_files(admin)
-        await books.check_complete()
-        old = await asyncio.create_subprocess_exec(sys.executable, "-c", code, bank.data_dir, cwd=released)
-        assert await old.wait() == 0
-        lacking = [status["history"]["missing_slots"] for status in (await admin.statuses()).values()]
-        assert lacking == [0] * 6

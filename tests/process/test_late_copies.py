@@ -1,4 +1,4 @@
-"""A late copy arrives while a participant is dead, and after a node of release 0.8 has taken over."""
+"""A late copy arrives while a participant is dead, and after another leader has taken over."""
 
 import asyncio
 
@@ -10,17 +10,13 @@ from consensus.client.admin_client import AdminClient
 from consensus.core.context import HELD_BACK_MAX
 from consensus.net.dial import dial
 from consensus.protocol import codec
-from consensus.protocol.messages.control import FEATURE_LEVEL, IDENTIFIED_VERSION, Hello, Role
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role
 from consensus.protocol.messages.txn import PrepareRow, TxPrepare
 from consensus.supervisor.launcher import LocalBank
 from tests.process.load import SETTLE_S, check_replicas_agree
-from tests.process.releases import COMMITS, node_command, unpack_release
-from tests.process.served import ROOT
 from tests.process.small_bank import CALM, small_topology
 
 SECOND, THIRD = (4, 5, 6), (7, 8, 9)
-OF_THIS_RELEASE = (1, 4)
-"""The first leaders of the coordinator and of the participant that stays up."""
 LEGS = [(1, -20), (11, 10), (21, 10)]
 
 
@@ -41,8 +37,8 @@ async def send_late_copy(bank, client, tx, attempt_slot):
         affiliation, welcomed = client.link(2).welcome.affiliation, asyncio.Event()
         wire = await dial(node.host, node.port, bank.secret, lambda *_, e=welcomed: e.set(), lambda _: None)
         wire.incarnation = client.incarnation
-        hello = Hello(IDENTIFIED_VERSION, Role.PEER, 1, client.incarnation, "late")
-        wire.send(codec.encode(replace(hello, feature_level=FEATURE_LEVEL, affiliation=affiliation)))
+        hello = Hello(PROTOCOL_VERSION, Role.PEER, 1, client.incarnation, "late")
+        wire.send(codec.encode(replace(hello, affiliation=affiliation)))
         await asyncio.wait_for(welcomed.wait(), SETTLE_S)
         # The second row was never submitted. Its lock shows that the message has arrived.
         rows = [
@@ -55,12 +51,10 @@ async def send_late_copy(bank, client, tx, attempt_slot):
 
 @pytest.mark.deep
 @pytest.mark.parametrize(("commits", "balance"), [(True, 110), (False, 100)])
-async def test_a_late_copy_pays_nothing_after_release_0_8_has_taken_over(tmp_path, commits, balance):
-    released = unpack_release(COMMITS["0.8"], tmp_path)
-    command = node_command(lambda node: ROOT if node in OF_THIS_RELEASE else released)
+async def test_a_late_copy_pays_nothing_after_another_leader_has_taken_over(tmp_path, commits, balance):
     topology = replace(small_topology(3, 3, 30, 100), timings=replace(CALM, twopc_ms=2_500))
     async with (
-        LocalBank(topology, tmp_path / "bank", command=command) as bank,
+        LocalBank(topology, tmp_path / "bank") as bank,
         BankClient(bank.topology, bank.secret) as client,
         AdminClient(bank.topology, bank.secret) as admin,
     ):

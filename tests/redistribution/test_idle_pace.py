@@ -7,7 +7,7 @@ import pytest
 
 from consensus.protocol.topology_file import generate
 from consensus.redistribution import idle_pace
-from consensus.redistribution.mover import ACCOUNTS_MAX, IDLE_ACCOUNTS_MAX, AccountMove, MoveBatch, Mover
+from consensus.redistribution.mover import ACCOUNTS_MAX, IDLE_ACCOUNTS_MAX, AccountMove, Mover
 
 
 @pytest.fixture(autouse=True)
@@ -16,16 +16,16 @@ def _patience(monkeypatch):
 
 
 class Leaders:
-    """Clusters of one node. Those in ``old`` answer as release 0.4 does."""
+    """Clusters of one node. Those in ``silent`` do not say how much room they have."""
 
-    def __init__(self, clusters=3, old=(), copies_max=512):
+    def __init__(self, clusters=3, silent=(), copies_max=512):
         self.topology = generate(clusters, 1, 100_000, 10)
-        self.old, self.copies_max = old, copies_max
+        self.silent, self.copies_max = silent, copies_max
         self.quiet_ms = {}
         self.rounds, self._open = [], 0
 
     async def ask(self, node, name, accounts=(), **_):
-        if node in self.old and (name == "move_room" or len(accounts) > 64):
+        if node in self.silent and name == "move_room":
             return None
         if name == "move_room":
             return {"cluster": node, "leads": True, "accounts": 512, "quiet_ms": self.quiet_ms.get(node)}
@@ -82,16 +82,9 @@ async def test_recent_load_counts_unless_it_was_the_callers_own(monkeypatch):
         assert is_throttled(await leaders.move(20, load=load)) == (load == "unknown")
 
 
-async def test_an_expected_load_or_an_older_leader_keeps_the_throttle():
+async def test_an_expected_load_or_a_silent_leader_keeps_the_throttle():
     assert is_throttled(await Leaders().move(20, load="expected"))
-    assert is_throttled(await Leaders(old={2}).move(20))
-
-
-async def test_a_stored_large_batch_is_resumed_at_an_older_leader(monkeypatch):
-    monkeypatch.setattr("consensus.redistribution.mover.BASELINE_WAIT_S", 0.0)
-    stored = MoveBatch(0, 1, 2, tuple(range(1, 81)))
-    await Leaders(clusters=2, old={1}).move(80, parts=[stored])
-    assert len(stored.moved) == 64
+    assert is_throttled(await Leaders(silent={2}).move(20))
 
 
 async def test_batches_that_are_not_copied_in_time_get_smaller():

@@ -7,7 +7,6 @@ from msgspec.structs import replace
 
 from consensus.core.bank import bulk_arrays
 from consensus.core.replica.inspect import document
-from consensus.core.step_io import Requests
 from consensus.protocol import codec
 from consensus.protocol.messages.bulk import (
     ACCOUNTS_MAX,
@@ -87,19 +86,6 @@ def test_bulks_are_admitted_by_size_and_leave_room_for_single_transfers() -> Non
     assert statuses(cluster) == [(2, []), (0, [0] * 60)]
 
 
-@pytest.mark.parametrize(("kind", "level"), [(bulk, 3), (packed, 4)])
-def test_a_cluster_takes_bulks_only_while_every_node_has_the_level(kind, level) -> None:
-    cluster = opened()
-    for number, bank_level in enumerate((level - 1, level, 0, level - 1)):
-        cluster.step(1, Requests(1, [kind(number)], bank_level))
-        cluster.run(50)
-    assert [(refusal.numbers, refusal.reason) for refusal in cluster.refusals(1)] == [
-        ([0], Refusal.UNSUPPORTED),
-        ([3], Refusal.UNSUPPORTED),
-    ]
-    assert statuses(cluster) == [(1, [0, 0]), (2, [0, 0])]
-
-
 @pytest.mark.parametrize(
     "request_",
     [
@@ -155,7 +141,7 @@ def test_a_packed_bulk_is_cut_so_that_its_decision_fits_a_slot(batch_bytes: int)
     cluster.run(20)
     (first,), (resolved,) = [reply.outcomes for reply in cluster.replies(1, Replies)]
     assert size < len(first.statuses) == first.statuses.count(0) < 2 * size
-    assert resolved.legs == tuple(first.legs), "an older client can read the answer to a resolve"
+    assert resolved == first
     assert max(map(len, cluster.checker.chosen.values())) <= batch_bytes
 
 

@@ -482,8 +482,7 @@ class FakeWorker:
     async def connect(self) -> None:
         connected, _ = await self.socket.connect(TIMEOUT_S)
         assert connected
-        version, level = control.PROTOCOL_VERSION, control.FEATURE_LEVEL
-        await self.send(Hello(version, Role.OPERATOR, self.node, 1, f"node {self.node}", feature_level=level))
+        await self.send(Hello(control.PROTOCOL_VERSION, Role.OPERATOR, self.node, 1, f"node {self.node}"))
         _, [welcome] = codec.decode_frame(await self.socket.receive_from(TIMEOUT_S))
         assert isinstance(welcome, Welcome)
         self._serve_task = asyncio.create_task(self._serve())

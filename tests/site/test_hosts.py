@@ -75,15 +75,6 @@ async def test_restarted_node_does_not_inherit_its_previous_role(
     assert (node_details["role"], node_details["note"]) == ("learner", "catching up to slot 9")
 
 
-async def test_cluster_page_names_a_node_that_runs_an_earlier_release(
-    site: Site, workers: dict[int, FakeWorker]
-) -> None:
-    await site.sign_in()
-    assert "An earlier release" not in (await site.get("/", token=None)).text
-    connections().nodes[2].feature_level = 1
-    assert "An earlier release runs on n2." in (await site.get("/", token=None)).text
-
-
 @pytest.mark.parametrize(
     ("clusters", "remedy"), [(1, "topology of n2; copy the new file"), (3, "restart the site")]
 )

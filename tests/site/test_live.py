@@ -19,7 +19,6 @@ import pytest
 from channels.testing import WebsocketCommunicator
 
 from bankweb.sockets import TRANSPORT_KEY
-from consensus.client.errors import OperatorError
 from consensus.net.framing import find_frame
 from consensus.trace import fold
 from tests.site.fakes import FakeWorker, Site, until
@@ -136,20 +135,6 @@ async def test_nodes_trace_the_largest_sample_that_a_socket_wants_and_all_of_it_
     await until_watch()  # the very command of earlier releases
     await program.disconnect()
     await until_watch(sample=2)
-    await page.disconnect()
-
-
-async def test_node_of_an_earlier_release_is_watched_without_a_sample(
-    site: Site, workers: dict[int, FakeWorker]
-) -> None:
-    def watch(**arguments: Any) -> dict[str, Any]:
-        if "sample" in arguments:
-            raise OperatorError("Object contains unknown field `sample`")
-        return {}
-
-    workers[1].answers["watch"] = watch
-    page = await _open_socket_with(site, "sample=2")
-    await until(lambda: workers[1].received("watch")[-1:] == [{"hz": 10.0, "level": 1}])
     await page.disconnect()
 
 

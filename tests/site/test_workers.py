@@ -8,6 +8,7 @@ import time
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import pytest
 from channels.testing import WebsocketCommunicator
 
@@ -24,6 +25,7 @@ from consensus.protocol.messages.control import (
 )
 from consensus.protocol.messages.paxos import Commit
 from consensus.protocol.types import Ballot
+from tests.net.test_releases import HELLOS_OF_0_10, OLDER, THIS
 from tests.site.fakes import FakeWorker, Site, until
 
 VALID_AUTHORIZATION = (b"authorization", b"Bearer the-secret")
@@ -235,3 +237,15 @@ async def test_a_node_of_another_bank_is_refused_at_its_hello_or_its_next_report
         await workers[node].send(Telemetry(9, {**workers[node].status, "bank": bank}, []))
     await until(lambda: workers[2].closed_with == CLOSE_BAD_HELLO)
     assert connections().nodes[1].connection is own_connection
+
+
+async def test_a_node_of_an_earlier_release_is_refused_by_name(site: Site, caplog: pytest.LogCaptureFixture):
+    from bankweb.orchestration.node_connections import connections
+
+    socket = _socket(site, VALID_AUTHORIZATION)
+    assert (await socket.connect())[0]
+    await socket.send_to(bytes_data=msgspec.msgpack.encode([9, [HELLOS_OF_0_10["node to site"]]]))
+    assert (await socket.receive_output(5))["code"] == CLOSE_BAD_HELLO
+    assert f"node 2 of {OLDER} cannot work with the site of {THIS}" in caplog.text
+    assert connections().connected() == []
+    await socket.disconnect()

@@ -94,10 +94,10 @@ def test_data_of_a_later_release_are_called_newer(tmp_path, monkeypatch, part):
 
 
 def test_old_releases_stay_barred_after_a_reset_and_a_restart(tmp_path):
-    assert not (start(tmp_path).journal_folder / label.BAR).exists()
+    assert (start(tmp_path).journal_folder / label.BAR).is_dir()
     with closing(NodeFolder(tmp_path, 1, Ballot(1, 1), 0)) as folder:
-        folder.relabel(label.Label(FEATURE_LEVEL))
-        assert (folder.path / "incarnation-1" / "journal" / label.BAR).is_dir()
+        folder.label = label.read(folder.files, folder.path)
+        assert folder.label.level == FEATURE_LEVEL
         opened = folder.begin(2, learner=False)
         folder.files.close(opened.journal.current.fd)
         assert (opened.journal_folder / label.BAR).is_dir()

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import msgspec
 import pytest
-import yaml
 from hypothesis import strategies as st
 
 from consensus.protocol import topology_file, topology_keys
@@ -313,9 +312,3 @@ def test_topology_built_in_code_is_validated_too() -> None:
     )
     with pytest.raises(TopologyError, match=r"timings\.resend_ms: must be 1–60000, not 0"):
         topology_file.validate(invalid_topology)
-
-
-def test_a_key_that_earlier_releases_refuse_is_written_only_if_it_was_changed() -> None:
-    assert "history_bytes" not in yaml.safe_load(dump(generate()))["limits"]
-    small = msgspec.structs.replace(generate(), limits=Limits(history_bytes=1 << 20))
-    assert yaml.safe_load(dump(small))["limits"]["history_bytes"] == 1 << 20

@@ -18,7 +18,7 @@ from consensus.core.replica.replica import Replica
 from consensus.core.step_io import InputGroup, Requests
 from consensus.protocol.messages import entries
 from consensus.protocol.messages.client import Status, Submit
-from consensus.protocol.messages.entries import CONVOY_LEVEL, Convoy, CrossPrepare, Decide
+from consensus.protocol.messages.entries import Convoy, CrossPrepare, Decide
 from consensus.protocol.messages.txn import TxPrepare, TxVote
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
 from tests.virtual.bank import EPOCH_S
@@ -102,8 +102,6 @@ class Aborts:
         self._abort_queued_s = {}
         self._aborts = {}
         self._slots = Counter()
-        self._convoys_since_s = {}
-        """When the node that leads each cluster was first seen to know the feature level of convoys."""
 
     # --- watching ---
 
@@ -143,9 +141,6 @@ class Aborts:
         return known
 
     def _on_step(self, ctx, input, outputs):
-        node = self._bank.nodes.get(ctx.me)
-        if node and node.membership.bank_level >= CONVOY_LEVEL:
-            self._convoys_since_s.setdefault(ctx.cluster.id, time.monotonic())
         for each in input.inputs if type(input) is InputGroup else (input,):
             for message in each.messages if type(each) is Requests else ():
                 for item in message.items if type(message) is Submit else ():
@@ -224,9 +219,8 @@ class Aborts:
         causes, uncaused = Counter(), []
         for transfer, abort in self._aborts.items():
             clusters = self._clusters_of(transfer)
-            since_s = max(self._convoys_since_s.get(each, math.inf) for each in clusters)
             until_s = min(struck_s.get(each, math.inf) for each in clusters)
-            if since_s < self._gave_up_s(abort) and transfer.ended_s < until_s:
+            if transfer.ended_s < until_s:
                 cause = self._cause(abort)
                 causes[f"abort by {cause}"] += 1
                 if cause is None:

@@ -9,7 +9,6 @@ from dataclasses import replace
 
 import pytest
 
-from consensus.protocol.messages.entries import CONVOY_LEVEL
 from tests.virtual.aborts import Aborts
 from tests.virtual.bank import Setup, on_virtual_bank, until
 
@@ -86,7 +85,5 @@ async def test_a_hub_whose_clock_is_ahead_still_pays(bank):
 
 
 @on_virtual_bank(THREE)
-async def test_a_leader_that_no_client_talks_to_learns_of_convoys(bank):
-    await until(lambda: all(node.membership.bank_level >= CONVOY_LEVEL for node in bank.nodes.values()))
-    await asyncio.sleep(0.001)
+async def test_a_leader_that_no_client_talks_to_has_convoys(bank):
     assert [node.replica.ctx.has_convoys for node in bank.nodes.values()] == [True] * 3

@@ -63,12 +63,12 @@ async def test_a_failing_disk_is_tried_ever_more_rarely_and_then_filled_newest_f
 @on_virtual_bank(ALONE)
 async def test_a_peer_that_lacks_a_gap_is_asked_again_only_when_it_connects(bank):
     (history, _), peer = history_of(bank), Peer(Holdings([], {"upgrade": 2}, 4, True, Times([(2, 77)])))
-    peer.outdated = {3}
+    peer.holdings[3] = Holdings([], {}, 4, False)
     filling = Filling(history, [2, 3], lambda: peer)
     await asyncio.sleep(2)
     assert len(peer.rounds) == 1 and not filling.is_active
     assert (history.files.marks.excuses, history.files.marks.times.stamps) == ({"upgrade": 2}, [(2, 77)])
-    peer.outdated, peer.holdings[3] = set(), Holdings([Span(3, 4)], {}, 4, False)
+    peer.holdings[3] = Holdings([Span(3, 4)], {}, 4, False)
     filling.ask_again(3)
     await asyncio.sleep(0.5)
     assert history.gaps() == [(1, 2)] and not filling.is_active

@@ -4,15 +4,12 @@ A learner gets no vote that could contradict what an intact member knows, and a 
 """
 
 import asyncio
-from unittest import mock
 
 import pytest
 from msgspec.structs import replace
 
 from consensus.client.admin_client import leaders_in
-from consensus.core.bank.origin import Origin
 from consensus.core.replica.replica import STARTUP_GRACE_US
-from consensus.protocol.types import BALLOT_NONE
 from consensus.supervisor import backup, backup_file
 from tests.sweeps import sweep
 from tests.virtual.bank import Setup, on_virtual_bank, until
@@ -173,27 +170,6 @@ async def test_a_reset_goes_to_the_learners_first(bank):
 
 
 @on_virtual_bank(THREE)
-async def test_a_backup_that_is_uploaded_with_its_saved_origin_overtakes_nothing(bank):
-    """The command of release 0.2 uploads it so."""
-    bank.kill(1)
-    await until(lambda: bank.leader(1))
-    bank.start(1)
-    await bank.healthy()
-    await save(bank)
-    contents = backup_file.read(bank.folder / "backup")
-    async with bank.admin() as admin:
-        with mock.patch.object(Origin, "restored_from", lambda origin, ancestor: origin):
-            await backup._upload_state(admin, contents, 1, 2_000_000_000)
-        await admin.reset(incarnation=2_000_000_000)
-    for node in bank.nodes.values():
-        assert node.replica.machine.state.views
-        assert node.replica.applied_term == BALLOT_NONE, "the backup's term counts"
-    bank.kill(1)
-    await until(lambda: bank.leader(1))
-    assert bank.nodes[2].replica.applied_term.round > 1 or bank.nodes[3].replica.applied_term.round > 1
-
-
-@on_virtual_bank(THREE)
 async def test_a_former_learner_votes_and_is_held_when_a_reset_returns(bank):
     await make_learner(bank, 3)
     async with bank.admin() as admin:
@@ -216,7 +192,7 @@ async def test_a_reset_fails_in_time_if_a_learner_cannot_catch_up(bank):
 @pytest.mark.parametrize("losers", [(1,), (1, 2), (1, 2, 3)], ids=str)
 @on_virtual_bank(Setup(clusters=2, nodes=3, accounts=10))
 async def test_a_hold_does_not_keep_a_learner_as_the_first_leader(bank, losers):
-    """The command of release 0.9 sends one reset with a hold to all nodes at once."""
+    """All nodes get one reset with a hold at once."""
     if len(losers) == 1:
         await make_learner(bank, 1)
     else:

@@ -131,11 +131,6 @@ DETECTIONS = [
         "wait for a learner",
     ),
     (
-        recovery.an_uploaded_origin_is_believed,
-        resets.test_a_backup_that_is_uploaded_with_its_saved_origin_overtakes_nothing,
-        "term counts",
-    ),
-    (
         recovery.a_term_above_the_ballot_overtakes,
         test_primary_order.test_a_term_above_the_candidates_ballot_overtakes_nothing_whatever_the_origin_says,
         "may be lost",

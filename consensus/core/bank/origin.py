@@ -38,7 +38,7 @@ class Origin(msgspec.Struct, frozen=True):
     ancestors: tuple[Ancestor, ...] = ()
 
     def encode(self) -> bytes:
-        """With a checksum of its own: nodes of release 0.2 drop the origin, so the state's hash omits it."""
+        """With a checksum of its own, because the state's hash omits it."""
         data = msgspec.msgpack.encode(self)
         return zlib.crc32(data).to_bytes(4) + data
 

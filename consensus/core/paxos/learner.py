@@ -121,8 +121,7 @@ class Learner:
             self.reason = "this node was replaced, and another one has its id now"
             return
         if message.lives.get(self.ctx.me, 0) < self.lives.own_life:
-            # The sender has not recorded this node's life, so it runs a release without that feature.
-            self.reason = f"n{sender} runs a release that would still count the replaced node; upgrade it"
+            self.reason = f"n{sender} would still count the replaced node"
             return
         if message.round:  # the sender is a leader
             self._round_at_answer_by_ballot.setdefault(message.promised, message.round)

@@ -15,8 +15,7 @@ from typing import Final
 
 from consensus.core.bank.state import BankState
 from consensus.core.replica.transfer import OutgoingTransfer
-from consensus.protocol.messages.control import FEATURE_LEVEL
-from consensus.protocol.messages.entries import CONVOY_LEVEL, Audit, Batch
+from consensus.protocol.messages.entries import Audit, Batch
 from consensus.protocol.messages.paxos import StateChunk
 
 IDLE_TIMEOUT_US: Final = 60_000_000
@@ -30,18 +29,13 @@ class Snapshot:
         self.number = 0
         """Number of the cut that is expected, or whose state has been captured; 0 if there is none."""
         self._expected_since_us = 0
-        self._reader_level = FEATURE_LEVEL
         self._stream: OutgoingTransfer | None = None
 
-    def expect(self, number: int, now_us: int, reader_level: int = FEATURE_LEVEL) -> None:
-        """Drop any earlier capture, and prepare to capture the state before cut ``number`` (0 for none).
-
-        ``reader_level`` is the feature level of the command that will read it.
-        """
+    def expect(self, number: int, now_us: int) -> None:
+        """Drop any earlier capture, and prepare to capture the state before cut ``number`` (0 for none)."""
         self._drop()
         self.number = number
         self._expected_since_us = now_us
-        self._reader_level = reader_level
 
     def before_slot(self, state: BankState, batch: Batch, now_us: int) -> None:
         """Capture ``state`` if ``batch`` holds the expected cut. Give up if the backup was idle for too long.
@@ -54,9 +48,7 @@ class Snapshot:
         elif state.audit >= self.number:
             self._drop()  # the cut has passed, and the state before a later one would not match the others
         elif any(type(entry) is Audit and entry.number >= self.number for entry in batch.entries):
-            is_readable = self._reader_level >= CONVOY_LEVEL or not state.cross.in_convoy
-            capture = state.capture(everything=True) if is_readable else state.capture_without_convoys()
-            self._stream = OutgoingTransfer(capture, now_us)
+            self._stream = OutgoingTransfer(state.capture(everything=True), now_us)
         elif now_us - self._expected_since_us > IDLE_TIMEOUT_US:
             self._drop()
 

@@ -13,18 +13,12 @@ import msgspec
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import ClusterId, NodeId
 
-PROTOCOL_VERSION = 2
-IDENTIFIED_VERSION = 3
-"""The version in a Hello to a peer, once the sender's bank has an identity.
+PROTOCOL_VERSION = 4
+"""Processes of different versions refuse each other. Releases up to 0.10 have the versions 2 and 3."""
+FEATURE_LEVEL = 7
+"""Which stored data this release can read. A higher level needs a higher ``PROTOCOL_VERSION`` too.
 
-The protocol is the same. Releases that cannot check the identity refuse this number instead.
-"""
-IDENTITY_LEVEL = 5
-FEATURE_LEVEL = 6
-"""The feature set that this release supports. It matters when the nodes of a bank run different releases.
-
-Level 1 is the first release. Level 2 can also replace nodes, take backups and add clusters. Level 3
-has bulks, level 4 packed bulks, and level 5 the bank's identity.
+Level 3 has bulks, level 4 packed bulks, level 5 the bank's identity, and level 6 convoys.
 """
 RESTORES_FROM = 10**9
 """No restore begins a lower incarnation, because every release takes the Unix time for its number."""
@@ -55,7 +49,6 @@ class Affiliation(Message):
 
     bank: str = ""
     proposal: str = ""
-    level: int = 0
     process: str = ""
     shape: dict[str, str] = msgspec.field(default_factory=dict)
 
@@ -64,8 +57,9 @@ class Hello(Message, tag=120):
     """The first message on a connection, sent by the process that opened it.
 
     It contains no credentials, because the HTTP handshake has already carried the shared secret.
+    The first three fields stay in every version, so that a refusal can name the sender.
 
-    * ``lease``: whether the sending node has leases enabled, or None if it does not say.
+    * ``lease``: whether the sending node has leases enabled; None from a client.
     * ``place``: the sender's life and address, if the sender has replaced an earlier node.
     """
 
@@ -76,19 +70,15 @@ class Hello(Message, tag=120):
     name: str = ""
     lease: bool | None = None
     place: Place | None = None
-    feature_level: int = 1
-    affiliation: Affiliation | None = None
+    affiliation: Affiliation = msgspec.field(default_factory=Affiliation)
 
 
 class Welcome(Message, tag=121):
     """The answer of a node that accepts a :class:`Hello`.
 
-    * ``takes_pongs``: whether the node accepts heartbeats inside websocket pong frames. Nodes of the first
-      release do not.
     * ``places``: the current addresses of replaced members. A later Welcome may list more.
     * ``added``: the members of each cluster that started without accounts. Such a cluster may have been added
       to the running bank, and so be missing from a client's topology.
-    * ``feature_level``: as in :class:`Hello`, but nodes below level 3 leave it out.
     * ``affiliation``: a later Welcome follows when it changes. A peer that is refused for it gets one too.
     """
 
@@ -96,11 +86,9 @@ class Welcome(Message, tag=121):
     node: NodeId
     cluster: ClusterId
     incarnation: int
-    takes_pongs: bool = False
     places: tuple[Place, ...] = ()
     added: dict[ClusterId, tuple[Place, ...]] = msgspec.field(default_factory=dict)
-    feature_level: int = 1
-    affiliation: Affiliation | None = None
+    affiliation: Affiliation = msgspec.field(default_factory=Affiliation)
 
 
 class Command(Message, tag=122):

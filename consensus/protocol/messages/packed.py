@@ -42,7 +42,7 @@ class Pairs(msgspec.Struct, frozen=True, gc=False):
     """Two packed columns that read like the flat tuple (first, second, first, second, …).
 
     In a packed bulk's two-phase commit, it takes the place of the tuples of (account, delta) and of
-    (version, balance). It is encoded as a map, so an older node fails to decode it and cannot misread it.
+    (version, balance). It is encoded as a map, which tells it from such a tuple.
     """
 
     firsts: bytes

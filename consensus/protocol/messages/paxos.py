@@ -49,7 +49,7 @@ class Promise(Message, tag=4):
     * ``checkpoint``: the slot up to which the acceptor's log is truncated.
     * ``answer``: identifies the parts that belong together. A repeated Prepare may get a second answer, whose
       parts must not be mixed with those of the first.
-    * ``nonce``: that of the Prepare; 0 if either node runs a release up to 0.9.
+    * ``nonce``: that of the Prepare.
     """
 
     ballot: Ballot
@@ -194,8 +194,6 @@ class LearnerReply(Message, tag=17):
     * ``lives``: those of the replaced members, which the learner may have lost with its disk.
     * ``process``: a random number that changes when the sender restarts.
     * ``watermark``, ``last``: the sender's watermark, and the highest slot in its log.
-
-    Releases up to 0.9 leave the last three at 0.
     """
 
     nonce: int

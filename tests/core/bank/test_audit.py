@@ -136,7 +136,14 @@ def cut_report(
     cluster: int, balances: int, prepared: list[PreparedPart], committed: list[bytes]
 ) -> AuditReport:
     return AuditReport(
-        CUT_NUMBER, cluster, slot=9, accounts=10, balances=balances, prepared=prepared, committed=committed
+        CUT_NUMBER,
+        cluster,
+        slot=9,
+        accounts=10,
+        balances=balances,
+        prepared=prepared,
+        committed=committed,
+        participants=[[1, 2, 3]] * len(committed),
     )
 
 

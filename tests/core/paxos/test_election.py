@@ -33,6 +33,8 @@ from tests.core.paxos.member import START_US, make_member, sync_journal, take_ou
 
 B1, B2 = Ballot(1, 1), Ballot(2, 2)
 """All nodes have promised ``B1`` at the start. ``B2`` is the first ballot that node 2 can propose."""
+NONCE = make_member(2, generate(1, 3), B1).ctx.first_nonce
+"""That of node 2's Prepare."""
 
 
 def make_election(nodes: int = 3, chosen_up_to: int = 0, learner: bool = False, me: int = 2) -> Paxos:
@@ -56,7 +58,7 @@ def won(paxos: Paxos) -> tuple[dict[int, bytes], list[int]] | None:
 
 
 def make_promise(*entries: SlotValue, watermark: int = 0, part: int = 0, parts: int = 1) -> Promise:
-    return Promise(B2, part, parts, watermark, 0, list(entries))
+    return Promise(B2, part, parts, watermark, 0, list(entries), nonce=NONCE)
 
 
 def election_in_prepare_phase(nodes: int = 3, chosen_up_to: int = 0) -> Paxos:
@@ -213,7 +215,7 @@ def test_winning_needs_a_majority_of_the_configured_members() -> None:
 def test_promises_of_another_ballot_or_after_the_election_do_not_count() -> None:
     paxos = election_in_prepare_phase()
     sync_journal(paxos)
-    paxos.on_promise(1, Promise(Ballot(1, 2), 0, 1, 0, 0, []))
+    paxos.on_promise(1, Promise(Ballot(1, 2), 0, 1, 0, 0, [], nonce=NONCE))
     paxos.resume()
     paxos.on_promise(1, make_promise())
     assert won(paxos) is None
@@ -239,10 +241,10 @@ def test_parts_of_two_answers_to_one_prepare_are_never_combined() -> None:
     paxos = election_in_prepare_phase()
     sync_journal(paxos)
     first_value, second_value = SlotValue(1, B1, False, b"one"), SlotValue(2, B1, False, b"two")
-    paxos.on_promise(3, Promise(B2, 0, 2, 0, 0, [first_value], 11))
-    paxos.on_promise(3, Promise(B2, 1, 2, 0, 0, [], 12))
+    paxos.on_promise(3, Promise(B2, 0, 2, 0, 0, [first_value], 11, NONCE))
+    paxos.on_promise(3, Promise(B2, 1, 2, 0, 0, [], 12, NONCE))
     assert won(paxos) is None
-    paxos.on_promise(3, Promise(B2, 1, 2, 0, 0, [second_value], 11))
+    paxos.on_promise(3, Promise(B2, 1, 2, 0, 0, [second_value], 11, NONCE))
     assert won(paxos) == ({1: b"one", 2: b"two"}, [2, 3])
 
 

@@ -53,7 +53,7 @@ def test_candidate_leads_only_with_its_own_promise_on_disk():
     member.campaign()
     member.on_prevote_reply(1, m.PreVoteReply(SECOND, True, FIRST))
     for sender in (1, 3):
-        member.on_promise(sender, m.Promise(SECOND, 0, 1, 0, 0, []))
+        member.on_promise(sender, m.Promise(SECOND, 0, 1, 0, 0, [], nonce=member.ctx.first_nonce))
     assert member.leader is None
     sync_journal(member)
     assert member.leader and member.ctx.counters["elections_won"] == 1

@@ -98,17 +98,16 @@ def test_learner_that_has_itself_been_replaced_never_votes() -> None:
     assert "replaced" in replica.learner.reason
 
 
-def test_replacement_waits_until_every_member_runs_a_release_that_records_lives() -> None:
-    """A member that runs the first release does not record lives, so its reply lists none."""
+def test_replacement_waits_until_every_member_has_recorded_its_life() -> None:
     replica = start_replica(1, SegmentHead(1, FIRST_BALLOT, 0, learner=True, lives={1: 1}), learner=True)
     ((query, _), *_) = sent_messages(replica.step(1, Wake()), LearnerQuery)
     reply = LearnerReply(query.nonce, Ballot(5, 2), learner=False, round=0, lives={1: 1})
     replica.step(2, Receive(2, [reply]))
     replica.step(2, Receive(3, [LearnerReply(query.nonce, FIRST_BALLOT, learner=False)]))
-    assert "n3 runs a release" in replica.learner.reason and replica.acceptor.promised == FIRST_BALLOT
+    assert "n3 would still count" in replica.learner.reason and replica.acceptor.promised == FIRST_BALLOT
     reply = LearnerReply(query.nonce, FIRST_BALLOT, learner=False, round=0, lives={1: 1})
     replica.step(2, Receive(3, [reply]))
-    answer_round(replica, {2: 0, 3: 0})  # releases up to 0.9 name no process
+    answer_round(replica, {2: 0, 3: 0})
     assert replica.acceptor.promised == Ballot(5, 2)
 
 

@@ -45,7 +45,15 @@ def is_revived(earlier=(), accepted_in=FIRST, rows=(), incarnation=1, is_chosen=
     ballot = replica.election.ballot
     replica.step(now_us, Receive(1, [PreVoteReply(ballot, True, THIRD)]))
     replica.step(now_us, Persisted(replica.position))
-    promise = Promise(ballot, 0, 1, 0, 0, [*earlier, SlotValue(3, accepted_in, is_chosen, OLD)])
+    promise = Promise(
+        ballot,
+        0,
+        1,
+        0,
+        0,
+        [*earlier, SlotValue(3, accepted_in, is_chosen, OLD)],
+        nonce=replica.ctx.first_nonce,
+    )
     sends = replica.step(now_us, Receive(1, [promise])).sends
     assert replica.leader is not None
     return OLD in [send.message.value for send in sends if isinstance(send.message, Accept)]

@@ -4,10 +4,12 @@ import pytest
 
 from consensus.core.step_io import Move
 from consensus.protocol.messages.bulk import SubmitBulk, SubmitPackedBulk
-from consensus.protocol.messages.client import Open, Refusal, ResolveRequest, Status, Submit
+from consensus.protocol.messages.client import Open, Outcome, Refusal, ResolveRequest, Status, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.paxos import PreVote
+from consensus.protocol.messages.txn import MOVED
 from consensus.protocol.topology import Limits
+from consensus.protocol.types import BALLOT_NONE
 from consensus.simulation.config import topology_of
 from consensus.simulation.manual_cluster import ManualCluster
 from tests.core.replica.leading import ALICE, pay
@@ -67,6 +69,17 @@ def test_the_refusal_of_a_resolve_goes_to_the_process_that_asked():
     bank.run_due_events()
     assert (refusals(bank, OWNER), refusals(bank, OTHER)) == ([], [([1], Refusal.MIGRATING, 7)])
     assert bank.outcomes(OWNER, ALICE) == {2: Status.COMMITTED}
+
+
+def test_a_fenced_bulk_is_refused_as_fenced_and_gets_no_outcome():
+    """From an outcome without statuses, a client would conclude that it may send the transfers again."""
+    bank = new_bank()
+    fence = Outcome(MOVED, 1, 0, BALLOT_NONE, (), payer=1)
+    bank.replica(1).machine.state.sessions[ALICE].outcomes[1] = fence
+    bank.request(1, SubmitBulk(ALICE, 1, 1, 1, 0, [1, 2], b"\0\0\1\0", [5], serial=4))
+    bank.wake(1)
+    assert [(each.is_fenced, each.serial) for each in bank.refusals(OWNER)] == [(True, 4)]
+    assert bank.outcomes(OWNER, ALICE) == {}
 
 
 def test_a_submit_behind_a_resolve_does_not_get_its_refusal():

@@ -1,0 +1,42 @@
+"""Says why two processes of different protocol versions refuse each other, by the names of their releases."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Final
+
+import msgspec
+
+from consensus import project
+from consensus.net.wire import MALFORMED, UNKNOWN_VERSION, Wire
+from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello
+
+_CANNOT: Final = " cannot work with "
+_own_release = cache(project.version)
+
+
+def refusal_of(frame: bytes, receiver: str) -> str:
+    """Empty unless ``frame`` begins with a hello of another version, whose further fields may be any."""
+    try:
+        _incarnation, [[tag, version, _role, node, *_], *_] = msgspec.msgpack.decode(frame)
+    except (msgspec.DecodeError, ValueError, TypeError, RecursionError, OverflowError):
+        return ""
+    if tag != Hello.__struct_config__.tag or type(version) is not int or version == PROTOCOL_VERSION:
+        return ""
+    return mismatch(f"node {node}" if node and type(node) is int else "a client", version, receiver)
+
+
+def mismatch(other: str, version: int, me: str) -> str:
+    """It is short enough for the reason in a websocket's close frame."""
+    release = "release 0.10 or earlier" if version < PROTOCOL_VERSION else "a later release"
+    return f"{other} of {release}{_CANNOT}{me} of release {_own_release()}; upgrade the older"
+
+
+def is_refused_by_older(wire: Wire) -> bool:
+    """Whether the answer to a hello is that of a node or a site up to 0.10, which name no release."""
+    by_node = wire.close_code == UNKNOWN_VERSION and wire.close_reason.startswith("version ")
+    return by_node or (wire.close_code, wire.close_reason) == (MALFORMED, "")
+
+
+def is_mismatch(failure: str) -> bool:
+    return _CANNOT in failure
