@@ -5,7 +5,7 @@ Most fields of the request are generated from the parameters of ``manage.py benc
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final, Literal, get_args
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 from msgspec import Meta
@@ -15,7 +15,6 @@ from bankweb.runs.records import Status
 from consensus.benchmark.parameters import PARAMETERS, Parameter
 
 NAME_MAX: Final = 100
-STATUSES: Final = get_args(Status)
 Bank = Literal["private", "shown"]
 """``private`` is a bank that is started for the run; ``shown`` is the live bank that the site shows."""
 RequestedBank = Literal["private", "live", "shown"]

@@ -12,10 +12,8 @@ JSON to stdout.
 
 from __future__ import annotations
 
-import sys
 from typing import Any, Final
 
-import msgspec
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Flags, Ids, Ints, seed_state
@@ -24,7 +22,7 @@ from consensus.redistribution.partitioner.hypergraph import ACCOUNTS, Hypergraph
 from consensus.redistribution.partitioner.order import greedy
 from consensus.redistribution.partitioner.portfolio import FLAT, QUICK, partition, stay_rewards
 from consensus.redistribution.partitioner.refine import refine
-from consensus.redistribution.partitioner.request import Request
+from consensus.redistribution.partitioner.request import Request, serve
 from consensus.redistribution.partitioner.traffic import Sample
 
 EPSILON: Final = 0.1
@@ -103,10 +101,5 @@ def _best_placement(
     return refined_blocks
 
 
-def main() -> None:
-    request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
-    sys.stdout.buffer.write(msgspec.json.encode({"plan": answer(request)}) + b"\n")
-
-
 if __name__ == "__main__":
-    main()
+    serve(answer)

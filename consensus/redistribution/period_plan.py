@@ -6,11 +6,9 @@ this module reads and writes what :mod:`.partitioner.planning` does.
 
 from __future__ import annotations
 
-import sys
 from dataclasses import replace
 from typing import Any, Final
 
-import msgspec
 import numpy as np
 from msgspec import UNSET
 
@@ -19,7 +17,7 @@ from consensus.redistribution.partitioner import plan_document, planner, quick
 from consensus.redistribution.partitioner.groups import find_groups, newer_groups
 from consensus.redistribution.partitioner.idle import Room
 from consensus.redistribution.partitioner.move_list import group_by_group
-from consensus.redistribution.partitioner.request import Limit, Request, sample_of
+from consensus.redistribution.partitioner.request import Limit, Request, sample_of, serve
 from consensus.redistribution.partitioner.traffic import Sample
 
 METHOD: Final = "forecast + FM"
@@ -85,10 +83,5 @@ def answer(request: Request) -> dict[str, Any]:
     return document
 
 
-def main() -> None:
-    request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
-    sys.stdout.buffer.write(msgspec.json.encode({"plan": answer(request)}) + b"\n")
-
-
 if __name__ == "__main__":
-    main()
+    serve(answer)

@@ -8,11 +8,11 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import Any, Final, Self
+from typing import Any, Final
 
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
-from consensus.scenarios.recording import TelemetryConnection
+from consensus.scenarios.recording import Watcher
 from consensus.trace.narrate import narrate
 
 HZ: Final = 20.0
@@ -24,27 +24,10 @@ POLL_S: Final = 0.02
 Event = dict[str, Any]
 
 
-class ScenarioObserver:
+class ScenarioObserver(Watcher):
     def __init__(self, topology: Topology, secret: str) -> None:
+        super().__init__(topology, secret, "observer", HZ, LEVEL)
         self._events: deque[Event] = deque(maxlen=EVENTS_MAX)
-        self._tasks: set[asyncio.Task[None]] = set()
-        nodes = topology.nodes.values()
-        self._connections = [
-            TelemetryConnection(self, node, secret, hz=HZ, level=LEVEL, name="observer") for node in nodes
-        ]
-
-    async def __aenter__(self) -> Self:
-        await asyncio.gather(*(connection.watch() for connection in self._connections))
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await asyncio.gather(*(connection.close() for connection in self._connections))
-        await asyncio.gather(*self._tasks, return_exceptions=True)
-
-    def start(self, work: Any) -> None:
-        task = asyncio.ensure_future(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
 
     def add_event(self, kind: str, **fields: Any) -> None:
         """Do nothing. Connections call this when they open or close, which no explanation mentions."""

@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import zlib
+from abc import ABC, abstractmethod
 from pathlib import Path
-from typing import Any, Final, Protocol, Self
+from typing import Any, Final, Self
 
 from consensus.client.connection import NodeLink
 from consensus.client.errors import OperatorError
@@ -32,12 +33,33 @@ FINAL_REPORTS_WAIT_S: Final = 0.5
 APPEND_S: Final = 0.25
 
 
-class Watcher(Protocol):
-    def start(self, work: Any) -> None: ...
+class Watcher(ABC):
+    """A context manager that receives the telemetry of every node."""
 
+    def __init__(self, topology: Topology, secret: str, name: str, hz: float, level: int) -> None:
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._connections = [
+            TelemetryConnection(self, node, secret, name, hz, level) for node in topology.nodes.values()
+        ]
+
+    async def __aenter__(self) -> Self:
+        await asyncio.gather(*(connection.watch() for connection in self._connections))
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await asyncio.gather(*(connection.close() for connection in self._connections))
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def start(self, work: Any) -> None:
+        task = asyncio.ensure_future(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    @abstractmethod
     def add_event(self, kind: str, **fields: Any) -> None:
         """Add an event that no node reported, such as a lost connection. Its field ``n`` names a node."""
 
+    @abstractmethod
     def add_report(self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]]) -> None: ...
 
 
@@ -47,16 +69,7 @@ class TelemetryConnection(Operator):
     It subscribes again after each reconnect.
     """
 
-    def __init__(
-        self,
-        watcher: Watcher,
-        node: Node,
-        secret: str,
-        *,
-        hz: float = HZ,
-        level: int = LEVEL,
-        name: str = "recording",
-    ) -> None:
+    def __init__(self, watcher: Watcher, node: Node, secret: str, name: str, hz: float, level: int) -> None:
         super().__init__(node.host, node.port, secret, on_telemetry=self._on_telemetry, name=name)
         self._watcher = watcher
         self._node_id = node.id
@@ -80,7 +93,7 @@ class TelemetryConnection(Operator):
         self._watcher.add_report(self._node_id, telemetry.status, telemetry.events)
 
 
-class BankRecording:
+class BankRecording(Watcher):
     """A context manager that records a running bank.
 
     Events are appended to the file as they arrive (see :func:`lines_so_far`), and sorted by time on exit.
@@ -91,6 +104,7 @@ class BankRecording:
     """
 
     def __init__(self, topology: Topology, secret: str, path: Path, run: str) -> None:
+        super().__init__(topology, secret, "recording", HZ, LEVEL)
         plain_topology = trace.plain_topology(topology.clusters)
         self._header = trace.header(run=run, source="live", t0=SYSTEM.wall_us(), topology=plain_topology)
         self._path = path
@@ -99,12 +113,9 @@ class BankRecording:
         self._member_steps = MemberSteps()
         self._last_status_by_node: dict[NodeId, dict[str, Any]] = {}
         self._has_ended = asyncio.Event()
-        self._tasks: set[asyncio.Task[None]] = set()
-        nodes = topology.nodes.values()
-        self._connections = [TelemetryConnection(self, node, secret) for node in nodes]
 
     async def __aenter__(self) -> Self:
-        await asyncio.gather(*(connection.watch() for connection in self._connections))
+        await super().__aenter__()
         self._appender = asyncio.create_task(self._append_until_ended())
         return self
 
@@ -122,15 +133,9 @@ class BankRecording:
         # Take the events now. Any later ones would only report that we closed the connections.
         events, self._events = self._events, []
         self._has_ended.set()
-        await asyncio.gather(*(connection.close() for connection in self._connections))
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await super().__aexit__()
         await self._appender
         await asyncio.to_thread(self._write, events)
-
-    def start(self, work: Any) -> None:
-        task = asyncio.ensure_future(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
 
     def add_event(self, kind: str, **fields: Any) -> None:
         self._append_if_room({"k": kind, "ts": SYSTEM.wall_us(), **fields})

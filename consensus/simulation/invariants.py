@@ -56,8 +56,6 @@ from consensus.simulation.whole_bank import WholeBank, WholeBankError
 DRIFT_ALLOWED: Final = 1.01
 """A bounded read may be 1 % staler than its bound, since the nodes' clocks drift by up to 0.5 %."""
 
-VOTES: Final = (Promise, Accepted, HeartbeatAck)
-
 
 class Violation(AssertionError):
     def __init__(self, invariant: str, detail: str) -> None:

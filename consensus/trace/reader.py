@@ -28,8 +28,6 @@ from consensus.trace.copy_on_write import State
 from consensus.trace.events import SCHEMA_VERSION, TraceError, TraceEvent, is_newer
 from consensus.trace.recorder import KEYFRAME_EVENTS, SEGMENT_SUFFIX
 
-BUFFER_BYTES: Final = blocks.PIECE_BYTES
-LINE_BYTES_MAX: Final = blocks.LINE_BYTES_MAX
 PENDING_MAX: Final = 2 * KEYFRAME_EVENTS
 """Maximum number of events to buffer before folding them.
 

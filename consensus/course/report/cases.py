@@ -32,10 +32,6 @@ class Case(msgspec.Struct, frozen=True):
     load: BenchOptions | None = None
 
     @property
-    def parts_text(self) -> str:
-        return ", ".join(self.parts)
-
-    @property
     def is_measured(self) -> bool:
         """Whether the form asks for this case's performance. If so, no other case may run concurrently."""
         return Part.PERFORMANCE in self.parts or Part.LEVELS in self.parts

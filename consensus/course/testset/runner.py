@@ -22,7 +22,6 @@ from consensus.client.results import REFUSED, UNKNOWN, ReadValues, TxResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.course.testset import prints
 from consensus.course.testset.banks import live_at_start
-from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import Command, TestSet
 from consensus.course.testset.report import CommandResult, SetReport, performance
 from consensus.course.testset.settling import SETTLE_TIMEOUT_S, settle
@@ -42,24 +41,6 @@ The runner normally resumes them before the first command. The limit matters onl
 CONCURRENT_MAX: Final = 1_000
 TRACED_COMMANDS_MAX: Final = 100
 """The transfers of a longer set are never traced in full: the nodes would drop part of their events."""
-
-
-def check_nodes_exist(sets: Iterable[TestSet], topology: Topology) -> None:
-    """Check that every node named in the sets exists, so that callers can reject a file before running it.
-
-    :class:`SetRunner` itself skips missing nodes and notes them in the report.
-    """
-    for test_set in sets:
-        for node in test_set.live:
-            if node not in topology.nodes:
-                raise FaultError(
-                    test_set.line, test_set.live_column, f"there is no node n{node} in this topology"
-                )
-        for command in test_set.commands:
-            if command.node and command.node not in topology.nodes:
-                raise FaultError(
-                    command.line, command.column, f"there is no node n{command.node} in this topology"
-                )
 
 
 class SetRunner:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import math
+import sys
+from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -153,3 +155,9 @@ def sample_of(request: Request) -> tuple[Sample, Ids]:
     start, accounts = array(request.start, "<i8"), array(request.accounts, "<i4")
     sample = Sample(request.vertices, start, accounts, array(request.reads, "<i8"))
     return sample, array(request.current, "<i4")
+
+
+def serve(answer: Callable[[Request], dict[str, Any]]) -> None:
+    """Be a planner's process: read one request from stdin, and write its plan as a line of JSON."""
+    request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
+    sys.stdout.buffer.write(msgspec.json.encode({"plan": answer(request)}) + b"\n")

@@ -19,7 +19,6 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.results import ReadValues, TxResult
 from consensus.client.routing import Directory
 from consensus.course.testset import runner
-from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import TestSet, parse
 from consensus.course.testset.report import CommandResult, performance
 from consensus.protocol.messages.client import Level, Outcome
@@ -284,13 +283,6 @@ async def test_json_report_has_the_expected_fields() -> None:
     assert report_json["balances"]["3004"] == {"4": 40, "5": 50, "6": 60}
     assert report_json["views"] == [{**view, "cluster": 1, "slots": 2}]
     assert report_json["performance"]["latency_ms"] == {"mean": 1.5, "p50": 1.0, "p99": 2.0}
-
-
-def test_node_check_rejects_a_file_that_names_a_nonexistent_node() -> None:
-    with pytest.raises(FaultError, match="line 3, column 3: there is no node n10"):
-        runner.check_nodes_exist([make_set("F(n10)")], TOPOLOGY)
-    with pytest.raises(FaultError, match="no node n99"):
-        runner.check_nodes_exist([make_set(live="[n99]")], TOPOLOGY)
 
 
 def test_performance_counts_only_answered_commands() -> None:
