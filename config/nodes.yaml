@@ -19,7 +19,7 @@ clusters:
     last_account: 3000
     # The cluster's replicas. The first one is the leader of a new or reset bank.
     nodes:
-      # id: unique in this file · host: name or address at which others reach the node · port: 1-65535
+      # id: unique in this file; host: name or address at which others reach the node; port: 1-65535
       # listen (optional): address to listen on instead of host, such as "0.0.0.0" for all
       # life (optional): how many times the node has been replaced; paxos-bank replace increments it
       - {id: 1, host: "127.0.0.1", port: 7101}
@@ -83,5 +83,5 @@ limits:
   segment_bytes: 8388608
   # A connection to a node or client is closed if more than this is waiting to be sent.
   peer_queue_bytes: 8388608
-  # Size of each node's history of transfers; the oldest go first. Releases up to 0.6 refuse this key.
-  # history_bytes: 268435456
+  # Size of each node's history of transfers; the oldest go first.
+  history_bytes: 268435456

@@ -64,12 +64,11 @@ wait_for_background() {
 ignoring() { printf ' --ignore=%s' tests/browser tests/process "$@"; }
 
 compile_partitioner() { # once, instead of in every site that a test starts
-  # Unlike "planning --warm", this keeps its priority, so it also ends on a busy machine.
+  # Unlike "python -m", this keeps its priority, so it also ends on a busy machine.
   .venv/bin/python -c 'from consensus.redistribution.partitioner import cache
 if not cache.is_warm():
-    from consensus.redistribution.partitioner.planning import warm
-    warm()
-    cache.mark_warm()'
+    from consensus.redistribution.partitioner.warm_up import warm
+    warm()'
 }
 
 fast_in_parts() { # MORE_MARKERS WORKERS FOLDERS_TO_LEAVE_OUT...
@@ -92,7 +91,7 @@ javascript() {
 }
 
 every_kind() { # MORE_MARKERS PROCESS_WORKERS BROWSER_WORKERS
-  local simulated="tests/core tests/simulation tests/topology tests/transcripts" virtual="tests/redistribution tests/virtual"
+  local simulated="tests/core tests/sandbox tests/simulation tests/topology tests/transcripts" virtual="tests/redistribution tests/virtual"
   local process compiler
   process=$(grep -rl --include='*.py' 'mark\.process' tests | sed 's|/conftest\.py$||' | sort)
   compile_partitioner &

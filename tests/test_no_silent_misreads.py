@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import json
-from argparse import Namespace
 
 import msgspec
 import pytest
@@ -14,16 +13,16 @@ from hypothesis import strategies as st
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import trace
 from consensus.benchmark.ycsb_file import parse_workload
-from consensus.cli import check_history_command
+from consensus.cli import check_history as check_history_command
 from consensus.course.testset import parser
 from consensus.course.testset.banks import BankSize, remarks_on
 from consensus.course.testset.errors import FaultError
+from consensus.files import strict_json, strict_yaml
 from consensus.protocol import topology_file
 from consensus.redistribution.partitioner import hgr
 from consensus.scenarios import parser as lessons
 from consensus.scenarios.steps import ScenarioError
 from consensus.simulation import schedule
-from consensus.text_files import strict_json, strict_yaml
 
 DEEP = "[" * 5_000 + "]" * 5_000
 
@@ -205,7 +204,7 @@ def test_nesting_is_counted_outside_strings(levels, text):
 def test_history_and_schedule_are_refused(tmp_path, capsys, line, facts):
     path = tmp_path / "file"
     path.write_bytes(line)
-    assert check_history_command.main(Namespace(file=path, json=False)) == 2
+    assert check_history_command.main({"file": path, "json": False}) == 2
     assert facts in capsys.readouterr().err
     with pytest.raises(schedule.ScheduleError):
         schedule.load(path)

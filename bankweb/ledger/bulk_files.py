@@ -8,8 +8,8 @@ from bankweb.ledger import schemas
 from bankweb.ledger.bulks import Transfers
 from bankweb.rest.problems import Problem
 from consensus.client.loaded_files import checked_rows
-from consensus.text_files import paid_sheet, payable, transfer_table
-from consensus.text_files.transfer_table import TableError
+from consensus.files import paid_sheet, payable, transfer_table
+from consensus.files.transfer_table import TableError
 
 
 def read(data: bytes, choice: payable.Choice, *, has_preview: bool) -> tuple[Transfers, bytes]:

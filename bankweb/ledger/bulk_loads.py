@@ -19,7 +19,7 @@ from bankweb.ledger.models import Bulk
 from bankweb.rest.problems import Problem
 from consensus.client.loaded_files import Part, statuses_of
 from consensus.client.results import UNKNOWN
-from consensus.text_files import paid_sheet
+from consensus.files import paid_sheet
 
 PARTS_MAX: Final = 1 << 20
 

@@ -15,8 +15,8 @@ import msgspec
 
 from consensus.client.arguments import INT_MAX, check_columns
 from consensus.client.results import COMMITTED, UNKNOWN
+from consensus.files.transfer_table import TableError
 from consensus.protocol.types import AccountId, TransferError
-from consensus.text_files.transfer_table import TableError
 
 NOT_RUN: Final = "not_run"
 Columns = tuple[list[AccountId], list[AccountId], list[int]]

@@ -56,6 +56,7 @@ from consensus.client.results import (
 )
 from consensus.client.session import OnDone, Session
 from consensus.client.statement import Request, Statement, time_of
+from consensus.net import releases
 from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Cluster, Node, Timings, Topology
@@ -181,10 +182,7 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
     if answer.status != 200:
         raise UnreachableError(f"{api.address}: {_failure(answer)[1]}")
     if "scope" not in answer.body:
-        raise UnreachableError(
-            f"{api.address} runs release 0.10 or earlier, and this client is of {project.version()}; "
-            "upgrade the bank"
-        )
+        raise UnreachableError(releases.mismatch(f"the site {api.address}", 0, "this client"))
     clusters = [
         Cluster(
             cluster["id"],

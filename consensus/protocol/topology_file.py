@@ -14,6 +14,8 @@ from typing import Any, TypeVar
 import msgspec
 import yaml
 
+from consensus.files import NoTextError, strict_yaml
+from consensus.files.text import decode_file
 from consensus.protocol import topology_keys
 from consensus.protocol.topology import Cluster, Limits, Node, Timings, Topology
 from consensus.protocol.topology_checks import abbreviated, check_host, validate, warnings
@@ -27,9 +29,6 @@ from consensus.protocol.topology_keys import (
     Key,
     TopologyError,
 )
-from consensus.protocol.types import BALANCE_MAX as BALANCE_MAX  # re-exported for existing programs
-from consensus.spreadsheets import NoTextError, decode_file
-from consensus.text_files import strict_yaml
 
 __all__ = [
     "BASE_PORT",
@@ -89,8 +88,6 @@ def parse(text: str) -> Topology:
             ) from error
         verdict = "" if isinstance(error, strict_yaml.RefusedError) else "not YAML: "
         raise TopologyError(f"{location}{verdict}{error.problem}") from error
-    except yaml.YAMLError as error:
-        raise TopologyError(f"not YAML: {str(error).splitlines()[0]}") from error
     fields = _parse_mapping(
         document,
         key_path="",
@@ -334,8 +331,7 @@ def dump(topology: Topology) -> str:
             value = getattr(settings, key)
             if value == int(value):
                 value = int(value)  # write 25 instead of 25.0
-            is_omitted = key in topology_keys.NEW_KEYS and value == getattr(type(settings)(), key)
-            lines += [f"  # {spec.comment}", f"  {'# ' * is_omitted}{key}: {value}"]
+            lines += [f"  # {spec.comment}", f"  {key}: {value}"]
     return "\n".join(lines) + "\n"
 
 

@@ -58,7 +58,7 @@ CLUSTER_COMMENTS: Final = {
     "nodes": "The cluster's replicas. The first one is the leader of a new or reset bank.",
 }
 NODE_COMMENT: Final = (
-    "id: unique in this file · host: name or address at which others reach the node · port: 1-65535\n"
+    "id: unique in this file; host: name or address at which others reach the node; port: 1-65535\n"
     '      # listen (optional): address to listen on instead of host, such as "0.0.0.0" for all\n'
     "      # life (optional): how many times the node has been replaced; paxos-bank replace increments it"
 )
@@ -118,10 +118,8 @@ LIMITS: Final = {
         1 << 30,
     ),
     "history_bytes": Key(
-        "Size of each node's history of transfers; the oldest go first. Releases up to 0.6 refuse this key.",
+        "Size of each node's history of transfers; the oldest go first.",
         1 << 20,
         1 << 40,
     ),
 }
-NEW_KEYS: Final = frozenset(("history_bytes",))
-"""While these have their defaults, they are written as comments, so that earlier releases read the file."""

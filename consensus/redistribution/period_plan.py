@@ -6,19 +6,18 @@ this module reads and writes what :mod:`.partitioner.planning` does.
 
 from __future__ import annotations
 
-import sys
 from dataclasses import replace
 from typing import Any, Final
 
-import msgspec
 import numpy as np
+from msgspec import UNSET
 
 from consensus.redistribution.next_epoch.planner import EPOCHS_KEPT, Options, plan_epoch
-from consensus.redistribution.partitioner import planner, planning, quick
+from consensus.redistribution.partitioner import plan_document, planner, quick
 from consensus.redistribution.partitioner.groups import find_groups, newer_groups
 from consensus.redistribution.partitioner.idle import Room
 from consensus.redistribution.partitioner.move_list import group_by_group
-from consensus.redistribution.partitioner.request import Limit, Request, sample_of
+from consensus.redistribution.partitioner.request import Limit, Request, sample_of, serve
 from consensus.redistribution.partitioner.traffic import Sample
 
 METHOD: Final = "forecast + FM"
@@ -37,8 +36,10 @@ def answer(request: Request) -> dict[str, Any]:
     periods = periods_of(sample, request.period)
     options = Options(
         k,
-        load_slack=UNLIMITED_SLACK if request.load_limit is None else request.load_limit,
-        is_load_slack_set=not request.is_load_epsilon_default,
+        load_slack=UNLIMITED_SLACK
+        if request.load_epsilon is None
+        else Limit.of(request.load_epsilon).fraction,
+        is_load_slack_set=request.load_epsilon is not UNSET,
         max_moves=request.max_moves,
         seed=request.seed,
     )
@@ -49,7 +50,7 @@ def answer(request: Request) -> dict[str, Any]:
         replace(Sample.joined(periods), reads=sample.reads),
         current,
         k,
-        Limit(request.account_limit, is_set=not request.is_epsilon_default),
+        Limit.of(request.epsilon),
         max_moves=request.max_moves,
         locked=request.locked,
         groups=newer_groups(groups, request.earlier_groups),
@@ -63,16 +64,16 @@ def answer(request: Request) -> dict[str, Any]:
         0.0, 0.0, expected.unmoved_pct, expected.cross_shard_pct, predicted._replace(window=expected.held_out)
     )
     newest = periods[-1]
-    refusal = trial.refusal(before, planner.Options(k, load_epsilon=request.load_limit), newest)
+    refusal = trial.refusal(before, planner.Options(k, load_epsilon=request.load_epsilon), newest)
     if not refusal and not options.is_load_slack_set and groups.max() >= 0:
         held_out = newest.select(np.arange(newest.count) >= newest.count - expected.held_out)
         refusal = trial.net_refusal(before, held_out, room, target)
     if not len(moved):
         refusal = planner.refused_plan(planner.NO_MOVE_PAYS, before, predicted)
     if refusal:
-        return planning.document(request, refusal)
+        return plan_document.document(request, refusal)
     order = room.interleaved(group_by_group(sample, current, target, groups), target)
-    document = planning.document(
+    document = plan_document.document(
         request, replace(quick.plan_of(sample, current, target, order, k, predicted, METHOD), before=before)
     )
     document["predicted"] |= {
@@ -82,10 +83,5 @@ def answer(request: Request) -> dict[str, Any]:
     return document
 
 
-def main() -> None:
-    request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
-    sys.stdout.buffer.write(msgspec.json.encode({"plan": answer(request)}) + b"\n")
-
-
 if __name__ == "__main__":
-    main()
+    serve(answer)

@@ -21,9 +21,9 @@ from typing import Any, Final, NamedTuple
 from consensus.client.admin_client import Ask, Status
 from consensus.core.bank import audit
 from consensus.core.bank.audit import AuditReport
-from consensus.protocol.naming import numbered
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId, majority
+from consensus.wording import numbered
 
 CUT_TIMEOUT_S: Final = 5.0
 POLL_S: Final = 0.01
@@ -251,8 +251,9 @@ async def _read_accounts(node_reports: list[_NodeReport], ask: Ask, timeout_s: f
         after: int | None = 0
         while after is not None:
             page = await _read_page(node_report, after, ask, timeout_s)
-            repeated = page.get("repeated", ())  # releases up to 0.5 have no convoys
-            owned = audit.audited_accounts(page["accounts"], node_report.report, committed_txs, repeated)
+            owned = audit.audited_accounts(
+                page["accounts"], node_report.report, committed_txs, page["repeated"]
+            )
             in_flight = audit.accounts_in_flight(page["arriving"], own, reports)
             accounts += [AccountRow(account, own, *state) for account, *state in (*owned, *in_flight)]
             after = page["next"]

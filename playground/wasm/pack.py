@@ -14,8 +14,9 @@ from importlib.util import MAGIC_NUMBER, cache_from_source
 from pathlib import Path
 from zipfile import ZipFile, ZipInfo
 
+from consensus.files.text import decode
 from consensus.redistribution.partitioner.stepped import steps_json
-from consensus.simulation.sandbox.play import play_json
+from consensus.sandbox.play import play_json
 
 UNCHECKED_HEADER = MAGIC_NUMBER + b"\1" + bytes(11)
 """With this, Python takes compiled code without comparing it with its source (PEP 552)."""
@@ -29,8 +30,9 @@ def main() -> None:
     play_json('{"moves": ["pay 1 1-6 5"]}')  # for what is imported on first use
     steps_json('{"nets": "A-B,B-C-D,E-F,G-H", "sides": "01010101"}')
     import_module("consensus.course.mark.page")
-    wide = [f"utf-{bits}{order}" for bits in (16, 32) for order in ("", "-le", "-be")]
-    for encoding in ("utf-8-sig", *wide, "cp1252", "cp437"):  # of an export, and of the names in an archive
+    decode("é".encode())
+    wide = [f"utf-{bits}{order}" for bits in (16, 32) for order in ("le", "be")]
+    for encoding in (*wide, "cp1252", "latin-1", "cp437"):  # of an export, and of the names in an archive
         codecs.lookup(encoding)
     loaded = {getattr(module, "__file__", None) or "" for module in sys.modules.values()} - {__file__}
     library = next(path for path in sys.path if path.endswith(".zip"))
@@ -48,6 +50,6 @@ def main() -> None:
                 needed_library.writestr(ZipInfo(f"{name}c"), compiled(whole_library.read(name), name))
             elif root and name.endswith(".py"):
                 archive.writestr(ZipInfo(cache_from_source(name)), compiled(Path(path).read_bytes(), name))
-                archive.writestr(ZipInfo(name), "")  # consensus.renamed needs the file, but not its text
+                archive.writestr(ZipInfo(name), "")  # Python reads a cache only if its source exists
             elif root:
                 archive.writestr(ZipInfo(name), Path(path).read_bytes())

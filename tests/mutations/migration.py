@@ -1,7 +1,7 @@
 """Mutations of the migration protocol, which moves accounts from a source cluster to a destination.
 
 Each mutation patches the code to break one rule, so that a test can check that the defect is detected.
-Defect numbers refer to the table in docs/testing.md.
+Defect numbers refer to the table in tests/defects.md.
 """
 
 from __future__ import annotations
@@ -28,8 +28,8 @@ from consensus.protocol.messages.migration import (
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.messages.txn import PrepareRow
 from consensus.protocol.types import Ballot
+from consensus.sandbox.boards.unsafe import outcomes_stay_behind
 from consensus.simulation.model import Bank
-from consensus.simulation.stepping.unsafe import outcomes_stay_behind
 from tests.mutations.cluster import Mutation, Patch
 
 

@@ -1,7 +1,7 @@
 """Mutations of two-phase commit.
 
 Each mutation patches the code to break one rule, so that a test can check that the defect is detected.
-Defect numbers refer to the table in docs/testing.md.
+Defect numbers refer to the table in tests/defects.md.
 
 Defect 22 has no mutation. In that defect, an undo record stores the old balance instead of the change to it.
 But accounts stay locked until the decision, so both kinds of record have the same effect.
@@ -23,7 +23,7 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.entries import Audit, PartDecide, PartPrepare
 from consensus.protocol.messages.txn import DecisionRow, TxDecision, TxResolve, TxRow
 from consensus.protocol.types import TxId
-from consensus.simulation.stepping.unsafe import (
+from consensus.sandbox.boards.unsafe import (
     decision_leaves_before_it_is_chosen,
     participant_ends_it_by_the_clock,
     yes_without_an_entry,

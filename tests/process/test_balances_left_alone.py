@@ -11,9 +11,9 @@ from random import Random
 
 import pytest
 
-from consensus.cli import served_bank
 from consensus.client import connect
 from consensus.protocol.messages.entries import Condition
+from consensus.supervisor import served_bank
 from consensus.supervisor.folder import DataFolder
 from tests.process.served import RunningBank, runbank, until
 

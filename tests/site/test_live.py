@@ -19,7 +19,6 @@ import pytest
 from channels.testing import WebsocketCommunicator
 
 from bankweb.sockets import TRANSPORT_KEY
-from consensus.client.errors import OperatorError
 from consensus.net.framing import find_frame
 from consensus.trace import fold
 from tests.site.fakes import FakeWorker, Site, until
@@ -139,20 +138,6 @@ async def test_nodes_trace_the_largest_sample_that_a_socket_wants_and_all_of_it_
     await page.disconnect()
 
 
-async def test_node_of_an_earlier_release_is_watched_without_a_sample(
-    site: Site, workers: dict[int, FakeWorker]
-) -> None:
-    def watch(**arguments: Any) -> dict[str, Any]:
-        if "sample" in arguments:
-            raise OperatorError("Object contains unknown field `sample`")
-        return {}
-
-    workers[1].answers["watch"] = watch
-    page = await _open_socket_with(site, "sample=2")
-    await until(lambda: workers[1].received("watch")[-1:] == [{"hz": 10.0, "level": 1}])
-    await page.disconnect()
-
-
 @pytest.mark.parametrize("sample", ["", "x", "-1", "21", "1.5"])
 async def test_invalid_sample_closes_the_connection(site: Site, sample: str) -> None:
     socket = await _open_socket_with(site, f"sample={sample}")
@@ -163,7 +148,8 @@ async def test_invalid_sample_closes_the_connection(site: Site, sample: str) -> 
 async def test_browser_that_stops_acknowledging_gets_a_gap_and_a_keyframe(
     site: Site, workers: dict[int, FakeWorker]
 ) -> None:
-    from bankweb.observatory.live import FRAMES_AHEAD_MAX, QUEUE_FRAMES_MAX, live_feed
+    from bankweb.observatory.browser import FRAMES_AHEAD_MAX, QUEUE_FRAMES_MAX
+    from bankweb.observatory.live import live_feed
 
     socket = await _open_socket(site)
     await _next_message(socket, "key")
@@ -445,7 +431,8 @@ async def test_client_that_never_acknowledges_is_limited_only_by_backpressure(si
 
     When there is room again, the client gets a gap and a keyframe, and then new frames.
     """
-    from bankweb.observatory.live import QUEUE_FRAMES_MAX, live_feed
+    from bankweb.observatory.browser import QUEUE_FRAMES_MAX
+    from bankweb.observatory.live import live_feed
 
     outgoing: asyncio.Queue[Any] = asyncio.Queue()
     transport = _Transport(outgoing)

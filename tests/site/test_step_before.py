@@ -7,6 +7,7 @@ import html
 import json
 import re
 from collections.abc import Iterator
+from contextlib import redirect_stdout
 from io import StringIO
 from typing import Any
 from urllib.parse import urlencode
@@ -15,8 +16,8 @@ import pytest
 from django.core.management import call_command
 
 from bankweb.lab import step_links, stepping
-from consensus.simulation.stepping.failed_run import FailedRun
-from consensus.simulation.stepping.rules import BOARD_RULES, SOLUTIONS
+from consensus.sandbox.boards.failed_run import FailedRun
+from consensus.sandbox.boards.rules import BOARD_RULES, SOLUTIONS
 from tests.site.fakes import Site
 
 pytestmark = pytest.mark.long
@@ -40,9 +41,8 @@ def fresh_players(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 async def simulate(**options: Any) -> str:
     """Run the ``simulate`` command, which must find a violation, and return its output."""
-    stdout = StringIO()
-    with pytest.raises(SystemExit) as exit_info:
-        await asyncio.to_thread(call_command, "simulate", stdout=stdout, stderr=StringIO(), jobs=1, **options)
+    with redirect_stdout(StringIO()) as stdout, pytest.raises(SystemExit) as exit_info:
+        await asyncio.to_thread(call_command, "simulate", jobs=1, **options)
     assert exit_info.value.code == 1
     return stdout.getvalue()
 

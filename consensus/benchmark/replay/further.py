@@ -10,10 +10,9 @@ import numpy as np
 
 from consensus.benchmark.replay.cells import Block, IntArray
 from consensus.benchmark.replay.table import Table
-from consensus.spreadsheets import repair_legacy_encoding
-from consensus.text_files import further_columns
-from consensus.text_files.numbers import currency_of
-from consensus.text_files.where import Where
+from consensus.files import further_columns
+from consensus.files.numbers import currency_of
+from consensus.files.where import Where
 
 VALUE_BYTES_MAX: Final = 100
 """Only so much of a status is looked at."""
@@ -24,17 +23,14 @@ _VERB: Final = "replayed"
 
 def where_of(text: str, path: str, table: Table) -> Where:
     try:
-        return Where.of(text, [repair_legacy_encoding(each) for each in table.names], path)
+        return Where.of(text, table.names, path)
     except ValueError as error:
         raise table.error(str(error)) from error
 
 
 def narrow(block: Block, where: Where, width: int) -> None:
     if block.rows:
-        cells = block.column(where.column)
-        results, indexes = block.parse_distinct(
-            cells, lambda cell: where.matches(repair_legacy_encoding(cell))
-        )
+        results, indexes = block.parse_distinct(block.column(where.column), where.matches)
         is_kept = np.array(results)[indexes]
         # The cells of a row that is wider than the header may have shifted. The parser says so.
         if len(wide := np.flatnonzero(block.widths > width)):
@@ -49,7 +45,7 @@ class Tally:
         def cells_of(index: int) -> list[str]:
             return [row[index] for row in sample if index < len(row)]
 
-        self._titles = [repair_legacy_encoding(name) for name in table.names]
+        self._titles = table.names
         further = [index for index in range(len(table.names)) if index not in table.columns.values()]
         self._counts: dict[int, Counter[str]] = {
             index: Counter()
@@ -105,5 +101,5 @@ class Tally:
 
 def _counted(block: Block, index: int, rows: IntArray) -> list[tuple[str, int]]:
     cells = block.column(index, VALUE_BYTES_MAX).select_rows(rows)
-    values, indexes = block.parse_distinct(cells, repair_legacy_encoding)
+    values, indexes = block.parse_distinct(cells, str)
     return list(zip(values, np.bincount(indexes).tolist(), strict=True))

@@ -14,18 +14,19 @@ from rich.console import Console
 from rich.markup import escape
 from rich.table import Column, Table
 
+from consensus.cli.common.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.cli.shell import loading, payments, steering
 from consensus.cli.shell.backend import Backend, BackendError, Transfer
-from consensus.cli.testset_tables import OUTCOME_STYLES, show_performance, show_set, show_views
 from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement_words import describe_gap, remarks
 from consensus.course.testset.parser import LEVELS, TestSet
 from consensus.course.testset.prints import balances_text
-from consensus.course.testset.report import SetReport, percentile
+from consensus.course.testset.report import SetReport
+from consensus.files import account_ranges
+from consensus.files.payable import Choice
+from consensus.percentiles import percentile
 from consensus.protocol.messages.client import Level
-from consensus.text_files import account_ranges
-from consensus.text_files.payable import Choice
 
 LOG_LINES: Final = 10
 STATEMENT_LINES: Final = 20

@@ -13,7 +13,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from consensus import renamed
 from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient, leaders_in
 from consensus.client.attempts import submit_until
 from consensus.client.bank import BankClient
@@ -23,7 +22,6 @@ from consensus.client.results import REFUSED, UNKNOWN, ReadValues, TxResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.course.testset import prints
 from consensus.course.testset.banks import live_at_start
-from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import Command, TestSet
 from consensus.course.testset.report import CommandResult, SetReport, performance
 from consensus.course.testset.settling import SETTLE_TIMEOUT_S, settle
@@ -45,31 +43,12 @@ TRACED_COMMANDS_MAX: Final = 100
 """The transfers of a longer set are never traced in full: the nodes would drop part of their events."""
 
 
-def check_nodes_exist(sets: Iterable[TestSet], topology: Topology) -> None:
-    """Check that every node named in the sets exists, so that callers can reject a file before running it.
-
-    :class:`SetRunner` itself skips missing nodes and notes them in the report.
-    """
-    for test_set in sets:
-        for node in test_set.live:
-            if node not in topology.nodes:
-                raise FaultError(
-                    test_set.line, test_set.live_column, f"there is no node n{node} in this topology"
-                )
-        for command in test_set.commands:
-            if command.node and command.node not in topology.nodes:
-                raise FaultError(
-                    command.line, command.column, f"there is no node n{command.node} in this topology"
-                )
-
-
 class SetRunner:
     """Runs sets one after the other on a bank that has no other users, and whose nodes all run.
 
     ``on_progress`` gets the number of finished commands. With ``traces``, each transfer is traced in full.
     """
 
-    @renamed.arguments(told="on_progress")
     def __init__(
         self,
         topology: Topology,
@@ -289,7 +268,7 @@ class _Run:
 
     def _no_majority_reason(self, command: Command) -> str | None:
         for account in command.accounts:
-            cluster = self._topology.cluster_by_id.get(self._client.directory.cluster_of(account) or 0)
+            cluster = self._topology.cluster_by_id.get(self._client.directory.owner(account) or 0)
             if cluster is None:
                 continue
             live_members = [node for node in cluster.members if node in self._live_nodes]
@@ -399,7 +378,7 @@ class _Run:
         )
         accounts_by_cluster: dict[ClusterId, list[AccountId]] = {}
         for account in used_accounts:
-            cluster = self._client.directory.cluster_of(account)
+            cluster = self._client.directory.owner(account)
             if cluster is not None:
                 accounts_by_cluster.setdefault(cluster, []).append(account)
         balances: dict[AccountId, dict[str, int]] = {}

@@ -33,6 +33,7 @@ from consensus.simulation.abstract_log.leader import (
     takes_a_number,
 )
 from consensus.simulation.abstract_log.scopes import ACCOUNTS, BALANCE, Request, Scope
+from consensus.simulation.breadth_first import bits
 from consensus.simulation.config import topology_of
 
 OUTSIDE: Final = 0
@@ -88,13 +89,6 @@ class State(NamedTuple):
     network: int
     elections: int
     timeouts: int
-
-
-def bits(mask: int) -> Iterator[int]:
-    while mask:
-        lowest = mask & -mask
-        mask ^= lowest
-        yield lowest.bit_length() - 1
 
 
 def union(masks: Iterator[int]) -> int:

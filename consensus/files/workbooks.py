@@ -1,0 +1,319 @@
+"""Reads the table in an Excel workbook (.xlsx), row by row or as CSV."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import csv
+import io
+import re
+import warnings
+import zipfile
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from datetime import datetime, time, timedelta
+from itertools import count, islice, repeat
+from typing import IO, Any, Final, NamedTuple
+
+from consensus.files import NoTextError
+from consensus.files.sheet_view import PLAIN, Look, View, is_row_hidden
+
+ZIP: Final = b"PK\x03\x04"
+"""The first bytes of a ZIP archive. A workbook is one, too."""
+UNPACKED_BYTES_MAX: Final = 64 << 20
+"""The limit for the XML inside a workbook, and for the text of its cells."""
+CELLS_MAX: Final = 5_000_000
+"""The limit for rows times columns, and for the stored cells and rows, even if they are empty."""
+TAGS_MAX: Final = 500_000
+"""The limit for the XML that openpyxl holds at once: one row, one string, or all that is in neither."""
+_PARSED_PART: Final = re.compile(r"worksheets/|sharedStrings|styles|workbook|Content_Types")
+_ROW_OR_STRING: Final = re.compile(rb"<(?:\w{1,20}:)?(?:row|si)[ >/]")
+_BLOCK_BYTES: Final = 1 << 16
+_TITLE_ROWS_MAX: Final = 100
+_TABLE_COLUMNS_MIN: Final = 3
+_DIGITS: Final = 15
+"""Excel shows this many digits of a number, and replaces the others with zeros."""
+_WORKBOOK: Final = "xl/workbook.xml"
+_UNCOMPUTED: Final = re.compile(rb"""\b(fullCalcOnLoad=["'](1|true)|calcOnSave=["'](0|false))""")
+"""Programs that cannot compute formulas store 0 for each, and say so with one of these settings."""
+_STRICT_NAMESPACES: Final = {
+    b"purl.oclc.org/ooxml/spreadsheetml/": b"schemas.openxmlformats.org/spreadsheetml/2006/",
+    b"purl.oclc.org/ooxml/officeDocument/": b"schemas.openxmlformats.org/officeDocument/2006/",
+}
+_ESCAPED_SPACE: Final = re.compile(r"_x000([9AD])_", re.IGNORECASE)
+"""A tab, line feed or carriage return, as a workbook may store it."""
+
+
+class Row(NamedTuple):
+    number: int
+    cells: list[str]
+    """Up to the last that has a value."""
+    is_hidden: bool
+    looks: Mapping[int, Look] = {}
+    """By index in ``cells``, for those that are not ``PLAIN``."""
+
+
+class Sheet(NamedTuple):
+    name: str
+    rows: Iterator[Row]
+    """Those that have a value. They are read from the file one by one."""
+    others: list[str]
+    """The names of the other sheets that are not empty."""
+    view: View
+
+
+def is_workbook(file: IO[bytes]) -> bool:
+    try:
+        if file.read(len(ZIP)) != ZIP:
+            return False
+        with zipfile.ZipFile(file) as archive:
+            return _WORKBOOK in archive.namelist()
+    except (zipfile.BadZipFile, NotImplementedError, ValueError):
+        return False
+    finally:
+        file.seek(0)
+
+
+def from_base64(text: str) -> bytes | None:
+    """The archive that ``text`` holds in base64, as a JSON request carries a workbook; otherwise None."""
+    if not text.startswith("UEsDB"):  # the first bytes of a ZIP archive
+        return None
+    try:
+        return base64.b64decode("".join(text.split()), validate=True)
+    except (binascii.Error, ValueError):
+        return None
+
+
+def as_csv(file: IO[bytes]) -> str:
+    """The table of :func:`open_table` as CSV, with a line for each row up to the last that has a value.
+
+    Raises:
+        NoTextError: see there.
+    """
+    return _csv_of(list(open_table(file).rows))
+
+
+def _csv_of(rows: list[Row]) -> str:
+    width = max((len(row.cells) for row in rows), default=1)
+    text = io.StringIO()
+    writer = csv.writer(text, lineterminator="\n")
+    previous = 0
+    for number, cells, *_ in rows:
+        writer.writerows(repeat([""] * width, number - previous - 1))
+        writer.writerow(cells + [""] * (width - len(cells)))
+        previous = number
+    return text.getvalue()
+
+
+def as_csv_with_links(file: IO[bytes]) -> str:
+    """Like :func:`as_csv`, for what people have typed into a form.
+
+    A cell that shows other words for a link gets the link's target added. A formula without a value stays
+    text, because some programs export an answer that begins with ``=`` as one.
+    """
+    sheet = open_table(file, keeps_formulas=True)
+    rows = list(sheet.rows)
+    with _explaining_errors():
+        links = sheet.view.links()
+    if sum(map(len, links.values())) > UNPACKED_BYTES_MAX:
+        raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB of text")
+    for number, cells, *_ in rows:
+        for place, text in enumerate(cells):
+            # Excel stores a link's fragment apart, and cuts a long one, so a link in the text comes first.
+            if "#" in (target := links.get((number, place), "")) and not re.search(r"#\w+=", text):
+                cells[place] += f" {target}"
+    return _csv_of(rows)
+
+
+def open_table(file: IO[bytes], *, keeps_formulas: bool = False) -> Sheet:
+    """The one visible sheet that holds a table. Sheets of notes, with one or two columns, are passed over.
+
+    With ``keeps_formulas``, a formula that has no value, or that holds a link, is read as it was typed.
+
+    Raises:
+        NoTextError: the workbook is damaged or too large, has several tables, or lacks a formula's value.
+            Reading the rows may raise it, too.
+    """
+    import openpyxl
+
+    warnings.filterwarnings("ignore", module="openpyxl")  # about styles and extensions that it leaves out
+    with _explaining_errors():
+        with zipfile.ZipFile(file) as archive:
+            _check_size(archive)
+            settings = archive.read(_WORKBOOK)
+            if any(namespace in settings for namespace in _STRICT_NAMESPACES):
+                file = _with_usual_namespaces(archive)
+        book = openpyxl.load_workbook(file, read_only=True, keep_links=False)
+        counter = count(1)
+        widths = {sheet.title: _width(sheet, counter) for sheet in book.worksheets}
+        visible = [sheet.title for sheet in book.worksheets if sheet.sheet_state == "visible"]
+    if not visible:
+        raise NoTextError("is a workbook without a visible sheet")
+    titles = [title for title in visible if widths[title] >= _TABLE_COLUMNS_MIN]
+    if len(titles) > 1:
+        names = ", ".join(map(repr, titles[:5]))
+        raise NoTextError(f"has tables in {len(titles)} sheets ({names}); hide or delete all but one")
+    title = max(visible, key=widths.__getitem__)
+    view = View(book[title])
+    rows = _rows(
+        book[title],
+        view,
+        is_uncomputed=_UNCOMPUTED.search(settings) is not None,
+        keeps_formulas=keeps_formulas,
+    )
+    return Sheet(title, rows, [other for other, width in widths.items() if width and other != title], view)
+
+
+def _check_size(archive: zipfile.ZipFile) -> None:
+    if sum(member.file_size for member in archive.infolist()) > UNPACKED_BYTES_MAX:
+        raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB when unpacked")
+    for name in filter(_PARSED_PART.search, set(archive.namelist())):
+        tags = 0
+        with archive.open(name) as part:
+            while block := part.read(_BLOCK_BYTES):
+                tags = 0 if _ROW_OR_STRING.search(block) else tags + block.count(b"<") - block.count(b"</")
+                if tags > TAGS_MAX:
+                    raise _too_large(f"{TAGS_MAX:,} XML elements in one row, or outside its rows")
+
+
+@contextmanager
+def _explaining_errors() -> Iterator[None]:
+    try:
+        yield
+    except NoTextError:
+        raise
+    except Exception as error:  # openpyxl passes on whatever its XML and ZIP libraries raise
+        cause = " ".join(str(error.__cause__ or error).split())
+        raise NoTextError(
+            f"is a workbook that cannot be read ({cause:.120}); save the sheet as CSV"
+        ) from error
+
+
+def _with_usual_namespaces(archive: zipfile.ZipFile) -> IO[bytes]:
+    """A copy of a workbook in Strict Open XML that openpyxl can read."""
+    file = io.BytesIO()
+    with zipfile.ZipFile(file, "w") as copy:
+        for name in dict.fromkeys(archive.namelist()):
+            data = archive.read(name)
+            for strict, usual in _STRICT_NAMESPACES.items():
+                data = data.replace(strict, usual)
+            copy.writestr(name, data)
+    return file
+
+
+def _stored_rows(
+    sheet: Any, view: View, counter: Iterator[int]
+) -> Iterator[tuple[int, list[dict[str, Any]], bool]]:
+    """Each row with a value or a formula: its number, those of its cells, and whether it is hidden.
+
+    This uses openpyxl's private parser. Its public rows do not say whether they are hidden, give either a
+    formula or its value, and are padded up to the last cell that has a colour.
+
+    ``counter`` counts the cells and rows that are read, and ``view`` is finished after the last.
+    """
+    from openpyxl.worksheet._reader import FORMULA_TAG, WorkSheetParser
+
+    def count_one() -> None:
+        if next(counter) > CELLS_MAX:
+            raise _too_large(f"{CELLS_MAX:,} cells")
+
+    class Parser(WorkSheetParser):
+        def parse_cell(self, element: Any) -> dict[str, Any]:
+            count_one()
+            return {**super().parse_cell(element), "formula": element.findtext(FORMULA_TAG)}
+
+    book = sheet.parent
+    with sheet._get_source() as source:
+        formats = book._date_formats, book._timedelta_formats
+        parser = Parser(source, sheet._shared_strings, True, book.epoch, *formats)
+        for number, cells in parser.parse():
+            count_one()
+            is_hidden = is_row_hidden(parser.row_dimensions.pop(str(number), {}), parser)
+            if filled := [
+                cell for cell in cells if cell["formula"] is not None or cell["value"] not in (None, "")
+            ]:
+                yield number, filled, is_hidden
+        view.finish(parser)
+
+
+def _width(sheet: Any, counter: Iterator[int]) -> int:
+    rows = islice(_stored_rows(sheet, View(sheet), counter), _TITLE_ROWS_MAX)
+    return max((len(cells) for _, cells, _ in rows), default=0)
+
+
+def _rows(sheet: Any, view: View, *, is_uncomputed: bool, keeps_formulas: bool) -> Iterator[Row]:
+    height = width = chars = 0
+    with _explaining_errors():
+        for number, cells, is_hidden in _stored_rows(sheet, view, count(1)):
+            for cell in cells:
+                if (formula := cell["formula"]) is None:
+                    continue
+                if not keeps_formulas:
+                    _check_formula(cell, is_uncomputed=is_uncomputed)
+                elif not cell["value"] or "#" in formula:  # as in HYPERLINK("…#…", "mine")
+                    cell["value"] = f"={formula}"
+            texts = {cell["column"]: text for cell in cells if (text := _cell_text(sheet, cell))}
+            if not texts:
+                continue
+            if number <= height:  # a spreadsheet would show one row in place of the other
+                raise NoTextError(
+                    f"is a damaged workbook, with row {number} after row {height}; save it again"
+                )
+            height, width = number, max(width, *texts)
+            chars += sum(map(len, texts.values()))
+            if height * width > CELLS_MAX:
+                raise _too_large(f"{CELLS_MAX:,} cells")
+            if chars > UNPACKED_BYTES_MAX:  # many cells can share one long string
+                raise _too_large(f"{UNPACKED_BYTES_MAX >> 20} MiB of text")
+            looks = {
+                cell["column"] - 1: look
+                for cell in cells
+                if (look := view.look(cell["style_id"], cell["value"])) != PLAIN
+            }
+            yield Row(
+                number, [texts.get(column, "") for column in range(1, max(texts) + 1)], is_hidden, looks
+            )
+
+
+def _check_formula(cell: dict[str, Any], *, is_uncomputed: bool) -> None:
+    has_no_value = cell["value"] is None and cell["data_type"] != "str"
+    if has_no_value or (is_uncomputed and cell["value"] == 0 and cell["data_type"] == "n"):
+        from openpyxl.utils import get_column_letter
+
+        raise NoTextError(
+            f"has a formula that was never computed in {get_column_letter(cell['column'])}{cell['row']}; "
+            "open the workbook in a spreadsheet, recalculate it and save it"
+        )
+
+
+def _cell_text(sheet: Any, cell: dict[str, Any]) -> str:
+    value = cell["value"]
+    if value is None:
+        return ""
+    if isinstance(value, str):
+        text = _ESCAPED_SPACE.sub(lambda match: chr(int(match[1], 16)), value)
+        return text.replace("\r\n", "\n").replace("\r", "\n")
+    if isinstance(value, datetime) and value.time() == time():
+        from openpyxl.cell.read_only import ReadOnlyCell
+
+        if "h" not in ReadOnlyCell(sheet, 0, 0, value, style_id=cell["style_id"]).number_format.lower():
+            return value.date().isoformat()
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
+    return _number_text(value) if type(value) in (int, float) else str(value)
+
+
+def _number_text(value: float) -> str:
+    shown = f"{value:.{_DIGITS - 1}E}"
+    if abs(value) < 10**_DIGITS:
+        value = float(shown)  # 100 * 1.1 is stored as 110.00000000000001
+    elif float(shown) == value:
+        return shown  # which the readers refuse as an account
+    if value == int(value):
+        return str(int(value))
+    # 1.234 could be taken for a thousand and more; 1.2340 cannot.
+    return f"{value}0" if len(str(value).partition(".")[2]) == 3 else str(value)
+
+
+def _too_large(limit: str) -> NoTextError:
+    return NoTextError(f"is a workbook of more than {limit}, which is the limit; save the sheet as CSV")
