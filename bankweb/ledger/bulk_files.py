@@ -23,7 +23,7 @@ def read(data: bytes, choice: payable.Choice, *, has_preview: bool) -> tuple[Tra
             line = table.lines[decision.paid_before[0]]
             raise TableError(f"{cause}; send only the others, or choose them with `where`", line)
         if not has_preview and decision.question:
-            raise decision.question.refusal("the parameter `where` set to {}", "`allow_copies=true`")
+            raise decision.question.refusal("where={}", "allow_copies=true")
         sheet = msgspec.msgpack.encode(paid_sheet.of_table(table, decision, data))
         columns = checked_rows((table.senders, table.receivers, table.amounts), decision.rows, table.lines)
         return Transfers(*columns), sheet

@@ -45,11 +45,13 @@ class Question(NamedTuple):
 
     def refusal(self, where_option: str, copies_option: str) -> TableError:
         """For a caller that cannot ask. It says how its options are spelled; the first has a ``{}``."""
-        label, _, _, choice = self.offers[0]
+        label, _, is_risky, choice = self.offers[0]
         if label == _COPIES:
             advice = f"delete the copies, or confirm them with {copies_option}"
         else:
-            advice = f"choose the rows to pay, as with {where_option.format(quote_cell(choice.where[-1]))}"
+            example = ["COLUMN=VALUE"] if is_risky else choice.where[-VALUES_OFFERED:]
+            options = " ".join(where_option.format(quote_cell(each)) for each in example)
+            advice = f"choose the rows to pay, as with {options}"
         return TableError(f"{self.cause}; {advice}", self.line)
 
 
@@ -166,7 +168,7 @@ def _question_on_column(
         for value in sorted(values, key=marked.__contains__)[:VALUES_OFFERED]
     ]
     if marked and 1 < len(unmarked) <= VALUES_JOINED_MAX:
-        offers.insert(0, offer("Leave out the marked ones", unmarked, is_risky=False))
+        offers.insert(0, offer("Only the unmarked ones", unmarked, is_risky=False))
     return Question(f"the column {quote_cell(title)} {cause}", line, offers)
 
 
