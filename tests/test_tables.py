@@ -8,13 +8,12 @@ import io
 import pytest
 
 from consensus.files.downloads import csv_text
-from consensus.files.tables import QuoteError, dialect_of, numbered_rows
+from consensus.files.tables import QuoteError, numbered_rows, split_table
 
 
 def test_each_row_has_the_line_on_which_it_begins() -> None:
     text = 'sep=;\na;"b\nc"\n\n5" disk; d'
-    separator, offset = dialect_of(text)
-    rows = [(row, line) for row, line in numbered_rows(text[offset:], separator, lines_before=1) if row]
+    rows = [(row, line) for row, line in split_table(text, lambda separator: ())[1] if row]
     assert rows == [(["a", "b\nc"], 2), (['5" disk', "d"], 5)]
 
 

@@ -1,4 +1,4 @@
-"""What the columns of a table of transfers are usually called, and how far down its header may be."""
+"""What the columns of a table of transfers are usually called."""
 
 from __future__ import annotations
 
@@ -6,8 +6,6 @@ import re
 import unicodedata
 from typing import Final
 
-HEADER_LINES: Final = 50
-"""How many lines are searched for the header. Exported files may have titles and notes above it."""
 COMMON_NAMES: Final[dict[str, tuple[str, ...]]] = {
     "time": (
         "time", "timestamp", "unixtimestamp", "blocktimestamp", "trantimestamp", "datetimeutc", "datetime",

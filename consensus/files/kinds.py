@@ -46,6 +46,7 @@ _REFUSED: Final = {
     b"PK\x05\x06": "an empty archive",
     b"\xd0\xcf\x11\xe0": "an old Excel workbook, or one with a password; save the sheet as CSV",
     b"%PDF": "a PDF; save the table in it as CSV",
+    **dict.fromkeys((b"\x89PNG", b"\xff\xd8\xff"), "a picture; save the table as CSV"),
     b"PAR1": "a Parquet file; save the table as CSV",
     b"SQLi": "a database; save the table as CSV",
     **{magic: f"an archive, packed with {packer}; unpack it" for magic, packer in _ARCHIVES.items()},

@@ -30,8 +30,3 @@ def listed(noun: str, items: Sequence[object]) -> str:
 def joined(items: Sequence[object]) -> str:
     text = ", ".join(map(str, items[:LISTED_MAX]))
     return f"{text} and {len(items) - LISTED_MAX:,} more" if len(items) > LISTED_MAX else text
-
-
-def printable(text: str) -> str:
-    """Text from a file as one line, without the control characters that a terminal would obey."""
-    return " ".join("".join(c if c.isprintable() else " " for c in text).split())

@@ -1,19 +1,31 @@
-"""Splits the text of a table into rows, with :mod:`csv`, and finds the character between its cells."""
+"""Finds a table's separator and its header, and splits its text into rows with :mod:`csv`.
+
+Each reader says only how much a row looks like its kind of header, as a :data:`Rank`.
+
+CleverCSV (0.8) finds the same separators in tables of transfers, but takes six times as long, and has no
+wheel for Python 3.15 or for the playground.
+"""
 
 from __future__ import annotations
 
 import csv
 import io
 import re
-from collections.abc import Iterable, Iterator
-from typing import Final
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice, takewhile
+from typing import Final, TypeVar
 
 from consensus.files import NoTextError
 
-SEPARATORS: Final = (",", ";", "\t")
-SEPARATOR_PREFIX: Final = "sep="
-BAR: Final = "|"
-"""Separates the cells of Markdown tables."""
+Row = TypeVar("Row")
+Rank = tuple[int, ...]
+"""The higher, the more a row looks like a header. It is empty for a row that cannot be one."""
+
+SEPARATORS: Final = (",", ";", "\t", "|")
+HEADER_LINES: Final = 50
+"""How many rows are searched for the header. Exported files may have titles and notes above it."""
+LINES_MAX: Final = 1 << 20
+"""As many as a sheet has. Spreadsheets also save empty rows."""
 SAMPLE_CHARACTERS: Final = 20_000
 """How many leading characters of a file are searched for its separator."""
 CELL_CHARS_MAX: Final = 16 << 20
@@ -23,6 +35,7 @@ COLUMNS_MAX: Final = 16_384
 ROW_SEPARATORS_MAX: Final = 1_000_000
 """They are counted before a row is split, so those inside quotes count too."""
 
+_STATED: Final = re.compile(r"sep=([,;\t|])(?:\n|\Z)", re.IGNORECASE)
 _QUOTED_OR_BRACKETED: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')
 _COMMENT_LINE: Final = re.compile(r"^(?:#+|//) +\w.*", re.MULTILINE)
 _NO_TABLES: Final = {
@@ -52,41 +65,44 @@ def check_is_table(text: str) -> None:
             raise NoTextError(f"is {name}; export the table as CSV")
 
 
-def separator_of(first: str) -> tuple[str, bool]:
-    """Find the separator of cells from a table's first line, ``first``.
-
-    The line may declare the separator, as in ``sep=;``. Otherwise the separator is the character in
-    :data:`SEPARATORS` that the line contains most often.
-
-    Returns:
-        The separator, and whether the line is a declaration instead of a row.
-    """
-    line = first.rstrip("\r\n")
-    after_prefix = line[len(SEPARATOR_PREFIX) :]
-    if line.lower().startswith(SEPARATOR_PREFIX) and after_prefix in SEPARATORS:
-        return after_prefix, True
-    return max(SEPARATORS, key=line.count), False
+def find_header(
+    rows: Iterable[Row],
+    rank: Callable[[Row], Rank],
+    is_data: Callable[[Row], bool] = lambda row: False,
+    rows_max: int = HEADER_LINES,
+) -> tuple[Rank, int]:
+    """The rank and the index of the best row above the data; of equals, the first. Without one, ``(), 0``."""
+    ranks = [*map(rank, takewhile(lambda row: not is_data(row), islice(rows, rows_max)))] or [()]
+    return max(ranks), ranks.index(max(ranks))
 
 
-def dialect_of(text: str) -> tuple[str, int]:
+def find_separator(
+    text: str, rank_with: Callable[[str], Rank], others: Sequence[str] = ()
+) -> tuple[str, int]:
     """The separator, and the offset of the first row: 0, or that after a first line like ``sep=;``.
 
-    Without such a line, the separator is the character that splits the most lines into three or more cells,
-    outside quotes, brackets and comments. On a tie, the more frequent character wins.
+    Without such a line, the separator that gives the best header wins, since memos and links are full of
+    commas. Next counts how many lines it splits into three cells, outside quotes, brackets and comments, and
+    then how frequent it is. The ``others`` can win only by their header.
     """
-    sample = text[:SAMPLE_CHARACTERS]
-    first_line = sample.partition("\n")[0]
-    separator, is_stated = separator_of(first_line)
-    if is_stated:
-        return separator, len(first_line) + 1
-    lines = _COMMENT_LINE.sub("", _QUOTED_OR_BRACKETED.sub("", sample)).split("\n")
+    if stated := _STATED.match(text):
+        return stated[1], stated.end()
+    lines = _COMMENT_LINE.sub("", _QUOTED_OR_BRACKETED.sub("", text[:SAMPLE_CHARACTERS])).split("\n")
 
-    def score(candidate: str) -> tuple[int, int]:
-        counts_per_line = [line.count(candidate) for line in lines]
-        lines_with_three_cells = sum(count >= 2 for count in counts_per_line)
-        return lines_with_three_cells, sum(counts_per_line)
+    def score(separator: str) -> tuple[Rank, int, int]:
+        counts = [line.count(separator) for line in lines if separator in SEPARATORS]
+        return rank_with(separator), sum(count >= 2 for count in counts), sum(counts)
 
-    return max((*SEPARATORS, BAR), key=score), 0
+    return max((*SEPARATORS, *others), key=score), 0
+
+
+def split_table(text: str, rank_with: Callable[[str], Rank]) -> tuple[str, Iterator[tuple[list[str], int]]]:
+    """The separator and the :func:`numbered_rows` of a whole table. Raises ``NoTextError``."""
+    check_is_table(text)
+    if text.count("\n") > LINES_MAX:
+        raise NoTextError(f"has more than {LINES_MAX:,} lines")
+    separator, offset = find_separator(text, rank_with)
+    return separator, numbered_rows(text[offset:], separator, lines_before=bool(offset))
 
 
 def read_rows(lines: Iterable[str], separator: str) -> Iterator[tuple[list[str], int]]:

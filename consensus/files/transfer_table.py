@@ -13,25 +13,24 @@ import itertools
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
 from consensus.files import NoTextError, legends, number_formats, tables, workbooks
-from consensus.files.headers import CURRENCY, HEADER_LINES, RARER_HEADINGS, USUAL_HEADINGS, normalise
+from consensus.files.headers import CURRENCY, RARER_HEADINGS, USUAL_HEADINGS, normalise
 from consensus.files.numbers import CHARS_MAX, Numbers, whole_number
-from consensus.files.rows import RowError, joined, listed, printable, quote_cell
+from consensus.files.rows import RowError, joined, listed, quote_cell
 from consensus.files.sheet_view import PLAIN, View
-from consensus.files.tables import SEPARATORS
+from consensus.files.tables import HEADER_LINES, Rank, find_header
 from consensus.files.text import Decoded, read_text
 from consensus.files.totals import row_of_totals
 from consensus.files.typed_lists import COMMENT, IN_BRACKETS, first_in_brackets, letter_account
 from consensus.files.workbooks import Row
+from consensus.wording import printable
 
 WORKBOOK_TYPE: Final = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
 MEDIA_TYPES: Final = ("text/csv", WORKBOOK_TYPE)
 TEXT_BYTES_MAX: Final = 16 << 20
-LINES_MAX: Final = 1 << 20
-"""As many as a sheet has. Spreadsheets also save empty rows."""
 _SHARED_CELLS_MAX: Final = 1 << 14
 
 _OWN_NAMES: Final = {"from": ("sender", "from"), "to": ("receiver", "to"), "amount": ("amount",)}
@@ -179,30 +178,19 @@ def _filled_rows(
 
 
 def _text_rows(text: str) -> tuple[Iterator[Row], str]:
-    if text.count("\n") > LINES_MAX:
-        raise NoTextError(f"has more than {LINES_MAX:,} lines")
-    tables.check_is_table(text)
-    separator, offset = dialect_of(text)
-    rows = tables.numbered_rows(text[offset:], separator, lines_before=bool(offset))
+    separator, rows = tables.split_table(text, partial(rank_of_header, text))
     # A small packed file can repeat a cell millions of times, and each copy would take 50 bytes.
     shared = lru_cache(maxsize=_SHARED_CELLS_MAX)(str)
     return (Row(line, list(map(shared, cells)), is_hidden=False) for cells, line in rows), separator
 
 
-def dialect_of(text: str) -> tuple[str, int]:
-    """As :func:`.tables.dialect_of`, but the separator of a header wins, even if memos have more commas."""
-    separator, offset = tables.dialect_of(text)
-    if offset:  # the first line states it
-        return separator, offset
-    candidates = dict.fromkeys((separator, *SEPARATORS, tables.BAR))
-    return next((each for each in candidates if _has_header_with(each, text)), separator), 0
-
-
-def _has_header_with(separator: str, text: str) -> bool:
+def rank_of_header(text: str, separator: str) -> Rank:
+    """Whether, with this separator, a header stands right above a transfer."""
     lines = text[: tables.SAMPLE_CHARACTERS].split("\n")
     rows = (cells for cells, _ in tables.read_rows(lines, separator) if any(map(str.strip, cells)))
-    pairs = itertools.pairwise(itertools.islice(rows, HEADER_LINES + 1))
-    return any(is_header(cells) and _may_be_transfer(below) for cells, below in pairs)
+    return find_header(
+        itertools.pairwise(rows), lambda two: (is_header(two[0]) and _may_be_transfer(two[1]),)
+    )[0]
 
 
 def _split_at_spaces(rows: list[Row], separator: str) -> list[Row]:
@@ -213,7 +201,11 @@ def _split_at_spaces(rows: list[Row], separator: str) -> list[Row]:
             return row
         return row._replace(cells=(separator or " ").join(filter(str.strip, row.cells)).split())
 
-    start = _start_of_spaced_header(rows)
+    def rank_as_words(row: Row) -> Rank:
+        words = " ".join(row.cells).split()
+        return (len(words) == len(_FIELDS) and is_header(words) and not _is_comment(row),)
+
+    _, start = find_header(rows, rank_as_words, lambda row: is_header(row.cells))
     top = [row for row in rows[start:HEADER_LINES] if not _is_comment(row)]
     has_spaced_row = any(_filled_count(row) == 1 and _may_be_transfer(split(row).cells) for row in top)
     if not has_spaced_row or any(_filled_count(row) >= len(_FIELDS) for row in top):
@@ -228,17 +220,6 @@ def _split_at_spaces(rows: list[Row], separator: str) -> list[Row]:
             values = "one value" if len(row.cells) == 1 else f"{len(row.cells)} values"
             raise TableError(f"has {values}, but needs three: sender, receiver and amount", row.number)
     return rows
-
-
-def _start_of_spaced_header(rows: list[Row]) -> int:
-    """The index of a row like ``from to amount``; 0 if there is none, or an ordinary header is first."""
-    for index, row in enumerate(rows[:HEADER_LINES]):
-        if is_header(row.cells):
-            break
-        words = " ".join(row.cells).split()
-        if len(words) == len(_FIELDS) and is_header(words) and not _is_comment(row):
-            return index
-    return 0
 
 
 def _is_comment(row: Row) -> bool:
@@ -288,11 +269,10 @@ class _Layout(NamedTuple):
 
 def _find_layout(rows: list[Row]) -> _Layout:
     top = rows[:HEADER_LINES]
-    above = list(itertools.takewhile(lambda row: not _may_be_transfer(row.cells), top))
-    candidates = [[_usual_columns_for(field, row.cells) for field in _OWN_NAMES] for row in above]
-    if not any(map(all, candidates)):
-        candidates = [[_columns_for(field, row.cells) for field in _OWN_NAMES] for row in above]
-        has_header = any(map(all, candidates))
+    rank, index = find_header(top, _rank_of_row, lambda row: _may_be_transfer(row.cells))
+    has_usual_names, field_count, *_ = rank or (False, 0)
+    if not has_usual_names:
+        has_header = field_count == len(_FIELDS)
         if not has_header:
             _refuse_brackets(top)
         comments = list(itertools.takewhile(_is_comment, top))
@@ -302,22 +282,24 @@ def _find_layout(rows: list[Row]) -> _Layout:
             width = len(body[0].cells)
             fits_a_comment = width > len(_FIELDS) and width in map(_filled_count, comments)
             has_three_values = _filled_count(body[0]) == len(_FIELDS) and not fits_a_comment
-            is_bare = len(comments) == len(above) and has_three_values
+            is_bare = _may_be_transfer(body[0].cells) and has_three_values
         if is_bare:
             return _layout_without_header(comments, body)
-    index = max(
-        range(len(above)),
-        key=lambda at: (sum(map(bool, candidates[at])), _filled_count(above[at]), not _is_comment(above[at])),
-    )
-    line, header, *_ = above[index]
-    for names, found in zip(_OWN_NAMES.values(), candidates[index], strict=True):
+    line, header, *_ = rows[index]
+    candidates = [_columns_for(field, header) for field in _OWN_NAMES]
+    for names, found in zip(_OWN_NAMES.values(), candidates, strict=True):
         if len(found) != 1:
             wanted = " or ".join(map(repr, names))
             titles = [quote_cell(header[place]) for place in found or range(len(header))]
             has = f"{len(found)}: " if found else "only "
             raise TableError(f"the header needs one column {wanted}, but has {has}{joined(titles)}", line)
-    (sender,), (receiver,), (amount,) = candidates[index]
+    (sender,), (receiver,), (amount,) = candidates
     return _Layout(rows[:index], rows[index], rows[index + 1 :], (sender, receiver, amount))
+
+
+def _rank_of_row(row: Row) -> Rank:
+    has_usual_names = all(_usual_columns_for(field, row.cells) for field in _OWN_NAMES)
+    return has_usual_names, _field_count(row.cells), _filled_count(row), not _is_comment(row)
 
 
 def _refuse_brackets(rows: list[Row]) -> None:
@@ -341,10 +323,12 @@ def is_header(cells: list[str]) -> bool:
     return all(_columns_for(field, cells) for field in _OWN_NAMES)
 
 
+def _field_count(cells: list[str]) -> int:
+    return sum(bool(_columns_for(field, cells)) for field in _OWN_NAMES)
+
+
 def _begins_like_transfers(rows: list[Row]) -> bool:
-    if any(
-        sum(bool(_columns_for(field, row.cells)) for field in _OWN_NAMES) > 1 for row in rows[:HEADER_LINES]
-    ):
+    if any(_field_count(row.cells) > 1 for row in rows[:HEADER_LINES]):
         return True
     cells = [cell for row in rows[:1] for cell in map(str.strip, row.cells) if cell]
     return len(cells) >= len(_FIELDS) and all(map(_NUMBER.fullmatch, cells))
@@ -365,8 +349,9 @@ def _may_be_transfer(cells: list[str]) -> bool:
 
 def _is_mistyped_transfer(row: Row) -> bool:
     """A first row with three cells is no header if one is a number, and none is the name of a column."""
-    has_name = any(_columns_for(field, row.cells) for field in _OWN_NAMES)
-    return _filled_count(row) == len(_FIELDS) and any(map(_is_number, row.cells)) and not has_name
+    return (
+        _filled_count(row) == len(_FIELDS) and any(map(_is_number, row.cells)) and not _field_count(row.cells)
+    )
 
 
 def _is_number(cell: str) -> bool:

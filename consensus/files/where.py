@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from consensus.files.headers import normalise
-from consensus.files.rows import printable, quote_cell
+from consensus.files.rows import quote_cell
+from consensus.wording import printable
 
 NAMES_LISTED_MAX: Final = 40
 

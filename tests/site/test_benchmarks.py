@@ -73,8 +73,10 @@ def test_first_column_may_begin_with_a_non_ascii_symbol(heading: str) -> None:
 def test_form_rejects_a_file_that_is_not_text() -> None:
     from bankweb.benchmarks.forms import BenchmarkForm
 
-    form = BenchmarkForm({"bank": "private"}, {"replay": SimpleUploadedFile("a.csv", b"\x80" + CSV.encode())})
-    assert form.errors == {"replay": ["must be text in UTF-8 or UTF-16"]}
+    form = BenchmarkForm(
+        {"bank": "private"}, {"replay": SimpleUploadedFile("a.csv", b"\x89PNG" + CSV.encode())}
+    )
+    assert form.errors == {"replay": ["a.csv is a picture; save the table as CSV"]}
 
 
 async def test_uploaded_file_is_replayed_and_can_be_reused_by_name(site: Site) -> None:

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from consensus.benchmark.replay.table import find_columns
 from consensus.files.rows import DIVIDER
+from consensus.files.tables import Rank, find_header
 
 _NUMBER: Final = r"[+-]?\.?\d[\d.]*(?:[eE][+-]?\d+)?"
 _NUMBERS: Final = re.compile(rf"{_NUMBER}(?:\s+{_NUMBER})++")
@@ -52,12 +53,16 @@ class Spaced(NamedTuple):
         first = next(index for index, line in enumerate(lines) if _is_row(line))
         width = len(lines[first].split())
         top = [line.strip().lstrip("%#").split() for line in lines[:first]]
-        headers = [words for words in top if _is_header(words, width, user_mapping)]
-        if len(find_columns(lines[first].split(), {})) >= 2:  # the first row is a better one than a remark
-            headers = [words for words in headers if len(find_columns(words, {})) >= 2]
-        header = max(headers, key=lambda words: len(find_columns(words, user_mapping)), default=None)
+        has_own_names = len(find_columns(lines[first].split(), {})) >= 2  # it is a better one than a remark
+
+        def rank(words: list[str]) -> Rank:
+            is_outdone = has_own_names and len(find_columns(words, {})) < 2
+            is_header = _is_header(words, width, user_mapping) and not is_outdone
+            return (len(find_columns(words, user_mapping)),) if is_header else ()
+
+        best, header = find_header(top, rank, rows_max=first)
         return [
-            *(f"{' '.join(words) if words is header else ''}\n" for words in top),
+            *(f"{' '.join(words) if best and index == header else ''}\n" for index, words in enumerate(top)),
             *map(self.rewritten, lines[first:]),
         ]
 

@@ -5,20 +5,33 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from functools import cache, partial
+from operator import contains, eq, itemgetter
 from typing import Final, NamedTuple, Protocol
 
 from consensus.benchmark.due import COLUMNS
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.serial_dates import is_serial_date, seconds_of_fraction
 from consensus.benchmark.replay.times import is_date, is_date_only, is_time_of_day
-from consensus.files.headers import COMMON_NAMES, HEADER_LINES, RARER_HEADINGS, normalise
+from consensus.files.headers import COMMON_NAMES, RARER_HEADINGS, normalise
 from consensus.files.numbers import Numbers
-from consensus.files.rows import DIVIDER, RowError, printable
-from consensus.files.tables import CELL_CHARS_MAX, read_rows
+from consensus.files.rows import DIVIDER, RowError
+from consensus.files.tables import (
+    CELL_CHARS_MAX,
+    HEADER_LINES,
+    SEPARATORS,
+    Rank,
+    find_header,
+    find_separator,
+    read_rows,
+)
 from consensus.files.text import whole_line
 from consensus.files.where import find_column
+from consensus.wording import printable
 
-SEPARATORS: Final = (",", ";", "\t", "|", " ", DIVIDER)
+_OTHER_SEPARATORS: Final = (" ", DIVIDER)
+_WHOLE, _PARTIAL, _BARE, _LACKING = 3, 2, 1, 0
+"""A table has all four columns, or a payer and a payee, or no header but clear rows, or none of these."""
 PAYSIM: Final = (
     "step", "type", "amount", "nameOrig", "oldbalanceOrg", "newbalanceOrig", "nameDest", "oldbalanceDest",
     "newbalanceDest", "isFraud", "isFlaggedFraud",
@@ -40,7 +53,12 @@ NAME_SUBSTRINGS: Final[dict[str, tuple[str, ...]]] = {
 """The fallback for ``COMMON_NAMES``. A substring identifies a column if no other column name contains it."""
 NO_COLUMN: Final = "none"
 """``time=none`` leaves the times out."""
+_MAY_NAME_CLOCK: Final = re.compile("time|hour|clock")
 _MAY_NAME_TIMES: Final = re.compile("time|date|created|booked|posted|settled|executed|when")
+
+
+_TopRow = tuple[str, int, int, list[str]]
+"""Its separator, the lines before it, its last line, and its cells."""
 
 
 class TextSource(Protocol):
@@ -106,40 +124,48 @@ def find_table(
     path: str, lines: Sequence[str], user_mapping: Mapping[str, str], *, has_weights: bool = False
 ) -> Table:
     """``has_weights`` says that a file without a header has the columns of KONECT's edge lists."""
-    # The likeliest header so far, for the error message. Its score is (recognised fields, cells).
-    best_score = (0, 0)
-    best_names: list[str] = []
-    best_indexes: dict[str, int] = {}
-    partial_tables: list[Table] = []  # with a payer and a payee, but not with all four columns
+
+    @cache
+    def best_with(separator: str) -> tuple[Rank, Table]:
+        ranked = [_ranked(top, lines, user_mapping) for top in _top_rows(lines, separator)]
+        rank, index = find_header(ranked, itemgetter(0))
+        is_unnamed = rank < (_BARE,) and not user_mapping
+        if is_unnamed and (bare := _table_without_header(lines, separator, has_weights)):
+            return (_BARE,), bare
+        return ranked[index] if rank else ((), Table(separator, 0, [], {}))
+
+    separator, offset = find_separator("".join(lines), lambda each: best_with(each)[0], _OTHER_SEPARATORS)
+    if offset:
+        lines = ["\n", *lines[1:]]
+    rank, table = best_with(separator)
+    if rank < (_BARE,):
+        raise _columns_error(path, table.names, table.columns, user_mapping)
+    if len(table.names) > COLUMNS_MAX:
+        raise LoadError(f"replay: {path} has more than {COLUMNS_MAX:,} columns, which is the limit")
+    return table
+
+
+def _ranked(top: _TopRow, lines: Sequence[str], user_mapping: Mapping[str, str]) -> tuple[Rank, Table]:
+    """The table that begins with this row, and how likely it is."""
+    separator, lines_before, line_number, row = top
+    names = unique_names(row[: COLUMNS_MAX + 1])
+    kind = next((index for index, name in enumerate(names) if normalise(name) == "type"), None)
+    table = Table(separator, line_number, names, find_columns(names, user_mapping), kind)
     has_only_numbers = bool(user_mapping) and all(map(str.isdecimal, user_mapping.values()))
-    for separator, lines_before, line_number, row in _possible_headers(lines):
-        names = unique_names(row[:COLUMNS_MAX])
-        table = Table(
-            separator, line_number, names, find_columns(names, user_mapping), kind=find_type_column(names)
-        )
-        if has_only_numbers and _is_comment(row, lines) and not _may_belong_to_table(table, lines):
-            continue  # the numbers of columns fit any comment
-        if looks_like_comment(row) and _has_header_below(table, lines):
-            continue
-        if _is_transfer(table, row, lines, user_mapping):  # so only the user's numbers say which is which
-            numbers = _column_numbers(names)
-            table = Table(separator, lines_before, numbers, find_columns(numbers, user_mapping))
-        all_have_names = all(names[index] for index in table.columns.values())
-        if {"from", "to", *user_mapping} <= table.columns.keys() and all_have_names:
-            if len(row) > COLUMNS_MAX:
-                raise LoadError(f"replay: {path} has more than {COLUMNS_MAX:,} columns, which is the limit")
-            if len(table.columns) == len(COLUMNS):
-                return table
-            if _rows_fit(table, lines):
-                partial_tables.append(table)
-        score = (len(table.columns), len(row))
-        if score > best_score and not _is_mere_comment(table, row, lines):
-            best_score, best_names, best_indexes = score, names, table.columns
-    if partial_tables:
-        return max(partial_tables, key=lambda table: len(table.columns))
-    if not user_mapping and (headless := _table_without_header(lines, has_weights)):
-        return headless
-    raise _columns_error(path, best_names, best_indexes, user_mapping)
+    if has_only_numbers and _is_comment(row, lines) and not _may_belong_to_table(table, lines):
+        return (), table  # the numbers of columns fit any comment
+    if looks_like_comment(row) and _has_header_below(table, lines):
+        return (), table
+    if _is_transfer(table, row, lines, user_mapping):  # so only the user's numbers say which is which
+        numbers = _column_numbers(names)
+        table = Table(separator, lines_before, numbers, find_columns(numbers, user_mapping))
+    all_have_names = all(names[index] for index in table.columns.values())
+    if {"from", "to", *user_mapping} <= table.columns.keys() and all_have_names:
+        if len(table.columns) == len(COLUMNS):
+            return (_WHOLE,), table
+        if _rows_fit(table, lines):
+            return (_PARTIAL, len(table.columns)), table
+    return () if _is_mere_comment(table, row, lines) else (_LACKING, len(table.columns), len(row)), table
 
 
 def _has_header_below(table: Table, lines: Sequence[str]) -> bool:
@@ -147,27 +173,26 @@ def _has_header_below(table: Table, lines: Sequence[str]) -> bool:
     return all(names.intersection(COMMON_NAMES[field]) for field in ("from", "to"))
 
 
-def _possible_headers(lines: Sequence[str]) -> Iterator[tuple[str, int, int, list[str]]]:
-    """The first rows under each separator: it, the lines before the row, its last line, and its cells."""
+def _top_rows(lines: Sequence[str], separator: str) -> Iterator[_TopRow]:
     top = lines[:HEADER_LINES]
-    divided = [line for line in top if _has_other_separator(line)]
-    may_have_memos = 2 * len(divided) >= sum(not looks_like_comment([line]) for line in top)
+    divided = [line for line in top if separator == " " and _has_other_separator(line)]
+    may_have_memos = bool(divided) and 2 * len(divided) >= sum(not looks_like_comment([line]) for line in top)
     word_counts = {len(row) for row, _ in read_rows(divided, " ")}
-    for separator in SEPARATORS:
-        lines_before = 0
-        for row, line_number in read_rows(top, separator):
-            # In a table with another separator, spaces only divide the words of a memo or a title.
-            is_prose = may_have_memos and (top[line_number - 1] in divided or word_counts != {len(row)})
-            if not (separator == " " and is_prose):
-                yield separator, lines_before, line_number, row
-            lines_before = line_number
+    lines_before = 0
+    for row, line_number in read_rows(top, separator):
+        # In a table with another separator, spaces only divide the words of a memo or a title.
+        if not (may_have_memos and (top[line_number - 1] in divided or word_counts != {len(row)})):
+            yield separator, lines_before, line_number, row
+        lines_before = line_number
 
 
 def _has_other_separator(line: str) -> bool:
     """Whether it has a separator other than a space, outside quotes and numbers."""
     words = re.sub(r'"[^"]*"', "", line).strip().split(" ", COLUMNS_MAX)[:COLUMNS_MAX]
     return any(
-        mark in word and (mark != "," or not _is_number(word)) for word in words for mark in SEPARATORS
+        mark in word and (mark != "," or not _is_number(word))
+        for word in words
+        for mark in (*SEPARATORS, DIVIDER)
     )
 
 
@@ -213,7 +238,9 @@ def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
     if not _is_day(table, time_index, time_cell):
         return table
     candidate_indexes = [
-        index for index, name in enumerate(table.names) if suggests_time_of_day(name) and index < len(cells)
+        index
+        for index, name in enumerate(table.names)
+        if _MAY_NAME_CLOCK.search(normalise(name)) and index < len(cells)
     ]
     clock_index = next((index for index in candidate_indexes if is_time_of_day(cells[index])), None)
     return table._replace(clock=clock_index)
@@ -276,32 +303,24 @@ def _rows_fit(table: Table, lines: Sequence[str]) -> bool:
     )
 
 
-def _table_without_header(lines: Sequence[str], has_weights: bool) -> Table | None:
+def _table_without_header(lines: Sequence[str], separator: str, has_weights: bool) -> Table | None:
     """The table of a file without a header, if its rows show clearly which column is which."""
-    for separator in SEPARATORS:
-        numbered_rows = [
-            (row, line) for row, line in read_rows(lines, separator) if not looks_like_comment(row)
-        ]
-        widths = {len(row) for row, _ in numbered_rows}
-        if len(widths) != 1 or not 2 <= (width := widths.pop()) <= len(PAYSIM):
-            continue
-        rows = [row for row, _ in numbered_rows]
-        _, first_line_number = numbered_rows[0]
-        lines_before = first_line_number - 1
-        if separator == " " and all(_has_other_separator(lines[line - 1]) for _, line in numbered_rows):
-            continue
-        names = _column_numbers(rows[0])
-        type_index = PAYSIM.index("type")
-        if width == len(PAYSIM) and all(row[type_index].strip() in PAYSIM_TYPES for row in rows):
-            return Table(separator, lines_before, list(PAYSIM), find_columns(PAYSIM, {}), kind=type_index)
-        if width == 2:  # a list of edges
-            table = Table(separator, lines_before, names, {"from": 0, "to": 1})
-            if has_weights or _begins_with_data(table._replace(lines=first_line_number), rows[0], lines):
-                return table
-            continue
-        if width <= len(COLUMNS) and (fields := _fields_of_edges(rows, has_weights)):
-            return Table(separator, lines_before, names, {name: index for index, name in enumerate(fields)})
-    return None
+    numbered_rows = [(row, line) for row, line in read_rows(lines, separator) if not looks_like_comment(row)]
+    widths = {len(row) for row, _ in numbered_rows}
+    if len(widths) != 1 or not 2 <= (width := widths.pop()) <= len(PAYSIM):
+        return None
+    if separator == " " and all(_has_other_separator(lines[line - 1]) for _, line in numbered_rows):
+        return None
+    rows, first_line = [row for row, _ in numbered_rows], numbered_rows[0][1]
+    type_index = PAYSIM.index("type")
+    if width == len(PAYSIM) and all(row[type_index].strip() in PAYSIM_TYPES for row in rows):
+        return Table(separator, first_line - 1, list(PAYSIM), find_columns(PAYSIM, {}), kind=type_index)
+    fields = ("from", "to") if width == 2 else _fields_of_edges(rows, has_weights)
+    table = Table(
+        separator, first_line, _column_numbers(rows[0]), {name: at for at, name in enumerate(fields)}
+    )
+    is_clear = len(fields) == width and (width > 2 or has_weights or _begins_with_data(table, rows[0], lines))
+    return table._replace(lines=first_line - 1) if is_clear else None
 
 
 def _fields_of_edges(rows: Sequence[Sequence[str]], has_weights: bool) -> tuple[str, ...]:
@@ -368,18 +387,10 @@ def _columns_error(
 ) -> ColumnsError:
     printable_names = [name[:LISTED_MAX] for name in names[:LISTED_MAX] if name]
     column_list = printable(", ".join(printable_names))
-
     has_no_header = any(map(_is_value, names))
-
-    def make_error(text: str) -> ColumnsError:
-        if has_no_header:
-            return ColumnsError(text, _column_numbers(names[:LISTED_MAX]), {})
-        return ColumnsError(
-            text,
-            printable_names,
-            {field: names[index] for field, index in index_by_field.items()},
-        )
-
+    found = {} if has_no_header else {field: names[index] for field, index in index_by_field.items()}
+    offered = _column_numbers(names[:LISTED_MAX]) if has_no_header else printable_names
+    make_error = partial(ColumnsError, names=offered, found=found)
     if not printable_names:
         return make_error(f"replay: {path} is empty")
     for field, name in user_mapping.items():
@@ -439,7 +450,7 @@ def find_columns(names: Sequence[str], user_mapping: Mapping[str, str]) -> dict[
         if index is None:
             return index_by_field
         index_by_field[field] = index
-    for patterns_by_field, is_match in ((COMMON_NAMES, _equals), (NAME_SUBSTRINGS, _contains)):
+    for patterns_by_field, is_match in ((COMMON_NAMES, eq), (NAME_SUBSTRINGS, contains)):
         for field in COLUMNS:
             if field in index_by_field:
                 continue
@@ -450,7 +461,7 @@ def find_columns(names: Sequence[str], user_mapping: Mapping[str, str]) -> dict[
                     if index not in index_by_field.values() and is_match(name, pattern)
                 ]
                 # A substring must match exactly one column. Of several equal names, the first is used.
-                if len(matches) == 1 or (matches and is_match is _equals):
+                if len(matches) == 1 or (matches and is_match is eq):
                     index_by_field[field] = matches[0]
                     break
     for field, heading in RARER_HEADINGS.items():
@@ -460,21 +471,3 @@ def find_columns(names: Sequence[str], user_mapping: Mapping[str, str]) -> dict[
             if matches:
                 index_by_field[field] = matches[0]
     return index_by_field
-
-
-def find_type_column(names: Sequence[str]) -> int | None:
-    normalised_names = [normalise(name) for name in names]
-    return normalised_names.index("type") if "type" in normalised_names else None
-
-
-def suggests_time_of_day(name: str) -> bool:
-    """Whether a column's name suggests times of day rather than durations."""
-    return any(part in normalise(name) for part in ("time", "hour", "clock"))
-
-
-def _equals(name: str, pattern: str) -> bool:
-    return name == pattern
-
-
-def _contains(name: str, pattern: str) -> bool:
-    return pattern in name

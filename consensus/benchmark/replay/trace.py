@@ -55,10 +55,10 @@ from consensus.benchmark.replay.text import (
 )
 from consensus.benchmark.replay.transfers import RECORD, STEPS_S, SUFFIX, Transfers, Writer
 from consensus.files import graph_formats
-from consensus.files.headers import HEADER_LINES, normalise
+from consensus.files.headers import normalise
 from consensus.files.numbers import MARKS, Numbers
 from consensus.files.rows import DIVIDER, RowError, quote_cell
-from consensus.files.tables import CELL_CHARS_MAX, QuoteError, read_rows
+from consensus.files.tables import CELL_CHARS_MAX, HEADER_LINES, QuoteError, read_rows
 from consensus.files.text import SAVE_AS_UTF8, is_guess, whole_line, whole_lines
 from consensus.files.typed_lists import IN_BRACKETS, first_in_brackets
 from consensus.files.where import Where

@@ -27,10 +27,11 @@ from consensus.cli.common.command import UsageError
 from consensus.client.admin_client import AdminClient
 from consensus.files import read_start
 from consensus.files.kinds import PACKED
-from consensus.files.rows import printable, quote_cell
+from consensus.files.rows import quote_cell
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
 from consensus.supervisor.temporary_bank import to_stderr
+from consensus.wording import printable
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace

@@ -10,7 +10,7 @@ from rich.table import Table
 
 from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import CommandResult, SetReport
-from consensus.files.rows import printable
+from consensus.wording import printable
 
 OUTCOME_STYLES = {
     "committed": "green",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import io
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from difflib import SequenceMatcher
 from itertools import islice
 from typing import Final, Literal, NamedTuple
@@ -12,23 +12,19 @@ from typing import Final, Literal, NamedTuple
 from consensus.course.mark import headings as meaning
 from consensus.course.mark.links import links_in
 from consensus.files.tables import (
-    BAR,
     COLUMNS_MAX,
-    SEPARATORS,
+    HEADER_LINES,
     QuoteError,
-    check_is_table,
-    numbered_rows,
+    Rank,
+    find_header,
     read_rows,
-    separator_of,
+    split_table,
 )
 from consensus.sandbox.shape import RefusedError
 
 BYTES_MAX: Final = 16 << 20
 ROWS_MAX: Final = 20_000
 CELLS_MAX: Final = 2_000_000
-_LINES_MAX: Final = 1 << 20
-"""As many as a sheet has. Spreadsheets also save empty rows."""
-_TITLE_ROWS_MAX: Final = 50
 _HEADING_CHARS_MAX: Final = 300
 _LISTED_MAX: Final = 40
 _CLOSEST_MAX: Final = 8
@@ -95,26 +91,18 @@ def _words_of(heading: str) -> str:
     return f" {' '.join(words)} "
 
 
-class _Header(NamedTuple):
-    separator: str
-    row: int
-    headings: list[str]
-
-
 def read_table(text: str) -> Table:
     """Empty rows are left out. Raises ``RefusedError`` or ``NoTextError``."""
     check_size(len(text))
-    check_is_table(text)
-    if text.count("\n") > _LINES_MAX:
-        raise RefusedError(f"has more than {_LINES_MAX:,} lines")
-    stated, is_stated = separator_of(text.partition("\n")[0])
-    text = text.partition("\n")[2] if is_stated else text
-    separator, header_row, headings = _header_of(text, [stated] if is_stated else [*SEPARATORS, BAR])
+    separator, numbered_rows = split_table(text, lambda each: _header_in(text, each)[0])
+    rank, header_line, headings = _header_in(text, separator)
+    if not rank:
+        raise RefusedError("needs a row of headings above the students, such as “name,link”")
     rows: list[Row] = []
     cell_count = 0
     try:
-        for number, (cells, line) in enumerate(numbered_rows(text, separator, int(is_stated)), 1):
-            if number <= header_row or not any(map(str.strip, cells)):
+        for number, (cells, line) in enumerate(numbered_rows, 1):
+            if line <= header_line or not any(map(str.strip, cells)):
                 continue
             cell_count += max(len(cells), len(headings))
             if len(rows) == ROWS_MAX or cell_count > CELLS_MAX:
@@ -155,27 +143,22 @@ def _fitted(cells: list[str], width: int, separator: str) -> list[str]:
     return cells[:width] + [""] * (width - len(cells))
 
 
-def _header_of(text: str, separators: list[str]) -> _Header:
-    """The headings decide the separator, since links are full of commas. Titles may stand above them."""
+def _header_in(text: str, separator: str) -> tuple[Rank, int, list[str]]:
+    """Its rank, its last line and its headings. Titles may stand above it."""
+    top = list(islice(read_rows(io.StringIO(text), separator), HEADER_LINES))
 
-    def rank(header: _Header) -> tuple[bool, bool, int, int]:
-        filled = sum(map(bool, header.headings))
-        return filled > 1, any(map(meaning.is_personal, header.headings)), filled, -header.row
-
-    best = max((each for separator in separators for each in _top(text, separator)), key=rank, default=None)
-    if best is None or not rank(best)[0]:
-        raise RefusedError("needs a row of headings above the students, such as “name,link”")
-    return best
-
-
-def _top(text: str, separator: str) -> Iterator[_Header]:
-    """The rows above the first that is plainly a student's."""
-    for number, (cells, _) in enumerate(islice(read_rows(io.StringIO(text), separator), _TITLE_ROWS_MAX), 1):
+    def is_a_students(row: tuple[list[str], int]) -> bool:
+        cells = row[0]
         if len(cells) > COLUMNS_MAX:
-            return
-        headings = [one_line(cell) for cell in cells]
+            return True
         # A heading may be the text of a question, with a link in it.
-        if any(map(_has_moves, cells)) and (number > 1 or not any(map(meaning.is_personal, headings))):
-            return
-        if not any(MAIL.fullmatch(part.strip('" ')) for part in re.split("[,;\t|]", ",".join(cells))):
-            yield _Header(separator, number, headings)
+        return any(map(_has_moves, cells)) and not (row is top[0] and any(map(meaning.is_personal, cells)))
+
+    rank, index = find_header(top, lambda row: _rank_of(row[0]), is_a_students)
+    return (rank, top[index][1], [*map(one_line, top[index][0])]) if rank else ((), 0, [])
+
+
+def _rank_of(cells: list[str]) -> Rank:
+    filled = [*filter(None, map(one_line, cells))]
+    has_mail = any(MAIL.fullmatch(part.strip('" ')) for part in re.split("[,;\t|]", ",".join(cells)))
+    return () if has_mail or len(filled) < 2 else (any(map(meaning.is_personal, filled)), len(filled))

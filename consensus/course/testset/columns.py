@@ -9,9 +9,11 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from consensus.course.testset.csvtext import COMMENT, tidy
+from consensus.course.testset.csvtext import tidy
 from consensus.course.testset.errors import FaultError, Row, cell_error
 from consensus.files.numbers import whole_number
+from consensus.files.tables import find_header
+from consensus.files.typed_lists import COMMENT
 
 COLUMNS: Final = ("set number", "transactions", "live nodes")
 SET_NUMBER_COLUMN, COMMANDS_COLUMN, LIVE_NODES_COLUMN = COLUMNS
@@ -73,27 +75,28 @@ def find_columns(table: list[Row]) -> Columns:
     A column is found by its name or, if the name is missing or unusual, by its content. Rows above the header
     are titles, and are skipped.
     """
-    first_title_row: Row | None = None
-    for row_index, row in enumerate(table[:TITLE_ROWS_MAX]):
-        index_by_column = _find_named_columns(row)
-        if len(index_by_column) >= 2:  # this row is the header
-            _refuse_byzantine(row)
-            indexes = _complete_indexes(index_by_column, table[row_index + 1 :][:SAMPLE_ROWS], row)
-            indexes_with_heading = [i for i, cell in enumerate(row) if cell.text.strip()]
-            width = max(*indexes_with_heading, *indexes) + 1
-            return Columns(indexes, width, row_index + 1)
-        texts = [tidy(cell).text for cell in row]
-        if any(_COMMAND.match(text) or _NODE_LIST.match(text) for text in texts):
-            # The data begins in this row, and no header was recognized above it.
-            indexes = _complete_indexes({}, table[row_index:][:SAMPLE_ROWS], first_title_row or row)
-            return Columns(indexes, max(indexes) + 1, row_index)
-        if first_title_row is None and any(texts):
-            first_title_row = row
+    rank, index = find_header(table, lambda row: (is_header(row),), _is_data, TITLE_ROWS_MAX)
+    if any(rank):
+        header = table[index]
+        _refuse_byzantine(header)
+        indexes = _complete_indexes(_find_named_columns(header), table[index + 1 :][:SAMPLE_ROWS], header)
+        indexes_with_heading = [i for i, cell in enumerate(header) if cell.text.strip()]
+        return Columns(indexes, max(*indexes_with_heading, *indexes) + 1, index + 1)
+    top = table[:TITLE_ROWS_MAX]
+    first_filled = next((row for row in top if any(tidy(cell).text for cell in row)), top[0])
+    if (first := next((index for index, row in enumerate(top) if _is_data(row)), None)) is not None:
+        indexes = _complete_indexes({}, table[first:][:SAMPLE_ROWS], first_filled)
+        return Columns(indexes, max(indexes) + 1, first)
     cause = (
         "the file begins with neither transfers nor test sets; write a transfer as (1, 2, 5); "
         f"for sets, the columns are {STANDARD_HEADER}"
     )
-    raise FaultError((first_title_row or table[0])[0].line, 1, cause)
+    raise FaultError(first_filled[0].line, 1, cause)
+
+
+def _is_data(row: Row) -> bool:
+    texts = (tidy(cell).text for cell in row)
+    return any(_COMMAND.match(text) or _NODE_LIST.match(text) for text in texts) and not is_header(row)
 
 
 def is_header(row: Row) -> bool:

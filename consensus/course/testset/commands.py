@@ -15,10 +15,10 @@ from typing import Final
 
 import msgspec
 
-from consensus.course.testset.csvtext import COMMENT, tidy
+from consensus.course.testset.csvtext import tidy
 from consensus.course.testset.errors import Cell, cell_error, slice_cell
 from consensus.files.numbers import whole_number
-from consensus.files.typed_lists import LETTER_ACCOUNT, letter_account
+from consensus.files.typed_lists import COMMENT, LETTER_ACCOUNT, letter_account
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, NodeId
 
@@ -67,13 +67,8 @@ _LEVELS_WITH_SYNONYMS: Final = LEVELS | {
 
 COMMAND_FORMS: Final = "(s, r, amt), (s), F(n3), R(n3), LF"
 
-USUAL_COMMAND_REGEX: Final = r"\( *(\d{1,18})(?: *, *(\d{1,18}) *, *(\d{1,18}))? *(?:, *([a-z]+) *)?\)"
-"""Matches the usual form of a transfer or a read, which is parsed on a fast path.
-
-The groups are the first account, the second account, the amount and the name of the level.
-"""
-_USUAL_COMMAND: Final = re.compile(USUAL_COMMAND_REGEX)
-_USUAL_FAILURE: Final = re.compile(r"([FR])\(n([1-9]\d?)\)")
+_USUAL_COMMAND: Final = re.compile(r"\( *(\d{1,18})(?: *, *(\d{1,18}) *, *(\d{1,18}))? *\)")
+"""Most commands of a large file have this form, and are parsed on a fast path."""
 _ONE_COMMAND: Final = re.compile(
     rf"{FAILURE}|(?:[a-z]+\s*)?\([^()]*\)|-\s*\d+(?:[.,]\d+)*(?:E\+?\d+)?", re.IGNORECASE
 )
@@ -186,14 +181,10 @@ class Command(msgspec.Struct, frozen=True, gc=False):
 
 def read_commands(cell: Cell) -> list[Command]:
     text, line, column = cell
-    match = _USUAL_COMMAND.fullmatch(text)
-    if match is not None:
-        command = usual_command(text, line, column, *match.groups())
-        if command is not None:
-            return [command]
-    if failure := _USUAL_FAILURE.fullmatch(text):
-        kind = "fail" if failure[1] == "F" else "recover"
-        return [Command(text, kind, line, column, node=int(failure[2]))]
+    if usual := _USUAL_COMMAND.fullmatch(text):
+        if usual[2] is None:
+            return [Command(text, "read", line, column, (int(usual[1]),))]
+        return [Command(text, "transfer", line, column, (int(usual[1]), int(usual[2])), int(usual[3]))]
     if "#" in text or "//" in text:
         # Replace comments with spaces, so that the commands keep their positions.
         text = COMMENT.sub(lambda comment: " " * len(comment[0]), text).rstrip()
@@ -211,25 +202,6 @@ def read_commands(cell: Cell) -> list[Command]:
         commands += _parse_item(slice_cell(cell, offset, command_end))
         offset = command_end
     return commands
-
-
-def usual_command(
-    text: str,
-    line: int,
-    column: int,
-    first_account: str,
-    second_account: str | None,
-    amount: str | None,
-    level_name: str | None,
-) -> Command | None:
-    level = Level.LINEARIZABLE if level_name is None else _LEVELS_WITH_SYNONYMS.get(level_name)
-    if level is None:
-        return None
-    if second_account is None or amount is None:
-        return Command(text, "read", line, column, (int(first_account),), level=level)
-    return Command(
-        text, "transfer", line, column, (int(first_account), int(second_account)), int(amount), level=level
-    )
 
 
 def parse_command(cell: Cell) -> Command:

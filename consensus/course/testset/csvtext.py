@@ -9,13 +9,14 @@ from __future__ import annotations
 import io
 import re
 from collections.abc import Iterator
+from functools import partial
 from typing import Final
 
 from consensus.course.testset.errors import Cell, FaultError, Row, slice_cell
-from consensus.files import NoTextError, typed_lists
-from consensus.files.tables import COLUMNS_MAX
+from consensus.files import NoTextError
+from consensus.files.tables import COLUMNS_MAX, find_separator
 from consensus.files.text import Decoded, plain_forms, read_text
-from consensus.files.transfer_table import dialect_of
+from consensus.files.transfer_table import rank_of_header
 
 BYTES_MAX: Final = 16 << 20
 
@@ -27,7 +28,6 @@ _LOOK_ALIKES: Final = str.maketrans(
     }
 )
 """Maps the typographic dashes and quotes of word processors to ASCII, and drops zero-width characters."""
-COMMENT: Final = typed_lists.COMMENT
 _SPACES_AND_QUOTES: Final = " \t\n\r\f\v\"'`"
 
 
@@ -55,29 +55,17 @@ def tidy(cell: Cell) -> Cell:
     return slice_cell(cell, start, start + len(stripped_text))
 
 
-def rows(text: str) -> list[Row]:
-    return list(Table(text))
-
-
 class Table:
-    """Iterates over the rows of CSV text (RFC 4180). Lines may end in LF, CRLF or CR.
+    """Iterates over the rows of CSV text (RFC 4180). Lines end in LF.
 
-    :func:`~consensus.files.transfer_table.dialect_of` finds the separator. In a cell without
-    quotes, a separator between brackets is part of the cell: ``1,(1, 2, 3),[n1, n2]`` has three cells.
-
-    The last line needs no line end. Iteration raises :class:`FaultError` if a quote is never closed, or if
-    text follows the closing quote of a cell.
-
-    Attributes:
-        text: the text with LF line ends.
-        offset: the offset of the next row in ``text``.
-        line: the line number of the next row. Code that reads rows directly from ``text`` must update both
-            ``offset`` and ``line``.
+    In a cell without quotes, a separator between brackets is part of the cell: ``1,(1, 2, 3),[n1, n2]`` has
+    three cells. Iteration raises :class:`FaultError` if a quote is never closed, or if text follows a
+    closing quote.
     """
 
     def __init__(self, text: str) -> None:
-        self.text = text.replace("\r\n", "\n").replace("\r", "\n")
-        self.separator, self.offset = dialect_of(self.text)
+        self.text = text
+        self.separator, self.offset = find_separator(self.text, partial(rank_of_header, self.text))
         self.line = 2 if self.offset else 1  # a first line like "sep=;" is skipped
         self._find_cells = _cell_pattern(self.separator).finditer
 

@@ -5,13 +5,13 @@ nodes appear in its first row, and may be repeated in its other rows. A file wit
 see :mod:`~consensus.course.testset.plain_list`.
 
 :mod:`~consensus.course.testset.columns` finds the columns, and :mod:`~consensus.course.testset.commands`
-parses the commands. For speed, a row with one plain transfer or read takes a *fast path*, :class:`UsualRows`.
+parses the commands.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
 from itertools import chain, islice
 from pathlib import Path
@@ -36,12 +36,10 @@ from consensus.course.testset.columns import (
 )
 from consensus.course.testset.commands import (
     LEVELS,
-    USUAL_COMMAND_REGEX,
     Command,
     node_list,
     parse_command,
     read_commands,
-    usual_command,
 )
 from consensus.course.testset.csvtext import BYTES_MAX, Table, decode, tidy
 from consensus.course.testset.errors import Cell, FaultError, Row, cell_error
@@ -191,14 +189,8 @@ def _set_with_all_live(commands: list[Command], remarks: tuple[str, ...]) -> Tes
 
 def _read_sets(first_rows: list[Row], table: Table, columns: Columns) -> list[TestSet]:
     reader = _Reader(columns)
-    for row in first_rows[columns.first :]:  # the rows below the header
+    for row in chain(first_rows[columns.first :], table):
         reader.read(row)
-    fast_path = UsualRows(table, columns)
-    reader.check_command_count(fast_path)
-    # The loop and the fast path share the table's position, so the loop gets only the remaining rows.
-    for row in table:
-        reader.read(row)
-        reader.read_fast_path(fast_path)
     remarks = plain_list.title_remarks(titles_above(first_rows, columns), "sets")
     return [msgspec.structs.replace(first, remarks=remarks) for first in reader.sets[:1]] + reader.sets[1:]
 
@@ -265,23 +257,6 @@ class _Reader:
                     self._track_live_nodes(command)
         if live_cell.text and live_cell.text != self._live_text:
             self._check_live_nodes(live_cell, up_before)
-
-    def check_command_count(self, fast_path: UsualRows) -> None:
-        """Reject a file with too many commands early, by counting its fast-path rows without parsing them."""
-        commands_left = COMMANDS_MAX - self._command_count
-        excess_position = fast_path.line_and_column_of(commands_left + 1)
-        if excess_position is not None:
-            raise FaultError(*excess_position, TOO_MANY_MESSAGE)
-
-    def read_fast_path(self, fast_path: UsualRows) -> None:
-        if not self.sets:
-            return
-        commands = self.sets[-1].commands
-        for command in fast_path.take(self._set_number_text, self._live_text):
-            self._command_count += 1
-            if self._command_count > COMMANDS_MAX:
-                raise FaultError(command.line, command.column, TOO_MANY_MESSAGE)
-            commands.append(command)
 
     def _pick_cells(self, row: Row) -> tuple[Cell, Cell, Cell]:
         table_width = self._columns.width
@@ -354,78 +329,3 @@ class _Reader:
         if up_after is not None and listed_nodes not in (set(self.sets[-1].live), up_before, up_after):
             cause = f"the live nodes of set {self.sets[-1].number} change here without F or R"
             raise cell_error(live_cell, f"{cause}; write F(n3) where a node fails, or begin a new set")
-
-
-class UsualRows:
-    """Reads rows with one plain transfer or read, such as ``(1, 2, 5)``, and advances ``table`` past them."""
-
-    def __init__(self, table: Table, columns: Columns) -> None:
-        self._table = table
-        pattern = _row_pattern(columns, table.separator)
-        command_group = pattern.groupindex["command"]
-        self._command_group = command_group
-        self._match_row = pattern.match
-        self._group_indexes = (
-            pattern.groupindex["number"],
-            pattern.groupindex["live"],
-            # The whole command, then the four groups of the regex USUAL: two accounts, amount and level.
-            *range(command_group, command_group + 5),
-        )
-
-    def take(self, number: str, live: str) -> Iterator[Command]:
-        """Parse the next rows, as long as they are usual rows and belong to the current set."""
-        # In a row of the same set, the cell is missing, is empty, or repeats the value, possibly in quotes.
-        accepted_number_cells = (None, "", number, f'"{number}"')
-        accepted_live_cells = (None, "", live, f'"{live}"')
-        table, match_row, group_indexes = self._table, self._match_row, self._group_indexes
-        text, offset, line = table.text, table.offset, table.line
-        while match := match_row(text, offset):
-            number_cell, live_cell, command_text, *command_fields = match.group(*group_indexes)
-            if number_cell not in accepted_number_cells or live_cell not in accepted_live_cells:
-                return
-            column = match.start(self._command_group) - offset + 1
-            command = usual_command(command_text, line, column, *command_fields)
-            if command is None:
-                return
-            offset, line = match.end(), line + 1
-            table.offset, table.line = offset, line
-            yield command
-
-    def line_and_column_of(self, count: int) -> tuple[int, int] | None:
-        """The line and column of the ``count``-th command from the table's position, which stays unchanged.
-
-        Returns None unless the next ``count`` rows are all usual rows. This is much faster than
-        :meth:`take`, because it creates no ``Command`` objects.
-        """
-        table, match_row = self._table, self._match_row
-        text, offset = table.text, table.offset
-        row_start, match = offset, None
-        if text.count("\n", offset) + 1 < count:  # too few lines are left
-            return None
-        for _ in range(count):
-            match = match_row(text, offset)
-            if match is None:
-                return None
-            row_start, offset = offset, match.end()
-        if match is None:
-            return None
-        return table.line + count - 1, match.start(self._command_group) - row_start + 1
-
-
-def _row_pattern(columns: Columns, separator: str) -> re.Pattern[str]:
-    """Build the regex for a usual row. Cells after the command may be missing; extra cells must be empty."""
-    delimiter = re.escape(separator)
-    plain_cell = rf'[^{delimiter}"\n(\[]*'  # no separator, quote, line break or opening bracket
-    cell_patterns = [plain_cell] * columns.width
-    number_index, command_index, live_index = columns.indexes
-    cell_patterns[number_index] = rf'(?P<number>"?{plain_cell}"?)'
-    # The command has a closing quote only if it has an opening quote.
-    cell_patterns[command_index] = rf'(?P<quote>")?(?P<command>{USUAL_COMMAND_REGEX})(?(quote)")'
-    # The live nodes are in quotes, in square brackets, or plain.
-    cell_patterns[live_index] = rf'(?P<live>"[^"\n]*"|\[[^\[\]\n"]*\]|{plain_cell})'
-    # Nested optional groups let the row end after any cell from the command onwards.
-    trailing_pattern = ""
-    for cell_pattern in reversed(cell_patterns[command_index + 1 :]):
-        trailing_pattern = f"(?:{delimiter}{cell_pattern}{trailing_pattern})?"
-    leading_pattern = delimiter.join(cell_patterns[: command_index + 1])
-    return re.compile(rf"{leading_pattern}{trailing_pattern}{delimiter}*(?:\n|\Z)")

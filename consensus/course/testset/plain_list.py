@@ -13,12 +13,12 @@ from typing import Final
 
 from consensus.course.testset import columns
 from consensus.course.testset.commands import Command, read_commands
-from consensus.course.testset.csvtext import COMMENT, Table, tidy
+from consensus.course.testset.csvtext import Table, tidy
 from consensus.course.testset.errors import Cell, FaultError, Row, cell_error
 from consensus.files import legends, transfer_table
-from consensus.files.headers import HEADER_LINES
+from consensus.files.tables import HEADER_LINES, find_header
 from consensus.files.transfer_table import TableError, TransferTable
-from consensus.files.typed_lists import letter_account
+from consensus.files.typed_lists import COMMENT, letter_account
 
 _ACCOUNT: Final = r"(?:\d++|[a-j]|s\d++)\b"
 _VERB: Final = r"(?:transfer|send|pay|tx|balance|read|print\w++|fail|recover|[tfr])"
@@ -124,21 +124,16 @@ def first_command_row(rows: list[Row]) -> int | None:
         FaultError: a line above it is no title.
     """
     lines = list(map(_as_one_cell, rows))
-    headers = (at for at, row in enumerate(rows[:HEADER_LINES]) if _is_header(row))
-    header = next(headers, None)
+    rank, header = find_header(rows, lambda row: (transfer_table.is_header([cell.text for cell in row]),))
     for index, line in enumerate(lines):
-        if _begins_list(line, is_above_header=header is not None and index < header):
+        if _begins_list(line, is_above_header=index < header):
             for title in lines[:index]:
                 _refuse_unless_title(title)
             return index
-        is_below_header = header is not None and index > header
+        is_below_header = any(rank) and index > header
         if is_below_header and len(rows[index]) > 2 and re.search(r"\d", _without_comment(line)):
             return None  # the first row of a table
     return None
-
-
-def _is_header(row: Row) -> bool:
-    return transfer_table.is_header([cell.text for cell in row])
 
 
 def _begins_list(line: Cell, *, is_above_header: bool) -> bool:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from consensus.course.testset.csvtext import BYTES_MAX, rows
+from consensus.course.testset.csvtext import BYTES_MAX, Table
 from consensus.course.testset.errors import FaultError
 from consensus.course.testset.parser import Command, parse, read
 from consensus.protocol.messages.client import Level
@@ -100,7 +100,7 @@ def test_course_file_has_the_expected_sets_and_commands() -> None:
 
 
 def test_doubled_quote_in_a_quoted_cell_stands_for_one_quote() -> None:
-    _, row = rows(HEADER + '1,"say ""a, b"" twice",""""\n')
+    _, row = Table(HEADER + '1,"say ""a, b"" twice",""""\n')
     assert [cell.text for cell in row] == ["1", 'say "a, b" twice', '"']
 
 
