@@ -7,8 +7,6 @@ one file, which is deleted when no benchmark uses it. A run records the file's n
 
 from __future__ import annotations
 
-import base64
-import contextlib
 import hashlib
 import re
 import tempfile
@@ -26,7 +24,7 @@ from consensus.benchmark.explain import counted
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.options import DEFAULT_BANK_SIZES
 from consensus.benchmark.replay.length import format_duration, speed_suggestion
-from consensus.files.kinds import START_BYTES, is_archive
+from consensus.files.kinds import from_base64
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
@@ -79,16 +77,7 @@ def store_and_parse(text: str, parameters: dict[str, Any] | None = None) -> tupl
             raise invalid("replay", f"there is no file {text} any more")
         path(text).touch()  # so that prune() keeps it
         return text, _parse_trace(path(text), text, parameters or {})
-    return store_data(_from_base64(text) or text.encode(errors="replace"), parameters or {})
-
-
-def _from_base64(text: str) -> bytes | None:
-    """The workbook or the archive that ``text`` holds in base64, if any."""
-    with contextlib.suppress(ValueError):  # it is not base64, so it is a table
-        start = "".join(text[: 2 * START_BYTES].splitlines())
-        if is_archive(base64.b64decode(start[: len(start) // 4 * 4], validate=True)):
-            return base64.b64decode("".join(text.split()), validate=True)
-    return None
+    return store_data(from_base64(text) or text.encode(errors="replace"), parameters or {})
 
 
 def store_data(data: bytes, parameters: dict[str, Any]) -> tuple[str, Trace]:

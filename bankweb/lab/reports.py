@@ -30,7 +30,7 @@ from consensus import project
 from consensus.course.report.cases import CASES, Case, Part
 from consensus.course.testset.banks import BankSize, bank_for
 from consensus.course.testset.parser import parse
-from consensus.files.workbooks import from_base64
+from consensus.files.kinds import from_base64
 
 ACCOUNTS_DEFAULT: Final = 9_000
 ACCOUNTS_MIN: Final = 25

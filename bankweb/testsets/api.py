@@ -20,7 +20,7 @@ from bankweb.testsets import files, schemas
 from bankweb.testsets.files import Sizes
 from bankweb.testsets.run import Run
 from bankweb.testsets.runs import FUNCTIONS, runs
-from consensus.files.workbooks import from_base64
+from consensus.files.kinds import from_base64
 
 FUNCTION_PARAM = Param("function", "str", "What to print.", "performance", choices=FUNCTIONS)
 ARGUMENT_PARAM = Param(

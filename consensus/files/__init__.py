@@ -1,6 +1,6 @@
 """Reads the files that people bring. Every reader takes the same steps, and each step has one module.
 
-1. :mod:`.kinds` tells from the first bytes what a file is, and unpacks it. A new format starts there: it
+1. :mod:`.kinds` tells from the first bytes what a file is, and unpacks it. A new format goes there: it
    becomes CSV, as :mod:`.workbooks` do, and then all readers of tables have it.
 2. :mod:`.text` turns the bytes into text.
 3. :mod:`.tables` finds the separator and the header, and splits the rows.

@@ -6,6 +6,7 @@ or "GIFT" for pictures.
 
 from __future__ import annotations
 
+import base64
 import bz2
 import gzip
 import io
@@ -14,7 +15,7 @@ import re
 import zipfile
 import zlib
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import IO, Any, Final, cast
 
@@ -51,10 +52,29 @@ _REFUSED: Final = {
     b"SQLi": "a database; save the table as CSV",
     **{magic: f"an archive, packed with {packer}; unpack it" for magic, packer in _ARCHIVES.items()},
 }
+_NO_TABLES: Final = {
+    "a web page": re.compile(r"\s*<(?:!doctype html|html|head|meta|body|table)\b", re.IGNORECASE),
+    "XML": re.compile(r"\s*<\?xml\b"),
+    "JSON": re.compile(r'\s*(?:\[\s*){0,2}\{\s*"'),
+}
+"""How they begin. Programs export such files beside CSV, and often name them ``.xls``."""
 
 
-def is_archive(start: bytes) -> bool:
-    return start.startswith((ZIP, *_ARCHIVES)) or _TAR.match(start) is not None
+def from_base64(text: str) -> bytes | None:
+    """The workbook or the archive that ``text`` holds in base64, as a JSON request carries one; else None."""
+    with suppress(ValueError):  # it is not base64, so it is a table
+        head = "".join(text[: 2 * START_BYTES].splitlines())
+        start = base64.b64decode(head[: len(head) // 4 * 4], validate=True)
+        if start.startswith((ZIP, *_ARCHIVES)) or _TAR.match(start):
+            return base64.b64decode("".join(text.split()), validate=True)
+    return None
+
+
+def check_is_table(text: str) -> None:
+    """Raises ``NoTextError`` if the text is plainly in another format than CSV."""
+    for name, start in _NO_TABLES.items():
+        if start.match(text):
+            raise NoTextError(f"is {name}; export the table as CSV")
 
 
 def refuse_binary(start: bytes) -> None:

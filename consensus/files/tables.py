@@ -16,6 +16,7 @@ from itertools import islice, takewhile
 from typing import Final, TypeVar
 
 from consensus.files import NoTextError
+from consensus.files.kinds import check_is_table
 
 Row = TypeVar("Row")
 Rank = tuple[int, ...]
@@ -38,12 +39,6 @@ ROW_SEPARATORS_MAX: Final = 1_000_000
 _STATED: Final = re.compile(r"sep=([,;\t|])(?:\n|\Z)", re.IGNORECASE)
 _QUOTED_OR_BRACKETED: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')
 _COMMENT_LINE: Final = re.compile(r"^(?:#+|//) +\w.*", re.MULTILINE)
-_NO_TABLES: Final = {
-    "a web page": re.compile(r"\s*<(?:!doctype html|html|head|meta|body|table)\b", re.IGNORECASE),
-    "XML": re.compile(r"\s*<\?xml\b"),
-    "JSON": re.compile(r'\s*(?:\[\s*){0,2}\{\s*"'),
-}
-"""How they begin. Programs export such files beside CSV, and often name them ``.xls``."""
 
 
 class QuoteError(ValueError):
@@ -56,13 +51,6 @@ class QuoteError(ValueError):
         cause = "never closed" if is_open else "not closed at the end of a cell"
         super().__init__(f"the quote in line {line} is {cause}")
         self.line, self.is_open = line, is_open
-
-
-def check_is_table(text: str) -> None:
-    """Raises ``NoTextError`` if the text is plainly in another format than CSV."""
-    for name, start in _NO_TABLES.items():
-        if start.match(text):
-            raise NoTextError(f"is {name}; export the table as CSV")
 
 
 def find_header(

@@ -188,9 +188,8 @@ def rank_of_header(text: str, separator: str) -> Rank:
     """Whether, with this separator, a header stands right above a transfer."""
     lines = text[: tables.SAMPLE_CHARACTERS].split("\n")
     rows = (cells for cells, _ in tables.read_rows(lines, separator) if any(map(str.strip, cells)))
-    return find_header(
-        itertools.pairwise(rows), lambda two: (is_header(two[0]) and _may_be_transfer(two[1]),)
-    )[0]
+    pairs = itertools.pairwise(rows)
+    return find_header(pairs, lambda two: (1,) if is_header(two[0]) and _may_be_transfer(two[1]) else ())[0]
 
 
 def _split_at_spaces(rows: list[Row], separator: str) -> list[Row]:

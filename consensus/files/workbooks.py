@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import base64
-import binascii
 import csv
 import io
 import re
@@ -72,16 +70,6 @@ def is_workbook(file: IO[bytes]) -> bool:
         return False
     finally:
         file.seek(0)
-
-
-def from_base64(text: str) -> bytes | None:
-    """The archive that ``text`` holds in base64, as a JSON request carries a workbook; otherwise None."""
-    if not text.startswith("UEsDB"):  # the first bytes of a ZIP archive
-        return None
-    try:
-        return base64.b64decode("".join(text.split()), validate=True)
-    except (binascii.Error, ValueError):
-        return None
 
 
 def as_csv(file: IO[bytes]) -> str:

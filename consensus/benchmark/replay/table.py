@@ -127,7 +127,11 @@ def find_table(
 
     @cache
     def best_with(separator: str) -> tuple[Rank, Table]:
-        ranked = [_ranked(top, lines, user_mapping) for top in _top_rows(lines, separator)]
+        ranked = []
+        for top in _top_rows(lines, separator):
+            ranked.append(_ranked(top, lines, user_mapping))
+            if ranked[-1][0] == (_WHOLE,):
+                break  # none can be better
         rank, index = find_header(ranked, itemgetter(0))
         is_unnamed = rank < (_BARE,) and not user_mapping
         if is_unnamed and (bare := _table_without_header(lines, separator, has_weights)):

@@ -155,7 +155,10 @@ def _header_in(text: str, separator: str) -> tuple[Rank, int, list[str]]:
         return any(map(_has_moves, cells)) and not (row is top[0] and any(map(meaning.is_personal, cells)))
 
     rank, index = find_header(top, lambda row: _rank_of(row[0]), is_a_students)
-    return (rank, top[index][1], [*map(one_line, top[index][0])]) if rank else ((), 0, [])
+    if not rank:
+        return (), 0, []
+    cells, line = top[index]
+    return (*rank, -line), line, [*map(one_line, cells)]
 
 
 def _rank_of(cells: list[str]) -> Rank:

@@ -11,17 +11,10 @@ from pathlib import PurePosixPath
 from typing import Final
 
 from consensus.course.mark.headings import is_personal
-from consensus.course.mark.table import (
-    ROWS_MAX,
-    Row,
-    Table,
-    check_size,
-    one_line,
-    read_table,
-)
+from consensus.course.mark.table import BYTES_MAX, ROWS_MAX, Row, Table, check_size, one_line, read_table
 from consensus.files import NoTextError, workbooks
 from consensus.files.kinds import DAMAGE_ERRORS
-from consensus.files.text import decode_file
+from consensus.files.text import decode_file, read_text
 from consensus.files.workbooks import ZIP
 from consensus.sandbox.shape import RefusedError
 
@@ -83,7 +76,7 @@ def _owner_of(path: str) -> re.Match[str] | None:
 def _table_of(data: bytes) -> Table:
     file = io.BytesIO(data)
     if not workbooks.is_workbook(file):
-        return read_table(decode_file(data))
+        return read_table(read_text(file, BYTES_MAX).text)
     if not find_spec("openpyxl"):  # in the browser
         raise RefusedError("is a workbook. Save it as CSV, or mark it with the command")
     return read_table(workbooks.as_csv_with_links(file))

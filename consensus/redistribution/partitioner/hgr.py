@@ -26,7 +26,7 @@ from typing import Final, NamedTuple, NoReturn
 import numpy as np
 
 from consensus.files import NoTextError, graph_formats
-from consensus.files.tables import check_is_table
+from consensus.files.kinds import check_is_table
 from consensus.files.text import read_text
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
