@@ -8,7 +8,7 @@ from pathlib import Path
 
 from consensus.cli.shell import payments
 from consensus.course.testset.parser import parse
-from consensus.files import transfer_table
+from consensus.course.testset.plain_list import transfer_table  # older releases have it in another package
 
 
 def by_rest(path):
