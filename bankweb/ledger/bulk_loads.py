@@ -12,11 +12,12 @@ from typing import Final
 import msgspec
 from django.db.models import Q
 
-from bankweb.ledger import bulks, schemas, undone
+from bankweb.ledger import bulks, schemas, scope, spent_keys, undone
 from bankweb.ledger.bulk_statuses import LOADS, NOT_RUN, is_outlived
 from bankweb.ledger.gateway import incarnation
 from bankweb.ledger.models import Bulk
 from bankweb.rest.problems import Problem
+from bankweb.store import read
 from consensus.client.loaded_files import Part, statuses_of
 from consensus.client.results import UNKNOWN
 from consensus.files import paid_sheet
@@ -49,18 +50,26 @@ async def send(
 
 async def record_of(digest: str, size: int) -> schemas.LoadedFile:
     """Uploads and REST requests with exactly the file's transfers count too."""
+    if refusal := await scope.refusal_of_new_keys():  # this database would call a paid file unpaid
+        raise refusal
     as_of = incarnation()  # first, so that a restore during the rest makes the answer outdated
-    numbered = {
-        int(row.key.rpartition("-")[2]): row for row in await bulks.newest(parts_of(digest), PARTS_MAX)
-    }
+    numbered = sorted(await bulks.newest(parts_of(digest), PARTS_MAX), key=_number_of)
     whole = await bulks.newest(Q(body_hash=digest, size=size) & ~Q(owner=LOADS), PARTS_MAX)
-    rows = [
-        *heapq.merge(whole[::-1], [numbered[each] for each in sorted(numbered)], key=attrgetter("created"))
-    ]
-    next_number = max(numbered, default=-1) + 1
+    rows = list(heapq.merge(whole[::-1], numbered, key=attrgetter("created")))
+    next_number = await read(_first_unspent, digest, _number_of(numbered[-1]) + 1 if numbered else 0)
     parts = [await _part_of(await bulks.find(row.id)) for row in rows]
     statuses = statuses_of(size, parts, has_gaps=len(numbered) < next_number)
     return schemas.LoadedFile(statuses, next_number, as_of, any(row.ended is None for row in rows))
+
+
+def _number_of(row: Bulk) -> int:
+    return int(row.key.rpartition("-")[2])
+
+
+def _first_unspent(digest: str, number: int) -> int:
+    while spent_keys.among([spent_keys.of_bulk(LOADS, f"{digest}-{number}")]):
+        number += 1
+    return number
 
 
 async def _part_of(row: Bulk) -> Part:

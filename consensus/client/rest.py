@@ -6,14 +6,22 @@ import asyncio
 import http.client
 import json
 import re
+import time
+from collections.abc import Callable, Sequence
 from contextlib import closing
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeGuard
 from urllib.parse import parse_qs, urlsplit
 
 from consensus.client.errors import UnreachableError
+from consensus.client.results import OTHER_SCOPE, OTHER_SITE
 from consensus.protocol.types import SCOPED_PREFIX
 
 BODY_BYTES_MAX: Final = 16 << 20
+RETRY_DELAY_S: Final = 0.25
+REQUEST_TIMEOUT_MAX_S: Final = 3_600.0
+BULK_TIMEOUT_S: Final = 30.0
+"""Longer than the 20 s after which the site answers that a bulk request is still running."""
+STILL_SENDING: Final = "the site is still sending the transfers"
 SCENARIO_HEADER: Final = "Bank-Scenario"
 """Header that a scenario adds to its requests.
 
@@ -30,6 +38,32 @@ def scope_in(key: str) -> str:
 class Answer(NamedTuple):
     status: int
     body: dict[str, Any]
+
+
+Reply = Answer | UnreachableError
+
+
+def ends_payment(answer: Answer) -> bool:
+    """An answer without ``retry``, such as a proxy's, is no answer."""
+    return bool(answer.body.get("retry", "same_key") != "same_key")
+
+
+def is_result(reply: Reply) -> TypeGuard[Answer]:
+    return isinstance(reply, Answer) and reply.status in (200, 202) and "retry" in reply.body
+
+
+def _did_nothing(reply: Reply) -> bool:
+    """Only a refused connection, or the site's own refusal, shows that a try has not paid and never will."""
+    if not isinstance(reply, Answer):
+        return isinstance(reply.__cause__, ConnectionRefusedError)
+    if reply.status == 409:  # most are about an earlier try
+        return reply.body.get("reason") in (OTHER_SCOPE, OTHER_SITE)
+    is_refusal = 400 <= reply.status < 500 or (reply.status == 503 and "reason" in reply.body)
+    return is_refusal and "retry" in reply.body
+
+
+def may_have_paid(replies: Sequence[Reply]) -> bool:
+    return not all(map(_did_nothing, replies))
 
 
 class Response(NamedTuple):
@@ -92,6 +126,54 @@ class RestApi:
             raise UnreachableError(f"{self.address} cannot be reached: {error}") from error.__cause__
         except ValueError as error:
             raise UnreachableError(f"{self.address} is not the site of a bank: {error}") from error
+
+    async def repeat(
+        self,
+        is_last: Callable[[Answer], bool],
+        until_s: float,
+        method: str,
+        path: str,
+        body: Any = None,
+        headers: dict[str, str] | None = None,
+    ) -> list[Reply]:
+        """Send a request until an answer ``is_last``, or until ``until_s``. Returns what each try got."""
+        replies: list[Reply] = []
+        while True:
+            started_s, needed_s = time.monotonic(), RETRY_DELAY_S
+            try:
+                timeout_s = min(max(until_s - started_s, RETRY_DELAY_S), REQUEST_TIMEOUT_MAX_S)
+                answer = await self.ask(method, path, body, headers, timeout_s=timeout_s)
+                replies.append(answer)
+                if is_last(answer):
+                    return replies
+                needed_s += (
+                    time.monotonic() - started_s + RETRY_DELAY_S
+                )  # a try that is cut short would tell less
+            except UnreachableError as error:
+                replies.append(error)
+            if time.monotonic() + needed_s >= until_s:
+                return replies
+            await asyncio.sleep(RETRY_DELAY_S)
+
+    async def post_bulk(
+        self, key: str, columns: Sequence[list[int]], until_s: float, **fields: Any
+    ) -> list[Reply]:
+        """Repeat a bulk request while the site says so, and while that makes progress."""
+        body = dict(zip(("senders", "receivers", "amounts"), columns, strict=True), **fields)
+        replies: list[Reply] = []
+        counts = None
+        while True:
+            replies += await self.repeat(
+                lambda answer: is_result(answer) or ends_payment(answer),
+                min(until_s, time.monotonic() + BULK_TIMEOUT_S), "POST", "transactions/bulk/", body,
+                {"Idempotency-Key": key},
+            )  # fmt: skip
+            last = replies[-1]
+            if not is_result(last) or ends_payment(last):
+                return replies
+            if last.body["counts"] == counts or time.monotonic() >= until_s:
+                return replies
+            counts = last.body["counts"]
 
     async def status_of(self, path: str, timeout_s: float = 5.0) -> int | None:
         """The status that a GET of ``path`` under ``/api/`` answers; None if there is no response."""

@@ -11,7 +11,7 @@ import time
 import zlib
 from collections.abc import Callable, Coroutine, Iterable
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeGuard, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 from urllib.parse import parse_qs, urlencode, urlsplit
 
 import msgspec
@@ -36,7 +36,17 @@ from consensus.client.errors import (
     UnknownTransactionError,
     UnreachableError,
 )
-from consensus.client.rest import Answer, RestApi, scope_in
+from consensus.client.rest import (
+    BULK_TIMEOUT_S,
+    STILL_SENDING,
+    Answer,
+    Reply,
+    RestApi,
+    ends_payment,
+    is_result,
+    may_have_paid,
+    scope_in,
+)
 from consensus.client.results import (
     ABORTED,
     IN_DOUBT,
@@ -44,7 +54,6 @@ from consensus.client.results import (
     KEY_REUSED,
     OTHER_BANK,
     OTHER_SCOPE,
-    OTHER_SITE,
     REFUSED,
     STATUS_NAMES,
     UNKNOWN,
@@ -66,14 +75,10 @@ T = TypeVar("T")
 
 DEADLINE_MS: Final = 6_000
 """Default deadline of a call. It is longer than the 3 s for which the site itself waits for the bank."""
-RETRY_DELAY_S: Final = 0.25
-REQUEST_TIMEOUT_MAX_S: Final = 3_600.0
 RESENDABLE_MAX: Final = 10_000
 """Maximum number of unanswered transactions that are stored for resending. The oldest are dropped first."""
 BULK_REQUEST_MAX: Final = 50_000
 """This many transfers fit into a request's body, whatever their numbers."""
-BULK_TIMEOUT_S: Final = 30.0
-"""Longer than the 20 s after which the site answers that a bulk request is still running."""
 UNSCOPED_RESUMABLE_S: Final = 23 * 3_600.0
 """For a progress of release 0.10 or earlier, whose site forgot a key after 24 hours without a trace."""
 STATEMENT_LINES_MAX: Final = 10_000
@@ -118,30 +123,8 @@ class _Part(NamedTuple):
     incarnation: int = 0
 
 
-_Reply = Answer | UnreachableError
-
-
 def _is_served(answer: Answer) -> bool:
     return answer.status != 503
-
-
-def _ends_payment(answer: Answer) -> bool:
-    """An answer without ``retry``, such as a proxy's, is no answer."""
-    return bool(answer.body.get("retry", "same_key") != "same_key")
-
-
-def _is_result(reply: _Reply) -> TypeGuard[Answer]:
-    return isinstance(reply, Answer) and reply.status in (200, 202) and "retry" in reply.body
-
-
-def _did_nothing(reply: _Reply) -> bool:
-    """Only a refused connection, or the site's own refusal, shows that a try has not paid and never will."""
-    if not isinstance(reply, Answer):
-        return isinstance(reply.__cause__, ConnectionRefusedError)
-    if reply.status == 409:  # most are about an earlier try
-        return reply.body.get("reason") in (OTHER_SCOPE, OTHER_SITE)
-    is_refusal = 400 <= reply.status < 500 or (reply.status == 503 and "reason" in reply.body)
-    return is_refusal and "retry" in reply.body
 
 
 def _part_of(result: dict[str, Any]) -> _Part:
@@ -358,7 +341,7 @@ class SiteClient(BankClient):
                 answer.body["results"][0]["bank"] is not None if answer.status == 200 else _is_served(answer)
             )
 
-        *_, answer = await self._repeat(names_bank, until_s, "GET", "clusters/")
+        *_, answer = await self._api.repeat(names_bank, until_s, "GET", "clusters/")
         if not isinstance(answer, Answer) or answer.status != 200:
             return _Part(b"", *_failure(answer))
         self._scope = answer.body["scope"]
@@ -377,24 +360,12 @@ class SiteClient(BankClient):
         return parts
 
     async def _send_bulk(self, key: str, columns: list[list[int]], until_s: float, was_sent: bool) -> _Part:
-        """Repeat one request while the site says so, and while that makes progress."""
-        body, counts = dict(zip(("senders", "receivers", "amounts"), columns, strict=True)), None
-        while True:
-            replies = await self._repeat(
-                lambda answer: _is_result(answer) or _ends_payment(answer),
-                min(until_s, self.now() + BULK_TIMEOUT_S), "POST", "transactions/bulk/", body,
-                {"Idempotency-Key": key},
-            )  # fmt: skip
-            answer, was_sent = replies[-1], was_sent or not all(map(_did_nothing, replies))
-            if not _is_result(answer):
-                break
-            if _ends_payment(answer) or answer.body["counts"] == counts or self.now() >= until_s:
-                if answer.body["state"] != "running":
-                    return _part_of(answer.body)
-                return _Part(
-                    bytes([IN_DOUBT]) * len(columns[0]), "no_answer", "the site is still sending them"
-                )
-            counts = answer.body["counts"]
+        replies = await self._api.post_bulk(key, columns, until_s)
+        answer, was_sent = replies[-1], was_sent or may_have_paid(replies)
+        if is_result(answer) and answer.body["state"] == "running":
+            return _Part(bytes([IN_DOUBT]) * len(columns[0]), "no_answer", STILL_SENDING)
+        if is_result(answer):
+            return _part_of(answer.body)
         if isinstance(answer, Answer) and answer.status == 409 and "id" in answer.body:  # it cannot continue
             return await self._look_up_bulk(answer.body["id"], len(columns[0]))
         return _Part(bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(columns[0]), *_failure(answer))
@@ -402,7 +373,7 @@ class SiteClient(BankClient):
     async def _look_up_bulk(self, bulk_id: str, size: int) -> _Part:
         path = f"transactions/bulk/{bulk_id}/"
         answer = await self._get(self.now() + BULK_TIMEOUT_S, path)
-        if _is_result(answer) and answer.body["state"] != "running":
+        if is_result(answer) and answer.body["state"] != "running":
             return _part_of(answer.body)
         return _Part(bytes([IN_DOUBT]) * size, "no_answer", f"/api/{path} does not give the statuses")
 
@@ -413,15 +384,15 @@ class SiteClient(BankClient):
         started_s = self.now()
         body = {"legs": [legs[i : i + 2] for i in range(0, len(legs), 2)], "reference": reference or None}
         headers = {"Idempotency-Key": str(tx_id)}
-        replies = await self._repeat(_ends_payment, until_s, "POST", "transactions/", body, headers)
+        replies = await self._api.repeat(ends_payment, until_s, "POST", "transactions/", body, headers)
         answer = replies[-1]
-        if _is_result(answer):
+        if is_result(answer):
             self._resendable.pop(tx_id, None)  # the site has its key, so a resolve need only look it up
             return from_json(answer.body, legs)
         (reason, detail), outcome = _failure(answer), UNKNOWN
         if isinstance(answer, Answer):
             self._scope = answer.body.get("scope", self._scope)
-        if reason == KEY_REUSED or (not was_sent_before and all(map(_did_nothing, replies))):
+        if reason == KEY_REUSED or not (was_sent_before or may_have_paid(replies)):
             outcome = ABORTED if isinstance(answer, Answer) and answer.status == 400 else REFUSED
             self._resendable.pop(tx_id, None)  # the caller may pay anew now, so a resolve must not run this
         return _non_final_result(tx_id, outcome, reason, detail, legs, (self.now() - started_s) * 1e3)
@@ -437,7 +408,7 @@ class SiteClient(BankClient):
         answer = await self._get(until_s, f"transactions/{tx_id}/")
         if isinstance(answer, Answer) and answer.body.get("code") == "not_found":
             raise UnknownTransactionError(answer.body["detail"])
-        if not _is_result(answer):
+        if not is_result(answer):
             return _non_final_result(tx_id, UNKNOWN, *_failure(answer))
         legs = tuple(number for leg in answer.body["legs"] for number in leg)
         if answer.body["undone"] is None:
@@ -520,7 +491,7 @@ class SiteClient(BankClient):
     async def _statement_page(self, account: AccountId, query: str, deadline_s: float | None) -> Statement:
         until_s = self._absolute_deadline(STATEMENT_TIMEOUT_S if deadline_s is None else deadline_s)
         path = f"accounts/{account}/statement/?{query}"
-        *_, answer = await self._repeat(lambda _: True, until_s, "GET", path)
+        *_, answer = await self._api.repeat(lambda _: True, until_s, "GET", path)
         if isinstance(answer, Answer) and answer.status == 200:
             return msgspec.convert(answer.body, Statement)
         reason, detail = _failure(answer)
@@ -551,34 +522,8 @@ class SiteClient(BankClient):
         self._tasks.add(task)
         task.add_done_callback(on_task_done)
 
-    async def _get(self, until_s: float, path: str, headers: dict[str, str] | None = None) -> _Reply:
-        return (await self._repeat(_is_served, until_s, "GET", path, None, headers))[-1]
-
-    async def _repeat(
-        self,
-        is_last: Callable[[Answer], bool],
-        until_s: float,
-        method: str,
-        path: str,
-        body: Any = None,
-        headers: dict[str, str] | None = None,
-    ) -> list[_Reply]:
-        """Send a request until an answer ``is_last``, or until ``until_s``. Returns what each try got."""
-        replies: list[_Reply] = []
-        while True:
-            started_s, needed_s = self.now(), RETRY_DELAY_S
-            try:
-                timeout_s = min(max(until_s - started_s, RETRY_DELAY_S), REQUEST_TIMEOUT_MAX_S)
-                answer = await self._api.ask(method, path, body, headers, timeout_s=timeout_s)
-                replies.append(answer)
-                if is_last(answer):
-                    return replies
-                needed_s += self.now() - started_s + RETRY_DELAY_S  # a try that is cut short would tell less
-            except UnreachableError as error:
-                replies.append(error)
-            if self.now() + needed_s >= until_s:
-                return replies
-            await asyncio.sleep(RETRY_DELAY_S)
+    async def _get(self, until_s: float, path: str, headers: dict[str, str] | None = None) -> Reply:
+        return (await self._api.repeat(_is_served, until_s, "GET", path, None, headers))[-1]
 
 
 def _start_progress(checksum: int, resume: bytes | None, scope: str) -> _BulkProgress:
@@ -607,7 +552,7 @@ def _refused_read(reason: str, detail: str) -> ReadValues:
     return ReadValues("refused", reason, cluster=0, slot=0, values={}, epoch=0, latency_ms=0.0, detail=detail)
 
 
-def _failure(reply: _Reply) -> tuple[str, str]:
+def _failure(reply: Reply) -> tuple[str, str]:
     """A reason, and its detail."""
     if not isinstance(reply, Answer):
         return "no_answer", str(reply)

@@ -190,4 +190,4 @@ def an_item_of_a_batch_is_resolved_without_its_payer(patch):
 
 def any_error_counts_as_a_refusal(patch):
     """Also a proxy's, behind which the site has paid."""
-    patch.setattr("consensus.client.site_client._did_nothing", lambda reply: True)
+    patch.setattr("consensus.client.rest._did_nothing", lambda reply: True)

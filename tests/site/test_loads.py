@@ -15,6 +15,7 @@ from tests.client.test_shell import Session
 from tests.site.fakes import until
 from tests.site.restart import kill_site
 from tests.site.test_bulks import URL, clerk, restore, send, settled, short_waits  # noqa: F401
+from tests.site.test_spent_keys import two_sites  # noqa: F401
 
 CHAIN = "from,to,amount\n1,2,1\n2,3,2\n3,4,3\n"
 """Without balances to read, each row is a part of its own."""
@@ -163,12 +164,24 @@ async def test_choices_of_one_file_share_its_record(operator, bank):
     assert times_paid(bank) == [2, 1, 0]
 
 
-async def test_rows_of_a_part_that_has_expired_are_unknown(operator, site, bank):
+@pytest.mark.usefixtures("two_sites")
+async def test_a_site_with_a_database_of_its_own_calls_no_row_unpaid(operator, bank):
+    from bankweb.orchestration.node_connections import connections
+
+    connections().is_first_site = False
+    output = await operator.load(fails=True)
+    assert "first site" in output and "not_run" not in output and not bank.submitted
+
+
+@pytest.mark.parametrize(("expired", "lines"), [("-0", "line 2"), ("", "lines 2–4")])
+async def test_rows_of_parts_that_have_expired_are_unknown(operator, site, bank, expired, lines):
     from bankweb.ledger.models import Bulk
 
     await operator.load()
-    await Bulk.objects.filter(key__endswith="-0").aupdate(updated=F("updated") - datetime.timedelta(days=91))
+    await Bulk.objects.filter(key__endswith=expired).aupdate(
+        updated=F("updated") - datetime.timedelta(days=91)
+    )
     await send(site, b"7,8,1\n")
-    assert "may have paid line 2" in await operator.load(fails=True)
+    assert f"may have paid {lines}" in await operator.load(fails=True)
     await operator.load("--again")
     assert times_paid(bank) == [2, 2, 2]
