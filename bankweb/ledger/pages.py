@@ -126,10 +126,10 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
         sent, is_repeated = await _pay(request, form)
     except Problem as problem:
         retry = problem.extra.get("retry") if problem.code == "conflict" else ""
-        if retry == NO:
+        refused = await _found(request, str(problem.extra.get("id", "")))
+        if retry == NO or (refused and refused.outcome == REFUSED):
             form = TransferForm(form.cleaned_data | {"key": TransferForm()["key"].initial})
         form.add_error(None, {SAME_KEY: OPEN, NO: TOO_OLD}.get(str(retry), problem.detail))
-        refused = await _found(request, str(problem.extra.get("id", "")))
         context = {"form": form, "outcome": refused, "is_open": retry == SAME_KEY}
         return render(request, template, context, status=422)
     start(clips.keep(sent.id, live_feed().run))

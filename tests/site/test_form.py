@@ -48,7 +48,7 @@ async def test_a_refused_transfer_can_be_sent_again_or_changed(site: Site, bank:
         bank.verdicts = ["refused:no_majority"]
         refusal = await send(site, FIRST | {"key": key})
         answer = await send(site, then | {"key": key_in(refusal)})
-        assert 'data-result="committed"' in answer.text and "data-repeated" not in answer.text
+        assert 'data-result="committed"' in answer.text and "toast" not in answer.text.replace("#toasts", "")
     assert (bank.balances[2], bank.balances[5]) == (13, 11)
 
 
