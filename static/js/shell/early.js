@@ -40,6 +40,7 @@
 
   // Two taps, two presses of a key, or clicks between which the pointer has slipped.
   let last = { wish: "", at: 0 };
+  addEventListener("input", () => { last.wish = ""; }, true);
   guard("submit", ({ target: form, submitter, timeStamp }) => {
     if (!changes(form)) return false;
     const fields = [...form.elements].filter((field) => field.matches(":is(input, select, textarea):enabled") && !field.matches(RENEWED));
