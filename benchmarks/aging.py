@@ -31,7 +31,7 @@ def store_keys(valid: int, expired: int) -> None:
 
 
 def expired_keys() -> int:
-    return Claim.objects.filter(created__lt=timezone.now() - _lifetime()).count()
+    return int(Claim.objects.filter(created__lt=timezone.now() - _lifetime()).count())
 
 
 def _lifetime() -> datetime.timedelta:

@@ -138,7 +138,7 @@ class _FolderClient(BankClient):
         except (topology_file.TopologyError, OSError):
             return False
         node = self._topology_in_folder[1].nodes.get(link.node.id)
-        replacement = self._new_addresses.get(link.node.id)
+        replacement = self.dispatcher.links.new_addresses.get(link.node.id)
         if (
             node is None
             or (node.host, node.port) == link.address
@@ -149,7 +149,7 @@ class _FolderClient(BankClient):
         return False
 
     def _outage_message(self, cluster: ClusterId) -> str:
-        if not any(link.up for link in self._links.values()) and self._is_stopped():
+        if not self.dispatcher.links.is_any_up and self._is_stopped():
             return bank_folder.why_nodes_are_down(self._folder) or f"no bank runs in {self._folder}"
         return super()._outage_message(cluster)
 

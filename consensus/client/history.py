@@ -52,10 +52,12 @@ class Source(NamedTuple):
 class Client(Protocol):
     """What is needed of a ``BankClient`` that has heard from a node."""
 
-    topology: Topology
     identity: BankIdentity
-    incarnation: int
 
+    @property
+    def topology(self) -> Topology: ...
+    @property
+    def incarnation(self) -> int: ...
     @property
     def leaders(self) -> dict[ClusterId, NodeId]: ...
     @property

@@ -7,9 +7,10 @@ of the transaction from a new one.
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import Callable, Collection
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 
@@ -28,6 +29,7 @@ Nodes allow a distance of ``OPEN_NUMBERS_MAX``. The client stays below that limi
 ``settled_below`` lags behind the client's.
 """
 
+T = TypeVar("T")
 OnDone = Callable[[TxResult], None]
 Tries = tuple[tuple[NodeId, int], ...]
 """Requests about a transaction, each as the node that it was sent to and its serial."""
@@ -275,3 +277,9 @@ class Sessions:
         """Drop all sessions; :meth:`begin` creates the next one."""
         self._by_id.clear()
         self._by_prefix.clear()
+
+
+def complete_future(future: asyncio.Future[T], result: T) -> None:
+    """Set the future's result, unless the task that awaited it was cancelled."""
+    if not future.done():
+        future.set_result(result)

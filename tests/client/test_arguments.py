@@ -13,7 +13,7 @@ import pytest
 
 from consensus.client import Level, ReadError, SyncBankClient, errors
 from consensus.client.arguments import check_columns
-from consensus.client.bank import READS_AT_ONCE
+from consensus.client.balances_call import READS_AT_ONCE
 from consensus.client.results import BulkResult, ReadValues, TxResult
 from consensus.protocol.messages.client import Read
 from consensus.protocol.types import TransferError, TxId
@@ -126,9 +126,9 @@ async def test_only_an_explicit_deadline_limits_all_portions_together(
     bank: FakeBank, connect: Any, deadline_s: float | None
 ) -> None:
     client = await connect(bank)
-    client.accounts_per_read, client._deadline_s = 1, 150
+    client.accounts_per_read, client.dispatcher.deadline_s = 1, 150
     answered: set[int] = set()
-    client.now = lambda: 100.0 * len(answered)  # each portion takes 100 s
+    client.now = client.dispatcher.now = lambda: 100.0 * len(answered)  # each portion takes 100 s
 
     def note_portion(node: FakeNode, message: Any) -> None:
         if type(message) is Read:

@@ -55,7 +55,7 @@ async def test_a_cancelled_transfer_is_not_sent_again_and_can_be_resolved(bank, 
         paying.cancel()
         await asyncio.sleep(0.5)
         assert (await client.resolve(tx)).outcome == "committed"
-        assert len(bank.heard(Submit)) == 1 and client.session(tx.session).idle
+        assert len(bank.heard(Submit)) == 1 and client.dispatcher.session(tx.session).idle
 
 
 @pytest.mark.parametrize(
@@ -82,7 +82,7 @@ async def test_a_resolve_that_opens_a_session_asks_only_about_its_open_numbers(b
 @on_scripted_bank
 async def test_a_full_or_lost_session_is_replaced_unless_too_much_is_pending(bank, client, monkeypatch):
     monkeypatch.setattr("consensus.client.session.SPAN_MAX", 2)
-    monkeypatch.setattr("consensus.client.bank.OUTSTANDING_MAX", 4)
+    monkeypatch.setattr("consensus.client.dispatcher.OUTSTANDING_MAX", 4)
     ids = [
         client.submit_nowait((1, -1, 2, 1), ignore, tx_id=client.new_tx_id(ambient=True)) for _ in range(4)
     ]

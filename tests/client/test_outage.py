@@ -140,6 +140,6 @@ async def test_wrong_secret_is_reported_without_waiting_for_the_deadline() -> No
 
 async def test_one_node_refusing_the_secret_does_not_block_the_client(bank: FakeBank, connect: Any) -> None:
     client = await connect(bank)
-    client.link(3).unauthorized = True
+    client.dispatcher.link(3).unauthorized = True
     assert not client.secret_refused
     assert (await client.transfer(1, 2, 3)).outcome == "committed"

@@ -58,7 +58,7 @@ async def test_a_silent_cluster_is_asked_ever_less_often_until_the_deadline(bank
 @pytest.mark.parametrize("event", ["reconnection", "re-election", "successor", "redirect"])
 @on_scripted_bank
 async def test_all_that_waits_is_sent_at_once_when_its_leader_is_back(bank, client, event):
-    client.link(2)
+    client.dispatcher.link(2)
     kinds = Submit, Read, ResolveRequest, Open
     bank.answers = dict.fromkeys(kinds, ignore)
     client.new_tx_id(keep=True)
@@ -145,7 +145,7 @@ async def test_balances_say_how_far_they_got_by_the_deadline(bank, client, answe
 async def test_a_replaced_node_is_dialled_at_the_address_of_its_latest_life(bank, client):
     for life, port in [(2, 20), (3, 30), (3, 31), (2, 20)]:
         bank.connections[1].welcome(places=tuple(Place(node, life, "127.0.0.1", port) for node in (4, 5, 99)))
-    assert client.link(4).address == client.link(5).address == ("127.0.0.1", 30)
+    assert client.dispatcher.link(4).address == client.dispatcher.link(5).address == ("127.0.0.1", 30)
 
 
 @on_scripted_bank

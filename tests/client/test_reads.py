@@ -72,7 +72,7 @@ async def connect_to_all_nodes(bank: FakeBank, connect: Any) -> BankClient:
     """Return a client that is connected to every node, and clear the nodes' received messages."""
     client: BankClient = await connect(bank)
     await client.read([1], Level.EVENTUAL)  # goes to the leader, and starts connecting to the others
-    await until(lambda: all(client.link(node).up for node in bank.nodes))
+    await until(lambda: all(client.dispatcher.link(node).up for node in bank.nodes))
     for node in bank.nodes.values():
         node.heard.clear()
     return client
@@ -119,7 +119,7 @@ async def test_read_goes_to_a_follower_when_the_leader_is_unreachable(bank: Fake
     for node in (bank.nodes[2], bank.nodes[3]):
         node.script = serve_reads
     await bank.nodes[1].stop()
-    await until(lambda: not client.link(1).up)
+    await until(lambda: not client.dispatcher.link(1).up)
     assert (await client.read([1])).values == {1: (0, 7)}
 
 

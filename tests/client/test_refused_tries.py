@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from consensus.client import bank as client_module
+from consensus.client import dispatcher
 from consensus.client.errors import ClientSaturatedError
 from consensus.protocol.messages.bulk import SubmitPackedBulk
 from consensus.protocol.messages.client import Outcome, Refusal, Refused, Replies, ResolveRequest, Submit
@@ -61,7 +61,7 @@ async def test_a_client_vouches_only_for_what_it_has_given_up_and_sent_nowhere_e
     tx = client.new_tx_id()
     paying = asyncio.create_task(client.transfer(1, 2, 5, tx_id=tx, deadline_s=0.2))
     await asyncio.sleep(0.01)
-    assert client.session(tx.session).pending[tx.number].unanswered == 1
+    assert client.dispatcher.session(tx.session).pending[tx.number].unanswered == 1
 
     async def is_vouched_for(node=1):
         await client.resolve(tx, deadline_s=0.01)
@@ -95,7 +95,7 @@ async def test_a_saturated_client_returns_the_progress_of_a_call(bank, client, m
 
     bank.answers |= {SubmitPackedBulk: commit, Submit: ignore}
     await client.transfer_many([1], [2], [1])  # so only cluster 2 needs a further session
-    monkeypatch.setattr(client_module, "OUTSTANDING_MAX", 1)
+    monkeypatch.setattr(dispatcher, "OUTSTANDING_MAX", 1)
     client.submit_nowait((201, -1, 202, 1), ignore)
     result = await client.transfer_many([1, 101], [2, 102], [1, 1])
     assert (result.statuses, result.reason) == (["committed", "not_run"], "overloaded")

@@ -11,8 +11,7 @@ from typing import Any
 
 import pytest
 
-from consensus.client import bank as bank_module
-from consensus.client import session
+from consensus.client import dispatcher, session
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientSaturatedError, UnknownTransactionError
 from consensus.client.results import TxResult
@@ -160,7 +159,7 @@ async def test_client_refuses_too_many_outstanding_transactions(
     bank: FakeBank, connect: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session, "SPAN_MAX", 4)
-    monkeypatch.setattr(bank_module, "OUTSTANDING_MAX", 10)
+    monkeypatch.setattr(dispatcher, "OUTSTANDING_MAX", 10)
     client = await connect(bank)
     bank.nodes[1].silent = True
     results: list[TxResult] = []

@@ -94,7 +94,7 @@ async def test_the_answer_to_a_cancelled_resolve_is_kept_for_the_next(bank, clie
     await asyncio.sleep(0.1)
     assert asking.cancelled()
     assert (await client.resolve(lost.id, payer=1)).outcome == "committed", "gave up"
-    assert client.session(lost.id.session).idle
+    assert client.dispatcher.session(lost.id.session).idle
 
 
 @pytest.mark.parametrize(

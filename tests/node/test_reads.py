@@ -35,7 +35,7 @@ async def client(cluster: Bank) -> AsyncIterator[BankClient]:
     async with BankClient(cluster.topology, SECRET) as client:
         assert await client.ready()
         await client.read([1], Level.EVENTUAL)
-        await until(lambda: all(client.link(node).up for node in cluster.nodes))
+        await until(lambda: all(client.dispatcher.link(node).up for node in cluster.nodes))
         yield client
 
 

@@ -34,7 +34,7 @@ async def pay_many(client):
 async def send_late_copy(bank, client, tx, attempt_slot):
     """As node 1, whose message was long under way. Returns once cluster 2 has handled it."""
     for node in (bank.topology.nodes[each] for each in SECOND):
-        affiliation, welcomed = client.link(2).welcome.affiliation, asyncio.Event()
+        affiliation, welcomed = client.dispatcher.link(2).welcome.affiliation, asyncio.Event()
         wire = await dial(node.host, node.port, bank.secret, lambda *_, e=welcomed: e.set(), lambda _: None)
         wire.incarnation = client.incarnation
         hello = Hello(PROTOCOL_VERSION, Role.PEER, 1, client.incarnation, "late")

@@ -17,5 +17,5 @@ async def test_ids_that_do_not_fit_their_session_are_held_in_the_next(monkeypatc
     second = await site.reserve(6)
     for tx_id in second.tx_ids:
         client.drop_tx_id(tx_id)  # as its answer does
-    assert all(client.session(tx.session).settled_below < tx.number for tx in second.tx_ids)
+    assert all(client.dispatcher.session(tx.session).settled_below < tx.number for tx in second.tx_ids)
     await site.close()

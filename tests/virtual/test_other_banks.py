@@ -175,7 +175,7 @@ async def replace_bank(bank, topology, resets=0):
 
 
 async def hear_all_nodes(client):
-    links = [client.link(node) for node in client.topology.nodes]
+    links = [client.dispatcher.link(node) for node in client.topology.nodes]
     await until(lambda: all(link.up for link in links), 0.01)
 
 

@@ -348,7 +348,7 @@ async def test_reason_names_the_cluster_that_has_no_majority() -> None:
 async def test_balances_are_complete_when_they_need_several_requests(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(runner, "ACCOUNTS_MAX", 2)
+    monkeypatch.setattr("consensus.course.testset.prints.ASKED_MAX", 2)
     report = await FakeBank().run(make_set("(1, 2, 1)", "(3, 4, 1)", "(5)"))
     assert list(report.balances) == ["1", "2", "3", "4", "5"]
     assert all(len(balance_by_node) == 3 for balance_by_node in report.balances.values())
