@@ -35,7 +35,7 @@ def test_released_sample_keeps_its_fields_when_decoded_and_reencoded(family: str
     assert _begins_with(current, released), "fields are only ever appended"
 
 
-def test_every_kind_of_log_entry_that_the_first_release_lacks_has_a_gate() -> None:
+def test_every_kind_of_log_entry_that_the_first_release_lacks_has_a_level() -> None:
     kinds = {kind.__name__ for kind in get_args(Entry)}
     assert kinds == {
         *RELEASED_SAMPLES["entry"],
@@ -44,7 +44,7 @@ def test_every_kind_of_log_entry_that_the_first_release_lacks_has_a_gate() -> No
         "Convoy",
         "ZeroTransact",
         "ZeroPrepare",
-    }, "a new kind needs a feature level (ADR 83)"
+    }, "a new kind needs a higher feature level and protocol version"
 
 
 def _begins_with(current: Any, released: Any) -> bool:

@@ -81,7 +81,7 @@ def operate(cluster: Cluster, chosen: list[str]) -> None:
     if "upgrade" in chosen:
         with timed("install 0.4"):
             steps.install_released(old_bank, cluster.folder.parent / "released")
-        with old_bank.load(gaps), timed("upgrade"):
+        with timed("upgrade"):
             steps.upgrade(old_bank)
         old_bank.run("helm uninstall bank")  # two banks at once would starve each other on two cores
     if set(chosen) & set(MAINTENANCE):

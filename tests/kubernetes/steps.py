@@ -12,7 +12,7 @@ from typing import Any
 
 import yaml
 
-from tests.kubernetes.bank import IMAGE, Bank, commands_of, until
+from tests.kubernetes.bank import GUIDE, IMAGE, Bank, commands_of, until
 from tests.process.hosts import ROOT
 
 RELEASED_IMAGE = "localhost/paxos-bank:released"
@@ -244,9 +244,11 @@ def install_released(bank: Bank, checkout: Path) -> None:
 
 def upgrade(bank: Bank) -> None:
     restrict(bank)
-    pause, _helm, resume, _wait = commands_of("Upgrade").splitlines()
-    bank.run(pause)
-    bank.run(re.sub(r".* pod init", resume, commands_of("Without Helm")))
+    assert bank.rest("transactions/", {"sender": 5, "receiver": 7005, "amount": 1})["outcome"] == "committed"
+    paid = bank.rest("accounts/7005/")["balance"]
+    start, stop = re.findall(r"(?s)```sh\n(.*?)```", GUIDE.split("\n## Without Helm\n")[1])[:2]
+    bank.run(stop)
+    bank.run(re.sub(r".* pod init", "", start))
     bank.wait_until_whole(9)
     assert {pod["spec"]["containers"][0]["image"] for pod in bank.pods().values()} == {IMAGE}
     pods = bank.node_pods()
@@ -254,3 +256,6 @@ def upgrade(bank: Bank) -> None:
     bank.follow("Hand a bank over to Helm")
     bank.follow("Upgrade")
     assert bank.node_pods() == pods
+    bank.follow("Upgrade to another protocol")
+    bank.wait_until_whole(9)
+    assert bank.rest("accounts/7005/")["balance"] == paid

@@ -194,7 +194,8 @@ async def test_of_two_claims_that_reach_the_nodes_in_opposite_orders_one_succeed
         async def ask(node, command, owner, title=""):
             for _ in range(5 if node == late_node else 1):
                 await asyncio.sleep(0)
-            return {"granted": owners.setdefault(node, owner) == owner, "title": title, "incarnation": 1}
+            is_granted = owners.setdefault(node, owner) == owner
+            return {"granted": is_granted, "title": title, "incarnation": 1, "bank": ""}
 
         try:
             async with Claim(ask).held((1, 2), "A backup"):

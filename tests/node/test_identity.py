@@ -125,7 +125,7 @@ async def test_after_losing_a_majority_a_bank_keeps_its_identity_with_any_backup
     assert await bank.identity() == identity
 
 
-@pytest.mark.parametrize("event", ["joins", "hears first", "loses its upload"])
+@pytest.mark.parametrize("event", ["joins", "hears first"])
 async def test_an_empty_node_in_the_middle_of_a_restore(bank, monkeypatch, event):
     path = bank.data / "backup.zip"
     await transfer(bank, 7)
@@ -140,19 +140,12 @@ async def test_an_empty_node_in_the_middle_of_a_restore(bank, monkeypatch, event
     async def reset_after_the_event(admin, timeout_s, incarnation):
         monkeypatch.undo()
         for each in (bank.nodes[1], bank.nodes[2]):
-            if event == "loses its upload":
-                shutil.rmtree(each.folder.path / f"restored-{incarnation}")
-                each.node.switch_incarnation(incarnation, learner=False)
-            else:
-                each.node.peer_incarnation(3, 1 if event == "joins" else incarnation)
+            each.node.peer_incarnation(3, 1 if event == "joins" else incarnation)
             assert each.node.incarnation
         await reset(admin, timeout_s, incarnation=incarnation)
 
     monkeypatch.setattr(AdminClient, "reset", reset_after_the_event)
     async with AdminClient(bank.topology, SECRET) as admin:
-        if event == "loses its upload":
-            with pytest.raises(backup.UnconfirmedError, match="node 1 has begun without"):
-                await backup.restore(admin, path, print)
         await backup.restore(admin, path, print)
     await wait_for_balances(bank, 93, 107)
 

@@ -31,7 +31,7 @@ target=${!#} host=${target#root@} host=${host%%:*}
 cp -r "${@:2:$#-2}" "$HOSTS/$host${target#*:}"
 """
 SYSTEMCTL = """#!/bin/bash
-# systemctl enable --now UNIT..., systemctl disable --now UNIT..., systemctl restart UNIT...
+# systemctl enable --now UNIT..., systemctl disable --now UNIT..., systemctl start|stop|restart UNIT...
 for unit in "${@:2}"; do
   [ "$unit" = --now ] && continue
   if [ -f "$HOST_ROOT/$unit.pid" ]; then
@@ -39,7 +39,7 @@ for unit in "${@:2}"; do
     kill -- "-$pid"
     flock "$HOST_ROOT/$unit.lock" true
   fi
-  [ "$1" = disable ] && rm "$HOST_ROOT/$unit.pid" && continue
+  [[ $1 = disable || $1 = stop ]] && rm -f "$HOST_ROOT/$unit.pid" && continue
   setsid flock "$HOST_ROOT/$unit.lock" run-unit "$unit" </dev/null >>"$HOST_ROOT/$unit.log" 2>&1 &
   echo $! >"$HOST_ROOT/$unit.pid"
 done

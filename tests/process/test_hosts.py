@@ -21,6 +21,7 @@ import pytest
 from consensus.protocol import topology_file
 from consensus.protocol.topology_hosts import generate_hosts, nodes_by_host
 from tests.process.hosts import ROOT, Hosts, guide_commands, unsupported_reason
+from tests.process.releases import COMMITS
 from tests.waiting import until_blocking
 
 pytestmark = [pytest.mark.deep, pytest.mark.timeout(900)]
@@ -31,7 +32,6 @@ FIRST, SECOND, THIRD, SPARE, ADDED, DESK = ADDRESSES = [f"10.20.0.{number}" for 
 """The five hosts that the guides use, and the operator's computer (``DESK``)."""
 INSTALL_COMMANDS = ("python3 -m venv", "/opt/paxos-bank/bin/pip", "ln -s")
 """Prefixes of the commands that the tests skip, because :meth:`Hosts.install` installs the program."""
-FIRST_RELEASE_COMMIT = "18038bd"
 CREATE_FOLDERS_WITHOUT_TLS = (
     "for to in client 10.20.0.{1,2,3,4,5}; do mkdir -p hosts/$to; cp nodes.yaml secret hosts/$to; done"
 )
@@ -215,7 +215,7 @@ def test_guides_set_up_and_operate_a_bank_on_three_hosts(operator: Operator) -> 
         operator.wait_for_voters(9)
         operator.replace_a_host()
         operator.follow(OPERATIONS_GUIDE, "Back up")
-        operator.follow(UPGRADE_GUIDE, "On several hosts")
+        operator.follow(UPGRADE_GUIDE, "Without a stop")
         operator.add_a_cluster()
         operator.free_a_host()
     assert "4" not in result["accounts"], "the client must have followed the accounts out of cluster 4"
@@ -242,10 +242,10 @@ def test_guides_set_up_and_operate_a_bank_on_three_hosts(operator: Operator) -> 
     assert operator.balances() == backup_balances
 
 
-def test_first_release_is_upgraded_downgraded_and_upgraded_again(operator: Operator, tmp_path: Path) -> None:
+def test_a_bank_of_0_10_without_tls_is_upgraded_and_operated(operator: Operator, tmp_path: Path) -> None:
     hosts, released_checkout = operator.hosts, tmp_path / "released"
     released_checkout.mkdir()
-    archive = subprocess.check_output(("git", "archive", FIRST_RELEASE_COMMIT, "consensus"), cwd=ROOT)
+    archive = subprocess.check_output(("git", "archive", COMMITS["0.10"]), cwd=ROOT)
     subprocess.run(("tar", "-x"), input=archive, cwd=released_checkout, check=True)
     topology = msgspec.structs.replace(generate_hosts([FIRST, SECOND, THIRD], tls=""), init=False)
     (tmp_path / "nodes.yaml").write_text(topology_file.dump(topology))
@@ -261,21 +261,22 @@ def test_first_release_is_upgraded_downgraded_and_upgraded_again(operator: Opera
         )
         hosts.run(address, "systemctl restart " + " ".join(f"paxos-bank-node@{node}" for node in nodes))
     hosts.run(FIRST, f"sed -i '/^ExecStart/s/$/ --host {FIRST}/' /etc/systemd/system/paxos-bank-site.service")
+    hosts.run(FIRST, "systemctl start paxos-bank-site")
+    operator.wait_for_voters(9)
+    assert (
+        operator.rest("transactions/", {"sender": 5, "receiver": 7005, "amount": 1})["outcome"] == "committed"
+    )
+    balances = operator.balances()
 
+    hosts.install(DESK, released_checkout)  # for the backup
+    for address in (FIRST, SECOND, THIRD, SPARE, ADDED):
+        hosts.run(address, f"echo {RELEASED_EXEC_START} >{unit_path}")
+        hosts.install(address, ROOT)
+    operator.follow(UPGRADE_GUIDE, "On several hosts")
+    hosts.install(DESK, ROOT)
+    operator.wait_for_voters(9)
+    assert operator.balances() == balances
     with operator.load() as result:
-        for checkout, name in ((ROOT, "from 0.1"), (released_checkout, "back to 0.1")):
-            operator.begin_step(name)
-            for address in (FIRST, SECOND, THIRD, SPARE, ADDED):
-                hosts.run(address, f"echo {RELEASED_EXEC_START} >{unit_path}")
-                # One host keeps the first release, because a finished upgrade is final.
-                hosts.install(address, released_checkout if address == THIRD else checkout)
-            hosts.run(DESK, "paxos-bank rollout --topology nodes.yaml")
-        backup_output = hosts.run(DESK, "! paxos-bank backup early.zip --topology nodes.yaml")
-        assert "there is no command 'snapshot'" in backup_output
-        for address in (FIRST, SECOND, THIRD, SPARE, ADDED):
-            hosts.install(address, ROOT)
-        operator.follow(UPGRADE_GUIDE, "On several hosts")
-        operator.wait_for_voters(9)
         operator.replace_a_host()
         operator.add_a_cluster()
     assert result["accounts"]["4"] > 1_500, "the new cluster 4 must have received accounts"
