@@ -338,10 +338,7 @@ def _load_segment(
     """Return the valid records of one segment, and a description of the loss (empty if there is none)."""
     segment_label = f"segment {expected_id.number} of the journal"
     path = segment_path(folder, expected_id.number)
-    try:
-        data = files.read(path)
-    except OSError as error:
-        return [], f"{segment_label} cannot be read ({error.strerror})"
+    data = files.read(path)  # an error is no loss: it may pass, and may hit every node at once
     if (version := version_of(data)) > VERSION:
         raise NewerData(path, "format", version, VERSION)
     scan = scan_segment(data)

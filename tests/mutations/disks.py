@@ -1,5 +1,6 @@
-"""Mutations of what makes files durable. The virtual bank detects them."""
+"""Mutations of what makes files durable, and of how a start judges them. The virtual bank detects them."""
 
+from consensus.storage import segments
 from consensus.storage.files import Files
 from consensus.supervisor import folder
 
@@ -29,3 +30,15 @@ def backups_and_positions_are_not_synced(patch):
             pass
 
     patch.setattr(folder, "Files", Careless)
+
+
+def an_unreadable_segment_is_lost(patch):
+    load = segments._load_segment
+
+    def load_or_lose(*arguments):
+        try:
+            return load(*arguments)
+        except OSError:
+            return [], "a segment cannot be read"
+
+    patch.setattr(segments, "_load_segment", load_or_lose)

@@ -1,0 +1,82 @@
+"""What has happened to the files of stopped nodes loses no acknowledged transfer, and creates no money."""
+
+import asyncio
+import errno
+import os
+from contextlib import suppress
+from functools import partial
+from unittest import mock
+
+import pytest
+
+from consensus.client.errors import ClientError
+from consensus.storage.files import Files
+from tests.mutations import disks
+from tests.virtual.bank import Setup, on_virtual_bank
+
+THREE = Setup(clusters=1, nodes=3, accounts=10)
+
+
+async def stop_all(bank):
+    for node in list(bank.nodes):
+        await bank.stop(node)
+
+
+async def start(bank, *nodes):
+    """Returns why nodes have exited."""
+    failures = []
+    with mock.patch.object(bank.loop, "fail", lambda error: failures.append(str(error))):
+        for node in nodes:
+            bank.start(node)
+        await asyncio.sleep(2)
+    for node in bank.processes.keys() - bank.nodes.keys():
+        bank.kill(node, cuts_power=False)
+    return "\n".join(failures)
+
+
+async def balances(bank, *accounts):
+    """None if the bank does not answer."""
+    async with bank.client() as client:
+        with suppress(ClientError, TimeoutError):
+            return await client.balances(list(accounts), deadline_s=3)
+
+
+@pytest.mark.parametrize(
+    ("code", "advice"), [(errno.EACCES, "change the owner"), (errno.EIO, "check the disk")]
+)
+@on_virtual_bank(THREE)
+async def test_a_journal_that_cannot_be_read_is_left_alone(bank, code, advice):
+    async with bank.client() as client:
+        await client.transfer(1, 2, 100)
+    await stop_all(bank)
+    read = Files.read
+
+    def read_or_refuse(files, path):
+        if path.suffix == ".segment":
+            raise OSError(code, os.strerror(code), str(path))
+        return read(files, path)
+
+    with mock.patch.object(Files, "read", read_or_refuse):
+        failures = await start(bank, 1, 2, 3)
+    await stop_all(bank)
+    assert not await start(bank, 1, 2, 3)
+    assert await balances(bank, 1, 2) == {1: 0, 2: 200}, "the journals are lost"
+    assert advice in failures
+
+
+DETECTIONS = [
+    (
+        disks.an_unreadable_segment_is_lost,
+        partial(test_a_journal_that_cannot_be_read_is_left_alone, code=errno.EACCES, advice=""),
+        "the journals are lost",
+    ),
+]
+
+
+@pytest.mark.parametrize(
+    ("mutation", "test", "finding"), DETECTIONS, ids=[row[0].__name__ for row in DETECTIONS]
+)
+def test_a_mutation_is_detected(mutation, test, finding, monkeypatch):
+    mutation(monkeypatch)
+    with pytest.raises(AssertionError, match=finding):
+        test()
