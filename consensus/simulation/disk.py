@@ -30,6 +30,7 @@ from consensus.storage.format import (
     SegmentId,
     encode_header,
     encode_record,
+    marked,
     seed_of,
     sized_nonce,
 )
@@ -224,7 +225,7 @@ class Disk:
         return write.position, write.records
 
     def _queue_write(self) -> None:
-        data = b"".join(self._unwritten_parts)
+        data = marked(b"".join(self._unwritten_parts))
         self._queued_writes.append(
             Write(data, self._unwritten_parts, self._unwritten_records, self._position, self._new_segment)
         )

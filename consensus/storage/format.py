@@ -6,7 +6,7 @@ A segment file is filled with zeros when it is created. It holds a header, follo
 
     header   64 bytes: magic, version, node, incarnation, segment number, nonce, CRC-32C of these fields
     record   u32: length of type and payload (20 bits), checksum of that length (12 bits)
-             u32: CRC-32C over length, type, payload and padding
+             u32: CRC-32C over length, type, payload and padding; inverted if the record is marked
              u8 : type, the number of the record's class in consensus.protocol.messages.records
              payload (msgspec), padded with zeros so that the record's size is a multiple of 8
 
@@ -23,6 +23,9 @@ Recovery must distinguish a torn tail from damage. It relies on three facts:
 After a torn write, the first eight bytes of a record are therefore in one of two states. Either they are
 intact, and the length matches its checksum. Or they are zero, and so is the rest of their sector. Anything
 else is damage.
+
+A record is *marked* if all bytes before it were synced before it was written: it is the first of its write.
+So a marked record behind a hole proves that the hole is damage too. Format 1 has no marks.
 """
 
 from __future__ import annotations
@@ -47,7 +50,7 @@ from consensus.protocol.messages.records import (
 from consensus.protocol.types import NodeId, Slot
 
 MAGIC: Final = b"PBJRNL\r\n"
-VERSION: Final = 1
+VERSION: Final = 2
 HEADER_BYTES: Final = 64
 SECTOR_BYTES: Final = 512
 RECORD_BYTES_MAX: Final = (1 << 20) - 1
@@ -59,6 +62,7 @@ _HEADER: Final = Packing("<8sIIQQQ")
 _U32: Final = Packing("<I")
 _RECORD_PREFIX: Final = Packing("<II")
 _HAS_SIZE: Final = 1 << 63
+_MARK: Final = 0xFFFF_FFFF
 _ALIGNMENT_BYTES: Final = 8
 _LENGTH_BITS: Final = 20
 _LENGTH_CHECKSUM_MASK: Final = 0xFFF
@@ -150,6 +154,12 @@ def encode_record(record: Record, seed: int) -> bytes:
     return _RECORD_PREFIX.pack(length_word, crc32c(body, length_crc)) + body
 
 
+def marked(records: bytes) -> bytes:
+    """Mark the first of these encoded records."""
+    length_word, crc = _RECORD_PREFIX.unpack_from(records)
+    return _RECORD_PREFIX.pack(length_word, crc ^ _MARK) + memoryview(records)[_RECORD_PREFIX.size :]
+
+
 def slot_of(record: Record) -> Slot:
     return record.slot if isinstance(record, (AcceptedValue, ChosenValue)) else 0
 
@@ -170,11 +180,13 @@ def scan_segment(data: bytes) -> Scan:
         record_or_stop = _read_record(data, offset, seed)
         if isinstance(record_or_stop, _ScanStop):
             verdict, reason = _classify_stop(data, offset, record_or_stop)
+            if verdict is Verdict.TORN and _has_mark_behind(data, offset, seed):
+                verdict = Verdict.DAMAGED
             if len(data) < identity.created_bytes:  # that size was synced before the first record
                 verdict, reason = Verdict.DAMAGED, "the file was cut short; its records end"
             located_reason = f"{reason} at byte {offset}" if reason else ""
             return Scan(verdict, records, offset, located_reason, identity)
-        record, offset = record_or_stop
+        record, offset, _ = record_or_stop
         records.append(record)
 
 
@@ -191,8 +203,8 @@ def _read_header(data: bytes) -> SegmentId | str:
     magic, version, *fields = _HEADER.unpack_from(data)
     if magic != MAGIC:
         return "not a journal segment"
-    if version != VERSION:
-        return f"segment format {version} is not supported, only {VERSION}"
+    if not 1 <= version <= VERSION:
+        return f"segment format {version} is not supported, only 1 to {VERSION}"
     stored_crc = _U32.unpack_from(data, _HEADER.size)[0]
     padding = data[_HEADER.size + _U32.size : HEADER_BYTES]
     if stored_crc != crc32c(data[: _HEADER.size]) or any(padding):
@@ -210,8 +222,8 @@ class _ScanStop(NamedTuple):
     reason: str
 
 
-def _read_record(data: bytes, offset: int, seed: int) -> tuple[Record, int] | _ScanStop:
-    """The record at ``offset`` and the offset of the next one, or the reason why there is none."""
+def _read_record(data: bytes, offset: int, seed: int) -> tuple[Record, int, bool] | _ScanStop:
+    """The record at ``offset``, the offset of the next one and whether it is marked; or why there is none."""
     if len(data) - offset < _RECORD_PREFIX.size:
         return _ScanStop(0, "the file ends inside a record" if any(data[offset:]) else "")
     length_word, crc = _RECORD_PREFIX.unpack_from(data, offset)
@@ -226,7 +238,8 @@ def _read_record(data: bytes, offset: int, seed: int) -> tuple[Record, int] | _S
     body = data[offset + _RECORD_PREFIX.size : offset + record_size]
     if len(body) + _RECORD_PREFIX.size < record_size:
         return _ScanStop(record_size, "the file ends inside a record")
-    if crc32c(body, length_crc) != crc:
+    mark = crc32c(body, length_crc) ^ crc
+    if mark not in (0, _MARK):
         return _ScanStop(record_size, "a record's checksum is wrong")
     try:
         record = _decode(body[1:length])  # the first byte is the type
@@ -234,7 +247,7 @@ def _read_record(data: bytes, offset: int, seed: int) -> tuple[Record, int] | _S
         return _ScanStop(_NOT_TORN, f"a record cannot be decoded ({error})")
     if _TYPE_BYTE_BY_CLASS[type(record)] != body[:1]:
         return _ScanStop(_NOT_TORN, "a record's type is wrong")
-    return record, offset + record_size
+    return record, offset + record_size, bool(mark)
 
 
 def _classify_stop(data: bytes, offset: int, stop: _ScanStop) -> tuple[Verdict, str]:
@@ -253,6 +266,12 @@ def _classify_stop(data: bytes, offset: int, stop: _ScanStop) -> tuple[Verdict, 
         if not any(data[max(offset, sector_start) : sector_start + SECTOR_BYTES]):
             return Verdict.TORN, stop.reason or "records are missing"
     return Verdict.DAMAGED, stop.reason or "records are missing"
+
+
+def _has_mark_behind(data: bytes, hole: int, seed: int) -> bool:
+    offsets = range(hole + _ALIGNMENT_BYTES, _content_end(data), _ALIGNMENT_BYTES)
+    found = (_read_record(data, offset, seed) for offset in offsets)
+    return any(not isinstance(each, _ScanStop) and each[2] for each in found)
 
 
 def _content_end(data: bytes) -> int:

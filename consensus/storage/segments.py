@@ -48,6 +48,7 @@ from consensus.storage.format import (
     Verdict,
     encode_header,
     encode_record,
+    marked,
     scan_segment,
     seed_of,
     sized_nonce,
@@ -374,7 +375,8 @@ def _write_segment(
 ) -> OpenSegment:
     """Write a segment with ``records``, replacing the one with the same number."""
     seed = seed_of(encode_header(identity))
-    data = b"".join([encode_record(record, seed) for record in records])
+    # The file gets its name only when it is synced, so none of these records can be torn.
+    data = b"".join([marked(encode_record(record, seed)) for record in records])
     offset = HEADER_BYTES + len(data)
     fd = prepare(files, folder, identity, max(size, offset))
     files.write(fd, data, HEADER_BYTES)

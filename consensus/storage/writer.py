@@ -20,7 +20,7 @@ from consensus.protocol.types import Position
 from consensus.storage import segments
 from consensus.storage.errors import StorageError, storage_error
 from consensus.storage.files import Files, run_in_thread
-from consensus.storage.format import HEADER_BYTES, SegmentId
+from consensus.storage.format import HEADER_BYTES, SegmentId, marked
 
 BATCH_BYTES_MAX: Final = 1 << 20
 """Jobs are merged into one write until it reaches this size.
@@ -135,7 +135,7 @@ class Writer:
     def _write(self, data: bytes, position: Position) -> None:
         """Write and sync. This runs on the writer's thread or on the loop's, but never on both at once."""
         started_ns = time.monotonic_ns()
-        self._files.write_durably(self._fd, data, self._offset)
+        self._files.write_durably(self._fd, marked(data), self._offset)
         ended_ns = time.monotonic_ns()
         self._mean_write_ns += (ended_ns - started_ns - self._mean_write_ns) // AVERAGED_WRITES
         if min(ended_ns - started_ns, self._mean_write_ns) > SLOW_NS:

@@ -1,6 +1,6 @@
 """Mutations of what makes files durable, and of how a start judges them. The virtual bank detects them."""
 
-from consensus.storage import segments
+from consensus.storage import segments, writer
 from consensus.storage.files import Files
 from consensus.supervisor import folder
 
@@ -42,3 +42,11 @@ def an_unreadable_segment_is_lost(patch):
             return [], "a segment cannot be read"
 
     patch.setattr(segments, "_load_segment", load_or_lose)
+
+
+def writes_are_not_marked(patch):
+    patch.setattr(writer, "marked", bytes)
+
+
+def a_start_drops_the_marks(patch):
+    patch.setattr(segments, "marked", bytes)

@@ -30,6 +30,7 @@ from consensus.storage.format import (
     Verdict,
     encode_header,
     encode_record,
+    marked,
     scan_segment,
     seed_of,
     slot_of,
@@ -126,8 +127,8 @@ def test_unwritten_sectors_make_a_torn_tail(
     synced_bytes = HEADER + encode_records(
         *[accepted_value(slot, size) for slot, size in enumerate(synced_sizes, 1)]
     )
-    last_write = encode_records(
-        *[accepted_value(slot, size) for slot, size in enumerate(last_write_sizes, 100)]
+    last_write = marked(
+        encode_records(*[accepted_value(slot, size) for slot, size in enumerate(last_write_sizes, 100)])
     )
     segment = bytearray(
         synced_bytes + last_write + bytes(-len(synced_bytes + last_write) % SECTOR_BYTES + 1_024)
@@ -144,6 +145,16 @@ def test_unwritten_sectors_make_a_torn_tail(
     assert [slot_of(record) for record in scan.records][: len(synced_sizes)] == list(
         range(1, len(synced_sizes) + 1)
     )
+
+
+@pytest.mark.parametrize("sector", range(1, 7))
+@pytest.mark.parametrize(("mark", "verdict"), [(marked, Verdict.DAMAGED), (bytes, Verdict.TORN)])
+def test_hole_is_damage_if_a_later_write_follows(sector, mark, verdict) -> None:
+    writes = [mark(encode_records(accepted_value(slot), Watermark(slot))) for slot in range(1, 13)]
+    segment = bytearray(HEADER + b"".join(writes) + bytes(1_024))
+    assert scan_segment(bytes(segment)).verdict is Verdict.CLEAN
+    segment[sector * SECTOR_BYTES : (sector + 1) * SECTOR_BYTES] = bytes(SECTOR_BYTES)
+    assert scan_segment(bytes(segment)).verdict is verdict
 
 
 def test_every_bit_flip_in_a_length_changes_its_checksum() -> None:
@@ -180,7 +191,7 @@ def test_records_of_another_segment_are_rejected() -> None:
     [
         (b"", "the file ends inside its header"),
         (b"\0" * 64, "not a journal segment"),
-        (HEADER[:8] + b"\x02" + HEADER[9:], "segment format 2 is not supported, only 1"),
+        (HEADER[:8] + b"\x03" + HEADER[9:], "segment format 3 is not supported, only 1 to 2"),
         (HEADER[:20] + b"\xff" + HEADER[21:], "the header's checksum is wrong"),
         (HEADER[:63] + b"\x01", "the header's checksum is wrong"),
     ],

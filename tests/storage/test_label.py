@@ -81,8 +81,8 @@ def test_a_folder_without_a_label_records_the_shape_of_its_next_start(tmp_path):
 def test_data_of_a_later_release_are_called_newer(tmp_path, monkeypatch, part):
     with monkeypatch.context() as patch:
         if part == "journal":
-            patch.setattr("consensus.storage.format.VERSION", 2)
-            patch.setattr("consensus.storage.segments.VERSION", 2)
+            patch.setattr("consensus.storage.format.VERSION", 3)
+            patch.setattr("consensus.storage.segments.VERSION", 3)
         path = start(tmp_path).checkpoint_path
     checkpoint.create(path, [Row("meta", "level", (FEATURE_LEVEL + (part == "state"),))])
     if part == "checkpoint":

@@ -64,11 +64,42 @@ async def test_a_journal_that_cannot_be_read_is_left_alone(bank, code, advice):
     assert advice in failures
 
 
+@pytest.mark.parametrize("has_restarted", [False, True])
+@on_virtual_bank(THREE)
+async def test_a_zeroed_sector_before_later_writes_makes_a_learner(bank, has_restarted):
+    bank.kill(2)
+    async with bank.client() as client:
+        for _ in range(60):
+            await client.transfer(1, 2, 1)
+    await stop_all(bank)
+    if has_restarted:  # which writes the segment anew
+        await start(bank, 3)
+        await stop_all(bank)
+    (segment,) = bank.folder_of(3).glob("incarnation-1/journal/*.segment")
+    with segment.open("r+b") as file:
+        file.seek(512)
+        file.write(bytes(512))
+    await start(bank, 2, 3)
+    assert await balances(bank, 1, 2) is None, "transfers are lost"
+    await start(bank, 1)
+    assert await balances(bank, 1, 2) == {1: 40, 2: 160}
+
+
 DETECTIONS = [
     (
         disks.an_unreadable_segment_is_lost,
         partial(test_a_journal_that_cannot_be_read_is_left_alone, code=errno.EACCES, advice=""),
         "the journals are lost",
+    ),
+    (
+        disks.writes_are_not_marked,
+        partial(test_a_zeroed_sector_before_later_writes_makes_a_learner, has_restarted=False),
+        "transfers are lost",
+    ),
+    (
+        disks.a_start_drops_the_marks,
+        partial(test_a_zeroed_sector_before_later_writes_makes_a_learner, has_restarted=True),
+        "transfers are lost",
     ),
 ]
 
