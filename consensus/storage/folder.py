@@ -8,6 +8,7 @@ Layout::
 
     node-<id>/
       lock                                  locked by the process that uses the folder
+      started-<random>                      see stamp.py
       label.json                            see label.py
       incarnation-<n>/journal/              see segments.py
       incarnation-<n>/checkpoint.sqlite3
@@ -32,7 +33,7 @@ from consensus.core.step_io import Recovered
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
-from consensus.storage import checkpoint, label, segments
+from consensus.storage import checkpoint, label, segments, stamp
 from consensus.storage.errors import FolderInUse, FolderOutdated, WrongFolder, storage_error
 from consensus.storage.files import Files
 from consensus.storage.label import Label
@@ -128,13 +129,14 @@ class NodeFolder:
 
         Raises:
             StorageError: the disk fails.
-            WrongFolder: the data are of another shape, or of a newer release. They were not changed.
+            WrongFolder: the data are of another shape, a newer release or two times. They were not changed.
             FolderOutdated: the folder is left over from before the node was replaced.
         """
         try:
             incarnations = self._incarnation_numbers()
             self._sync_names(incarnations)
             self.label = label.read(self.files, self.path)
+            stamp.refuse_mixture(self.files, self.path, self.label.level)
             if shape is not None:
                 self._record_shape(shape, has_data=any(incarnations))
             if incarnations:
@@ -147,7 +149,9 @@ class NodeFolder:
                         f"{self.path} belongs to the node that was replaced; delete it, so that the "
                         "replacement begins with an empty folder"
                     )
+                stamp.renew(self.files, self.path)
                 return opened_incarnation
+            stamp.renew(self.files, self.path)
         except OSError as error:
             raise storage_error("opening", self.path, error) from error
         if bootstrap and not life:

@@ -29,7 +29,7 @@ from consensus.protocol import topology_file
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
-from consensus.storage import label
+from consensus.storage import label, stamp
 from consensus.storage.errors import NewerData, StorageError, WrongFolder
 from consensus.storage.files import Files
 from consensus.storage.folder import NodeFolder
@@ -151,6 +151,8 @@ def _delete_node(folder: DataFolder, node: NodeId) -> None:
     """Its lock is taken too, since the node of a supervisor that was just killed may still be running."""
     with closing(NodeFolder(folder.path, node, BALLOT_NONE, segment_bytes=0)) as own:
         _delete_data(own.path)
+    for path in stamp.paths(own.files, own.path):
+        own.files.remove(path)
     for name in (f"{label.FILE}.new", label.FILE, "lock"):
         own.files.remove(own.path / name)
     try:

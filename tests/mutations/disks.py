@@ -1,6 +1,6 @@
 """Mutations of what makes files durable, and of how a start judges them. The virtual bank detects them."""
 
-from consensus.storage import segments, writer
+from consensus.storage import segments, stamp, writer
 from consensus.storage.files import Files
 from consensus.supervisor import folder
 
@@ -50,3 +50,8 @@ def writes_are_not_marked(patch):
 
 def a_start_drops_the_marks(patch):
     patch.setattr(segments, "marked", bytes)
+
+
+def a_stamp_keeps_its_name(patch):
+    renew = stamp.renew
+    patch.setattr(stamp, "renew", lambda files, path: stamp.paths(files, path) or renew(files, path))

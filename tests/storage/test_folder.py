@@ -98,7 +98,10 @@ def test_new_incarnation_replaces_the_previous_one(tmp_path: Path, learner: bool
     recovered = opened.recovered
     assert (recovered.incarnation, recovered.bootstrap, recovered.learner) == (4, not learner, learner)
     assert recovered.records == [SegmentHead(4, BALLOT_NONE if learner else FIRST_BALLOT, 0, learner)]
-    assert sorted(path.name for path in folder.path.iterdir()) == ["incarnation-4", "lock"]
+    assert sorted(path.name for path in folder.path.iterdir() if not path.match("started-*")) == [
+        "incarnation-4",
+        "lock",
+    ]
     restarted = start_and_close(tmp_path).recovered
     assert (restarted.incarnation, restarted.bootstrap, restarted.learner) == (4, False, learner)
 
@@ -195,7 +198,10 @@ def test_incarnation_begins_with_the_state_restored_for_it(tmp_path: Path) -> No
         assert (recovered.incarnation, recovered.bootstrap, recovered.learner) == (incarnation, True, False)
         assert sorted(recovered.rows, key=repr) == sorted(expected_rows, key=repr)
         assert recovered.records == [SegmentHead(incarnation, FIRST_BALLOT, 0, False, {6: 1})]
-        assert sorted(path.name for path in folder.path.iterdir()) == [f"incarnation-{incarnation}", "lock"]
+        assert sorted(path.name for path in folder.path.iterdir() if not path.match("started-*")) == [
+            f"incarnation-{incarnation}",
+            "lock",
+        ]
 
 
 @pytest.mark.parametrize(("joined", "is_kept"), [(5, True), (6, False)])

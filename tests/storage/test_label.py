@@ -15,6 +15,7 @@ from consensus.protocol.topology_file import generate, with_ports
 from consensus.protocol.types import Ballot
 from consensus.storage import checkpoint, label
 from consensus.storage.errors import NewerData, WrongFolder
+from consensus.storage.files import Files
 from consensus.storage.folder import NodeFolder
 
 BANK = generate(2, 3, 60, 10)
@@ -75,6 +76,15 @@ def test_a_folder_without_a_label_records_the_shape_of_its_next_start(tmp_path):
     path.unlink()
     start(tmp_path, GROWN)
     assert "cluster 3" in refusal(tmp_path)
+
+
+def test_a_copy_from_before_the_upgrade_is_refused_over_the_folder_but_not_alone(tmp_path):
+    start(tmp_path)
+    folder = tmp_path / "node-1"
+    label.write(Files(), folder, label.Label(level=6))
+    assert "two times" in refusal(tmp_path)
+    next(folder.glob("started-*")).unlink()
+    assert not start(tmp_path).loss
 
 
 @pytest.mark.parametrize("part", ["label", "journal", "checkpoint", "state"])

@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import os
+import shutil
 from contextlib import suppress
 from functools import partial
 from unittest import mock
@@ -85,6 +86,36 @@ async def test_a_zeroed_sector_before_later_writes_makes_a_learner(bank, has_res
     assert await balances(bank, 1, 2) == {1: 40, 2: 160}
 
 
+@on_virtual_bank(Setup(clusters=2, nodes=1, accounts=10, limits={"checkpoint_slots": 50}))
+async def test_a_copy_that_is_put_over_the_folders_is_refused(bank):
+    """Only cluster 1 writes a checkpoint after the copy, and that file stays."""
+
+    def put_back():
+        for node in (1, 2):
+            shutil.copytree(bank.folder / f"copy-{node}", bank.folder_of(node), dirs_exist_ok=True)
+
+    await stop_all(bank)
+    for node in (1, 2):
+        shutil.copytree(bank.folder_of(node), bank.folder / f"copy-{node}")
+    await start(bank, 1, 2)
+    async with bank.client() as client:
+        await client.transfer(8, 1, 100)
+        for _ in range(70):
+            await client.transfer(2, 3, 1)
+    await asyncio.sleep(1)
+    await stop_all(bank)
+    put_back()
+    for _ in range(2):
+        failures = await start(bank, 1, 2)
+        assert await balances(bank, 1, 8) != {1: 200, 8: 100}, "money is created"
+        assert "two times" in failures and not bank.nodes
+    for node in (1, 2):
+        bank.wipe(node)
+    put_back()
+    await start(bank, 1, 2)
+    assert await balances(bank, 1, 8) == {1: 100, 8: 100}
+
+
 DETECTIONS = [
     (
         disks.an_unreadable_segment_is_lost,
@@ -101,6 +132,7 @@ DETECTIONS = [
         partial(test_a_zeroed_sector_before_later_writes_makes_a_learner, has_restarted=True),
         "transfers are lost",
     ),
+    (disks.a_stamp_keeps_its_name, test_a_copy_that_is_put_over_the_folders_is_refused, "money is created"),
 ]
 
 

@@ -173,6 +173,13 @@ async def while_stopped(bank, action):
     await bank.healthy()
 
 
+def put_over(bank, copy):
+    """Unnoticed, as under a release without stamps."""
+    for path in bank.folder.glob("node-*/started-*"):
+        path.unlink()
+    shutil.copytree(copy, bank.folder, dirs_exist_ok=True)
+
+
 def without_history(folder):
     for path in folder.glob("node-*/incarnation-*/history.marks"):
         path.unlink()
@@ -193,7 +200,7 @@ def test_the_payments_that_a_copy_has_undone_leave_the_history(release, nodes, t
 
         for receiver, action in (
             (2, copy),
-            (3, lambda: shutil.copytree(tmp_path, bank.folder, dirs_exist_ok=True)),
+            (3, lambda: put_over(bank, tmp_path)),
         ):
             async with bank.client() as client:
                 await pay(client, 25, 1, receiver)
@@ -217,7 +224,7 @@ async def test_what_is_set_aside_counts_toward_the_bound_and_displaces_nothing_t
         await while_stopped(bank, lambda: shutil.copytree(bank.folder, tmp_path, dirs_exist_ok=True))
         await pay(client, 100, 1, 3)
     set_limits(bank, history_bytes=6 * 4_096)
-    await while_stopped(bank, lambda: shutil.copytree(tmp_path, bank.folder, dirs_exist_ok=True))
+    await while_stopped(bank, lambda: put_over(bank, tmp_path))
     async with bank.client() as client:
         await pay(client, 1)
         assert len(list(bank.folder.glob("node-1/*/history/*"))) == 6 > len(files_of(bank, 1))
