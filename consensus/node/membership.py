@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from consensus.protocol.messages.control import Affiliation, Hello, Welcome
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId, majority
-from consensus.storage.label import Label, difference
+from consensus.storage.label import Label, difference, first_leader_key
 
 _CALLERS_MAX: Final = 8
 _log = logging.getLogger(__name__)
@@ -43,6 +43,7 @@ class Membership:
         self._node = node
         self._nodes = topology.nodes
         self._members = topology.cluster_by_node[me].members
+        self._first_leader_key = first_leader_key(topology.cluster_by_node[me].id)
         first_cluster = topology.initial_owner(1)  # growing the bank does not change it
         assert first_cluster is not None
         self._founder = min(first_cluster.members)
@@ -66,6 +67,10 @@ class Membership:
             theirs = answer.affiliation  # a Hello is sent only once, so it may be out of date
         if (ours.bank or theirs.bank) and (ours.bank or ours.proposal) != (theirs.bank or theirs.proposal):
             return f"node {greeting.node} is of {_name(theirs.bank)}, node {self._me} of {_name(ours.bank)}"
+        key = self._first_leader_key
+        own_first, their_first = ours.shape.get(key), theirs.shape.get(key)
+        if greeting.node in self._members and own_first and their_first and own_first != their_first:
+            return f"{key} is {their_first} for node {greeting.node}, but {own_first} for node {self._me}"
         return ""
 
     @property

@@ -12,6 +12,7 @@ import msgspec
 
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.topology import Topology
+from consensus.protocol.types import ClusterId
 from consensus.storage.errors import NewerData, WrongFolder
 from consensus.storage.files import Files
 
@@ -43,7 +44,13 @@ def shape_of(topology: Topology) -> dict[str, str]:
         shape[f"cluster {cluster.id}"] = (
             f"nodes {nodes} with {'no accounts' if cluster.begins_empty else accounts}"
         )
+        shape[first_leader_key(cluster.id)] = f"node {cluster.first_leader}"
     return shape
+
+
+def first_leader_key(cluster: ClusterId) -> str:
+    """The first node leads each incarnation without a Prepare, so all must agree on which one that is."""
+    return f"the first node of cluster {cluster}"
 
 
 def difference(stored: dict[str, str], given: dict[str, str]) -> str:

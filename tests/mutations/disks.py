@@ -1,6 +1,7 @@
 """Mutations of what makes files durable, and of how a start judges them. The virtual bank detects them."""
 
-from consensus.storage import segments, stamp, writer
+from consensus.node import runtime
+from consensus.storage import label, segments, stamp, writer
 from consensus.storage.files import Files
 from consensus.supervisor import folder
 
@@ -55,3 +56,11 @@ def a_start_drops_the_marks(patch):
 def a_stamp_keeps_its_name(patch):
     renew = stamp.renew
     patch.setattr(stamp, "renew", lambda files, path: stamp.paths(files, path) or renew(files, path))
+
+
+def the_label_lacks_the_first_leader(patch):
+    def without_the_order(topology):
+        keys = {label.first_leader_key(cluster.id) for cluster in topology.clusters}
+        return {key: value for key, value in label.shape_of(topology).items() if key not in keys}
+
+    patch.setattr(runtime, "shape_of", without_the_order)

@@ -9,8 +9,10 @@ from functools import partial
 from unittest import mock
 
 import pytest
+from msgspec.structs import replace
 
 from consensus.client.errors import ClientError
+from consensus.storage import label
 from consensus.storage.files import Files
 from tests.mutations import disks
 from tests.virtual.bank import Setup, on_virtual_bank
@@ -116,6 +118,24 @@ async def test_a_copy_that_is_put_over_the_folders_is_refused(bank):
     assert await balances(bank, 1, 8) == {1: 100, 8: 100}
 
 
+@pytest.mark.parametrize("knows_the_order", [True, False])
+@on_virtual_bank(THREE)
+async def test_a_node_that_lists_itself_first_does_not_lead_beside_the_first_leader(bank, knows_the_order):
+    """A label of an earlier release records the order with which it next starts, even a wrong one."""
+    await bank.stop(2)
+    if not knows_the_order:
+        label.write(Files(), bank.folder_of(2), replace(label.read(Files(), bank.folder_of(2)), shape={}))
+    right, (cluster,) = bank.topology, bank.topology.clusters
+    one, two, three = cluster.nodes
+    bank.topology = replace(right, clusters=(replace(cluster, nodes=(two, one, three)),))
+    failures = await start(bank, 2)
+    bank.topology = right
+    assert not bank.nodes[1]._server.peers.keys() & {2}, "two first leaders meet"
+    reason = failures if knows_the_order else bank.nodes[2].status()["note"]
+    assert "the first node of cluster 1 is node 1" in reason
+    assert await balances(bank, 1, 2) == {1: 100, 2: 100}
+
+
 DETECTIONS = [
     (
         disks.an_unreadable_segment_is_lost,
@@ -133,6 +153,13 @@ DETECTIONS = [
         "transfers are lost",
     ),
     (disks.a_stamp_keeps_its_name, test_a_copy_that_is_put_over_the_folders_is_refused, "money is created"),
+    (
+        disks.the_label_lacks_the_first_leader,
+        partial(
+            test_a_node_that_lists_itself_first_does_not_lead_beside_the_first_leader, knows_the_order=True
+        ),
+        "two first leaders",
+    ),
 ]
 
 
