@@ -183,8 +183,7 @@ class StoredResult(Body, kw_only=True):
     reason: Annotated[
         str | None,
         about(
-            f"Null when committed. Of an abort: {reasons.listed(reasons.OF_ABORTS)} An abort is final, "
-            "except that a restore of a backup that has it undecided can turn it into a commit. "
+            f"Null when committed. Of an abort: {reasons.listed(reasons.OF_ABORTS)} An abort is final. "
             f"Of a refusal or an unknown outcome: {reasons.listed(reasons.OF_OPEN_OUTCOMES)}"
         ),
     ]

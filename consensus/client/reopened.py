@@ -1,4 +1,4 @@
-"""Tells which transactions a restore may decide anew, in whichever cluster. Internal."""
+"""Tells which transactions a restore by a release up to 0.10 has decided anew, in any cluster. Internal."""
 
 from collections.abc import Collection, Mapping
 

@@ -1,7 +1,7 @@
 """Backs up a running bank into one file, and restores it.
 
 A backup holds each cluster's state at one cut (``core/replica/snapshot.py``), so money that was moving
-between clusters is counted once, and open transactions continue after a restore.
+between clusters is counted once, and a restore aborts the transactions that are undecided there.
 
 A restore is a reset to the saved states:
 
@@ -27,6 +27,7 @@ from typing import Any, Final
 from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient, Status
 from consensus.client.errors import OperatorError
 from consensus.client.operator import CALL_TIMEOUT_S
+from consensus.core.bank.machine import Machine
 from consensus.core.bank.origin import Ancestor, Origin
 from consensus.core.replica.recovery import genesis
 from consensus.core.replica.transfer import OutgoingTransfer
@@ -292,14 +293,9 @@ async def _upload_state(fleet: AdminClient, contents: Contents, own: ClusterId, 
     elif contents.cut is None:
         state.origin = Origin.unnamed(state.slot)
     else:
-        undecided = tuple(
-            str(tx)
-            for prepared in state.cross.prepared.values()
-            if prepared.coordinator == own
-            for tx in prepared.member_ids or [prepared.tx]
-        )
-        ancestor = Ancestor(contents.cut.incarnation, state.slot, undecided, contents.cut.bank)
+        ancestor = Ancestor(contents.cut.incarnation, state.slot, bank=contents.cut.bank)
         state.origin = state.origin.restored_from(ancestor)
+    Machine(state, own).abort_prepared()
     stream = OutgoingTransfer(state.capture(everything=True), now_us=0)
     while stream.chunk is None or not stream.chunk.last:
         chunk = stream.next_chunk(0 if stream.chunk is None else stream.chunk.index + 1)

@@ -1,10 +1,10 @@
 """Mutations that harm only after an ill-timed kill or restore. The virtual bank detects them."""
 
 from consensus.client.bulk_call import Call
+from consensus.core.bank.machine import Machine
 from consensus.core.bank.twophase_state import TwoPhaseState
 from consensus.net.wire import Wire
 from consensus.redistribution.mover import Mover
-from consensus.supervisor import backup
 
 
 def outcomes_are_released_before_they_are_saved(patch):
@@ -34,19 +34,9 @@ def a_batch_is_sent_before_it_is_saved(patch):
     patch.setattr(Mover, "_run_batches", send_and_run)
 
 
-def a_restore_forgets_that_members_are_undecided(patch):
-    """The members of a convoy that is prepared in the backup count as undone, and then commit."""
-    upload_state, ancestor, members = backup._upload_state, backup.Ancestor, set()
-
-    async def note_and_upload(fleet, contents, *arguments):
-        members.update(str(tx) for state in contents.states.values() for tx in state.cross.in_convoy)
-        await upload_state(fleet, contents, *arguments)
-
-    def without_members(incarnation, slot, undecided, bank):
-        return ancestor(incarnation, slot, tuple(tx for tx in undecided if tx not in members), bank)
-
-    patch.setattr(backup, "_upload_state", note_and_upload)
-    patch.setattr(backup, "Ancestor", without_members)
+def a_restore_decides_anew(patch):
+    """What is undecided in the backup commits, although it has been reported as aborted or undone."""
+    patch.setattr(Machine, "abort_prepared", lambda machine: None)
 
 
 def a_checkpoint_forgets_who_is_in_a_convoy(patch):

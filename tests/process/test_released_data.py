@@ -90,11 +90,11 @@ def read_beginnings(data_dir: Path) -> set[datetime]:
     return {time_of(time_ms) for each in marks for slot, time_ms in each.times.stamps if slot == 0}
 
 
-def await_commit(data_dir: Path, convoy: dict[str, Any]) -> None:
+def await_outcome(data_dir: Path, convoy: dict[str, Any], outcome: str) -> None:
     with connect(os.fspath(data_dir)) as client:
         for tx in convoy["ids"]:
             until(
-                lambda tx=tx: client.resolve(tx, payer=convoy["hub"]).outcome == "committed", f"{tx} commits"
+                lambda tx=tx: client.resolve(tx, payer=convoy["hub"]).outcome == outcome, f"{tx} is {outcome}"
             )
         client.balances(convoy["partners"])  # waits for their locks
 
@@ -157,8 +157,9 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
             assert fetch_last_traffic(bank) == before.pop("last traffic")
             status, refusal = pay_rent(bank)
             assert (status, refusal["reason"]) == (409, "other_bank")
+        saved_accounts = [dict(row) for row in before["accounts"]]
         if prepared := before.pop("prepared", None):
-            await_commit(data_dir, prepared)
+            await_outcome(data_dir, prepared, "committed")
             add_payments(before["accounts"], prepared)
         assert check_statements(data_dir, before["accounts"], "upgrade")
         transfer = {"sender": 1, "receiver": 2, "amount": 5}
@@ -195,10 +196,10 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
             restore = [sys.executable, "manage.py", "restore", data_dir / "backup.zip", "--bank", data_dir]
             subprocess.run(restore, cwd=ROOT, check=True)
             if prepared:
-                await_commit(data_dir, prepared)
+                await_outcome(data_dir, prepared, "aborted")
             balances = {row["id"]: row["balance"] for row in bank.rest("GET", "audit/")[1]["accounts"]}
-            assert balances == {row["id"]: row["balance"] for row in before["accounts"]}
-            check_statements(data_dir, before["accounts"], "restore")
+            assert balances == {row["id"]: row["balance"] for row in saved_accounts}
+            check_statements(data_dir, saved_accounts, "restore")
         if "many" in before:
             assert transfer_many(data_dir, before["many"]["progress"]) == before["many"]
         assert [signs_in(bank.base, password) for password in (PASSWORD, "another")] == [True, False]

@@ -42,10 +42,10 @@ async def test_a_restored_convoy_ends_and_its_members_can_be_resolved(bank, tmp_
         await backup.restore(admin, tmp_path / "bank.zip", print)
     await bank.healthy()
     origin = state_of(bank, 1).origin
-    assert [origin.holds(str(each.id), incarnation, 10**6) for each in results] == [None] * 3
+    assert [origin.holds(str(each.id), incarnation, 10**6) for each in results] == [False] * 3
     async with bank.client() as client:
         resolved = [
             await client.resolve(each.id, payer=payer) for each, payer in zip(results, (1, 1, 2), strict=True)
         ]
-        assert [each.outcome for each in resolved] == ["committed"] * 3
-        assert await client.balances([1, 2, 20]) == {1: 90, 2: 95, 20: 115}
+        assert [each.outcome for each in resolved] == ["aborted"] * 3
+        assert await client.balances([1, 2, 20]) == {1: 100, 2: 100, 20: 100}

@@ -14,8 +14,9 @@ from msgspec.structs import replace
 from consensus.client.errors import ClientError
 from consensus.storage import label
 from consensus.storage.files import Files
-from tests.mutations import disks
-from tests.virtual.bank import Setup, on_virtual_bank
+from consensus.supervisor import backup, backup_file
+from tests.mutations import disks, restarts
+from tests.virtual.bank import Setup, on_virtual_bank, until
 
 THREE = Setup(clusters=1, nodes=3, accounts=10)
 
@@ -136,6 +137,25 @@ async def test_a_node_that_lists_itself_first_does_not_lead_beside_the_first_lea
     assert await balances(bank, 1, 2) == {1: 100, 2: 100}
 
 
+@on_virtual_bank(Setup(clusters=2, nodes=3, accounts=10))
+async def test_an_abort_stays_one_in_a_backup_that_has_it_undecided(bank):
+    path = bank.folder / "backup"
+    async with bank.client() as client, bank.admin() as admin:
+        await client.transfer(3, 9, 1)
+        bank.network.cut([1, 2, 3], [4, 5, 6], 2)
+        paying = asyncio.create_task(client.transfer(1, 8, 40))
+        await until(lambda: bank.leader(1).replica.machine.state.cross.prepared)
+        await backup.save(admin, path, lambda line: None)
+        assert backup_file.read(path).states[1].cross.prepared and (await paying).outcome == "aborted"
+        await asyncio.sleep(3)
+        await backup.restore(admin, path, lambda line: None)
+    await asyncio.sleep(2)
+    assert await balances(bank, 1, 8) == {1: 100, 8: 100}, "an abort has paid"
+    async with bank.client() as client:
+        assert (await client.resolve(paying.result().id, payer=1)).outcome == "aborted"
+        assert (await client.transfer(1, 8, 100)).outcome == "committed"
+
+
 DETECTIONS = [
     (
         disks.an_unreadable_segment_is_lost,
@@ -160,6 +180,7 @@ DETECTIONS = [
         ),
         "two first leaders",
     ),
+    (restarts.a_restore_decides_anew, test_an_abort_stays_one_in_a_backup_that_has_it_undecided, "has paid"),
 ]
 
 

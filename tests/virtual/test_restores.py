@@ -205,7 +205,7 @@ async def test_a_bulk_that_a_slow_save_has_delayed_past_a_restore_deletes_no_out
         late = await client.transfer_many([1, 1], [2, 2], [7, 7], save=save_while_the_bank_is_restored)
         await restores[0]
         assert list(late.statuses) == ["not_run"] * 2
-        assert list((await client.resolve_many(undecided_in_backup.progress)).statuses) == ["committed"] * 2
+        assert list((await client.resolve_many(undecided_in_backup.progress)).statuses) == ["not_run"] * 2
     assert await balances(bank) == INITIAL
 
 

@@ -100,7 +100,7 @@ DETECTIONS = {
         "the mover's report is wrong|accounts did not move",
         lambda plan: plan.has_bad_saves and plan.moves,
     ),
-    restarts.a_restore_forgets_that_members_are_undecided: (
+    restarts.a_restore_decides_anew: (
         "the answers do not explain",
         lambda plan: plan.backups and plan.tellers,
     ),

@@ -14,7 +14,6 @@ import pytest
 from consensus.client import bulk_call
 from consensus.client.bulks import decode_progress
 from consensus.client.formation import form
-from consensus.client.reopened import may_be_reopened
 from consensus.client.results import (
     COMMITTED,
     FORGOTTEN,
@@ -238,13 +237,11 @@ class World:
             if not any(origin.may_inherit(incarnation) for origin in origins.values()):
                 return "undone"
             tx, stored = str(single.id), single.stored
-            # Even a refused transfer can be undecided in the backup, if a move cancelled its attempt later.
-            is_undecided = may_be_reopened(tx, incarnation, origins)
-            if stored is not None and not is_undecided:
+            if stored is not None:
                 origin = origins[cluster_of_ballot(stored.ballot, topology)]
                 if (is_held := origin.holds(tx, incarnation, stored.slot)) is not None:
                     return single.outcome if is_held else "undone"
-            if single.outcome == REFUSED and not is_undecided:
+            if single.outcome == REFUSED:
                 return REFUSED
             result = await client.resolve(single.id, payer=single.legs[0][0])
             self.seen[f"after a restore: {result.reason or result.outcome}"] += 1

@@ -20,9 +20,9 @@ ANCESTORS_MAX: Final = 16
 class Ancestor(msgspec.Struct, frozen=True):
     """An earlier incarnation whose log is inherited up to ``slot``.
 
-    ``undecided`` has the ids of the transactions that this cluster was coordinating then. They are decided
-    anew after the restore, and perhaps differently. ``bank`` is the identity of the bank whose backup it
-    was, or empty if that is not known.
+    ``undecided`` is empty unless a release up to 0.10 made the restore. It then has the transactions that
+    this cluster was coordinating, and has decided anew, perhaps differently. ``bank`` is the identity of the
+    bank whose backup it was, or empty if that is not known.
     """
 
     incarnation: int
