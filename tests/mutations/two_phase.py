@@ -16,7 +16,7 @@ from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase import PartDecided, PartPrepared, TwoPhase
 from consensus.core.bank.twophase_state import TwoPhaseState
 from consensus.core.context import Groups
-from consensus.core.proposal_queue import ProposalQueue
+from consensus.core.proposal_queue import ProposalQueue, Room
 from consensus.core.twophase.coordinator import Coordinator, OpenTx
 from consensus.core.twophase.participant import Participant
 from consensus.protocol.messages.base import Message
@@ -237,3 +237,7 @@ FOUND_BY_SEEDS: dict[Mutation, int] = {
     prepared_is_counted_twice: 20,
 }
 """Mutations that are detected by random simulations of several clusters, with the highest seed to try."""
+
+
+def finishes_get_what_is_left(patch: Patch) -> None:
+    patch.setattr(Room, "finish_share", lambda self: 0)

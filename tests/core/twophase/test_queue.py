@@ -34,6 +34,7 @@ from consensus.protocol.messages.entries import (
 from consensus.protocol.messages.migration import MovedAccount, MovedSession
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, TxRow
 from consensus.protocol.topology import Limits
+from tests.mutations import two_phase
 
 ALICE, BOB = b"a" * 16, b"b" * 16
 LEGS = (1, -5, 2, 5)
@@ -328,3 +329,27 @@ def test_clear_returns_the_members_of_a_convoy():
     queue = ProposalQueue(Limits())
     add_convoy(queue, 0)
     assert queue.clear() == [(ALICE, [BIG])] * 6
+
+
+@pytest.mark.parametrize("limits", [Limits(batch_transactions=30), Limits(batch_bytes=3_000)])
+def test_decisions_do_not_pile_up_while_every_batch_is_full(limits: Limits) -> None:
+    """A client keeps 200 transfers open. Each applied row queues the next one of its transfer."""
+    queue, decided = ProposalQueue(limits), 0
+    for number in range(200):
+        queue.add_cross(ALICE, 0, cross_item(number), QUEUED_AT_US)
+    for _ in range(300):
+        for entry in take_batch(queue):
+            for item in entry.items if isinstance(entry, CrossPrepare) else ():
+                queue.add_decide(DecideRow(ALICE, item.number, 0), QUEUED_AT_US)
+            for row in entry.rows if isinstance(entry, Decide) else ():
+                queue.add_finish(TxRow(ALICE, row.number, 1))
+                queue.add_cross(ALICE, 0, cross_item(row.number + 200), QUEUED_AT_US)
+                decided += 1
+        assert queue.finish_count <= 60, "decisions pile up"
+    assert decided > 2_900
+
+
+def test_they_would_if_finishes_got_only_what_is_left(monkeypatch: pytest.MonkeyPatch) -> None:
+    two_phase.finishes_get_what_is_left(monkeypatch)
+    with pytest.raises(AssertionError, match="pile up"):
+        test_decisions_do_not_pile_up_while_every_batch_is_full(Limits(batch_transactions=30))
