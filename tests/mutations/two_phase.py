@@ -241,3 +241,14 @@ FOUND_BY_SEEDS: dict[Mutation, int] = {
 
 def finishes_get_what_is_left(patch: Patch) -> None:
     patch.setattr(Room, "finish_share", lambda self: 0)
+
+
+def any_commit_acknowledges(patch: Patch) -> None:
+    """A participant takes the commit of another coordinator, or of an earlier run, for this one."""
+    is_applied = Participant._is_applied
+
+    def or_has_a_commit(self: Participant, coordinator: int, tx: TxId, row: DecisionRow) -> bool:
+        record = self._state().cross.finished.get(tx)
+        return bool(record and record.commit) or is_applied(self, coordinator, tx, row)
+
+    patch.setattr(Participant, "_is_applied", or_has_a_commit)

@@ -29,6 +29,7 @@ from consensus.protocol.messages.txn import (
 from consensus.protocol.types import TxId
 from tests.core.bank.batches import ALICE, apply, balances, copy_of, cross_prepare_entry, pay
 from tests.core.twophase.parties import ParticipantHarness
+from tests.mutations import two_phase
 
 YES = 0
 """The status of a yes vote."""
@@ -487,3 +488,25 @@ def test_a_commit_about_a_copy_that_is_not_the_prepared_attempt_is_not_logged() 
     leader.apply_next_batch()
     leader.participant.on_decision(answer)
     assert list(leader.queue.commits()) == [TxId(ALICE, 0)]
+
+
+@pytest.mark.parametrize(("coordinator", "attempt_slot"), [(3, 5), (1, 9)])
+def test_the_commit_of_a_second_run_is_not_acknowledged_from_the_record_of_the_first(
+    coordinator: int, attempt_slot: int
+) -> None:
+    """This leader may be deposed, and its successor may have prepared the second run."""
+    leader = prepared_leader(11, 10)
+    leader.participant.on_decision(decision(0, commit=True))
+    leader.apply_next_batch()
+    leader.take_sends()
+    leader.participant.on_decision(TxDecision(coordinator, 0, [DecisionRow(ALICE, 0, attempt_slot, True)]))
+    leader.participant.flush()
+    assert not leader.take_messages(TxAck), "acknowledged without the log"
+    leader.apply_next_batch()
+    assert len(leader.take_messages(TxAck)) == 1
+
+
+def test_it_would_be_if_any_commit_counted(monkeypatch: pytest.MonkeyPatch) -> None:
+    two_phase.any_commit_acknowledges(monkeypatch)
+    with pytest.raises(AssertionError, match="without the log"):
+        test_the_commit_of_a_second_run_is_not_acknowledged_from_the_record_of_the_first(3, 5)
