@@ -23,7 +23,7 @@ from consensus.sandbox.boards.commit_search import NAME as TWO_PHASE_COMMIT_SCOP
 from consensus.sandbox.boards.counterexample import StepBefore, create_search, step_before
 from consensus.sandbox.boards.failed_run import FailedRun, failed_run
 from consensus.sandbox.boards.rules import RULES, switched_off
-from consensus.simulation import exhaustive
+from consensus.simulation import exhaustive, seal_search
 from consensus.simulation.abstract_log.scopes import SCOPES as LOG_SCOPES
 from consensus.simulation.abstract_log.search import LogSearch
 from consensus.simulation.breadth_first import Found
@@ -37,8 +37,11 @@ PROGRESS_EVERY_SEEDS = 100
 RANDOM_START_MAX = 10**9
 SCOPE_GROUPS = {
     "abstract-log": [*LOG_SCOPES],
+    "seals": [*seal_search.SCOPES],
     # ``ballots`` comes last, since nobody has seen it end.
-    "all": sorted([*LOG_SCOPES, *exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE], key="ballots".__eq__),
+    "all": sorted(
+        [*LOG_SCOPES, *seal_search.SCOPES, *exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE], key="ballots".__eq__
+    ),
 }
 LinkToMoves = Callable[[dict[str, str], list[str], str], str]
 """The URL of a board after some moves, which offers the next one."""
@@ -93,7 +96,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--scenario", choices=SCENARIOS, help="inject one kind of fault instead of a mix")
     what_to_run.add_argument(
         "--exhaustive",
-        choices=(*exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE, *LOG_SCOPES, *SCOPE_GROUPS),
+        choices=(*exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE, *LOG_SCOPES, *seal_search.SCOPES, *SCOPE_GROUPS),
         help="search every interleaving of a small bank, without seeds",
     )
     parser.add_argument(
@@ -208,7 +211,9 @@ def _search_exhaustively(scope_name: str, as_json: bool, disabled_rule: str, lin
 
 
 def _search(scope: str, disabled_rule: str) -> tuple[Found, StepBefore | None]:
-    """The site's board has no abstract log, so a violation there gets no link."""
+    """The site's board has no abstract log and no seals, so a violation there gets no link."""
+    if scope in seal_search.SCOPES:
+        return seal_search.SealSearch(scope, _print_search_progress).run(), None
     with switched_off(disabled_rule):
         if scope in LOG_SCOPES:
             return LogSearch(LOG_SCOPES[scope], _print_search_progress).run(), None

@@ -1,0 +1,85 @@
+"""The rules by which a bank begins an incarnation. docs/protocol/incarnations.md explains them.
+
+Nodes (``node/runtime.py``), commands (``client/sealing.py``) and the exhaustive search
+(``simulation/seal_search.py``) all decide by these functions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Literal
+
+import msgspec
+
+from consensus.protocol.types import NodeId, majority
+
+
+class Seal(msgspec.Struct, frozen=True, order=True):
+    """Stops a node, and entitles it to vote in incarnation ``number`` if the command ``id`` begins that."""
+
+    number: int
+    id: str
+    title: str = ""
+    """The command in words, such as "A restore"."""
+    has_upload: bool = False
+    """Whether the incarnation begins with the state that was uploaded under ``id``."""
+    joins: bool = False
+    """Whether it forms an added cluster, which takes the number that the bank already has."""
+    lives: tuple[tuple[NodeId, int], ...] = ()
+    """The highest life of each replaced node that the command has heard of."""
+
+
+class Standing(msgspec.Struct, frozen=True, order=True):
+    """What a node tells a command. A node without data has incarnation 0."""
+
+    incarnation: int
+    votes: bool
+    seals: tuple[Seal, ...] = ()
+
+    @property
+    def highest(self) -> int:
+        return max([self.incarnation, *(seal.number for seal in self.seals)])
+
+    def seal(self, id: str) -> Seal | None:
+        return next((seal for seal in self.seals if seal.id == id), None)
+
+
+def is_quorum(members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
+    """Whether these nodes can speak for their cluster, and stop it.
+
+    A learner may have forgotten a seal, so it counts only if no member is missing.
+    """
+    votes = [standings[node].votes for node in members if node in standings]
+    return len(votes) == len(members) or sum(votes) >= majority(len(members))
+
+
+def next_number(standings: Iterable[Standing], above: int = 0) -> int:
+    return 1 + max([above, *(standing.highest for standing in standings)])
+
+
+def number_to_join(standings: Collection[Standing]) -> int | None:
+    """The bank's incarnation; None while another kind of command is under way, which forms all clusters."""
+    is_settled = all(seal.joins for standing in standings for seal in standing.seals)
+    return max(standing.incarnation for standing in standings) if is_settled else None
+
+
+def role_in(own: Standing, number: int, id: str, is_from_member: bool) -> Literal["voter", "learner"] | None:
+    """How a node begins the incarnation of which it hears; None if it stays where it is.
+
+    Only its own cluster can tell it that it has missed a seal, since an added cluster has one of its own.
+    """
+    if number <= own.incarnation or number < own.highest:
+        return None
+    if own.seal(id):
+        return "voter"
+    return "learner" if is_from_member else None
+
+
+def is_void(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
+    """Whether this cluster shows that the seal's command has begun no node, and never will.
+
+    The nodes must have been asked after the seal was seen. That has ended the command's tickets.
+    """
+    answers = (standings[node] for node in members if node in standings)
+    unsealed = [each.votes and each.incarnation < seal.number and not each.seal(seal.id) for each in answers]
+    return not seal.joins and sum(unsealed) >= majority(len(members))

@@ -1,0 +1,326 @@
+"""Exhaustive search of how commands begin incarnations, by the real rules of ``protocol/seals.py``.
+
+Paxos is left out: a cluster *serves* while a majority of it votes in one incarnation and is not sealed.
+Any step may be the last of a command or of a node, which covers interruptions and nodes that are down.
+Whatever was sent may arrive at any later time, and again. One node may lose its disk.
+
+Invariants of every state:
+
+* once a command may have begun a node, no cluster serves an earlier incarnation;
+* two commands do not begin one number, unless both form the same added cluster;
+* a node that has lost its disk does not begin an incarnation again in which its votes may count;
+* ``init`` erases no bank that has served;
+* a command that may have begun a node is not withdrawn.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterator
+from enum import IntEnum, auto
+from itertools import combinations
+from typing import Final, Literal, NamedTuple, TypeVar
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from consensus.protocol import seals
+from consensus.protocol.seals import Seal, Standing
+from consensus.protocol.types import NodeId, majority
+from consensus.simulation.breadth_first import BreadthFirstSearch, Event, Found, Step
+from consensus.simulation.small_world import ViolationError
+
+STEPS: Final = ("ask", "seal", "confirm", "begin")
+"""What a search can leave out, to show that it is needed."""
+_NO_ANSWER: Final = Standing(-1, votes=False)
+_NOBODY: Final = -1
+Item = TypeVar("Item")
+
+
+class Scope(NamedTuple):
+    """``clusters`` has the size and the first incarnation of each. A restore acts like a reset."""
+
+    clusters: tuple[tuple[int, int], ...]
+    commands: tuple[Literal["reset", "init", "add", "withdraw"], ...]
+
+
+SCOPES: Final = {
+    "two-resets": Scope(((3, 1),), ("reset", "reset")),
+    "reset-of-two-clusters": Scope(((3, 1), (3, 1)), ("reset",)),
+    "reset-of-five": Scope(((5, 1),), ("reset",)),
+    "reset-withdrawn": Scope(((3, 1),), ("reset", "withdraw")),
+    "two-inits": Scope(((3, 0),), ("init", "init")),
+    "two-adds": Scope(((1, 1), (3, 0)), ("add", "add")),
+    "add-and-reset": Scope(((1, 1), (3, 0)), ("add", "reset")),
+}
+
+
+class Phase(IntEnum):
+    ASKING = auto()
+    SEALING = auto()
+    CONFIRMING = auto()
+    BEGINNING = auto()
+    WITHDRAWING = auto()
+
+
+class Command(Struct, frozen=True):
+    phase: Phase = Phase.ASKING
+    seal: Seal = Seal(0, "")
+    begun_in: frozenset[int] = frozenset()
+    """The clusters from which a Welcome with its id may arrive."""
+
+
+class Node(Struct, frozen=True, order=True):
+    """It also holds what others know about the node, so that sorting the nodes removes their symmetry."""
+
+    cluster: int
+    own: Standing
+    answers: tuple[Standing, ...]
+    """Its answer in the present round of each command."""
+    has_acknowledged: tuple[bool, ...]
+    """For each command that is confirming: whether it had this node's seal before that round."""
+    ticket: int = _NOBODY
+    """The command that has asked last, if nothing has happened since."""
+    is_wiped: bool = False
+    forgotten: int = 0
+    """The incarnation in which it voted when it lost its disk."""
+    told_wiped: int = 0
+    """The incarnation in which it has answered the query of the wiped node, as a voter."""
+
+
+class State(NamedTuple):
+    nodes: tuple[Node, ...]
+    commands: tuple[Command, ...]
+    served: frozenset[tuple[int, int]]
+    """Each cluster and incarnation that has served."""
+
+
+class SealSearch(BreadthFirstSearch[State]):
+    """A step's event is an index into ``_actions``. Steps of a command as a whole have node 0."""
+
+    _violation = ViolationError
+
+    def __init__(
+        self, name: str, on_progress: Callable[[Found], None] = lambda found: None, without: str = ""
+    ) -> None:
+        super().__init__(name, on_progress)
+        self._scope, self._without = SCOPES[name], without
+        self._cluster_of = [c for c, (size, _) in enumerate(self._scope.clusters) for _ in range(size)]
+        self._members = [
+            [node for node, own in enumerate(self._cluster_of) if own == cluster]
+            for cluster in range(len(self._scope.clusters))
+        ]
+        self._actions: list[tuple[Callable[[State, NodeId, int], State | None], int]] = []
+        self._steps: list[Step] = []
+        nodes, commands = range(1, len(self._cluster_of) + 1), range(len(self._scope.commands))
+        for actions, actors, indexes in (
+            ((self._goes_on, self._withdraws), [0], commands),
+            ((self._answers, self._takes_seal, self._drops_seal, self._hears_of_beginning), nodes, commands),
+            ((self._loses_its_disk, self._answers_the_wiped_node, self._regains_its_vote), nodes, [_NOBODY]),
+        ):
+            for action in actions:
+                for index in indexes:
+                    self._steps += [Step(actor, len(self._actions), False) for actor in actors]
+                    self._actions.append((action, index))
+
+    def _first_state(self) -> State:
+        count = len(self._scope.commands)
+        standings = [Standing(first, votes=first > 0) for _, first in self._scope.clusters]
+        nodes = (Node(c, standings[c], (_NO_ANSWER,) * count, (False,) * count) for c in self._cluster_of)
+        return self._with_served(State(tuple(nodes), (Command(),) * count, frozenset()))
+
+    def _key(self, state: State) -> Hashable:
+        return tuple(sorted(state.nodes)), state.commands, state.served
+
+    def _possible_steps(self, state: State) -> Iterator[Step]:
+        return iter(self._steps)
+
+    def _after(self, state: State, step: Step) -> State | None:
+        action, index = self._actions[int(step.event)]
+        return action(state, step.node - 1, index)
+
+    def _as_event(self, step: Step) -> Event:
+        action, index = self._actions[int(step.event)]
+        command = "" if index == _NOBODY else f" ({self._scope.commands[index]} {index + 1})"
+        return Event(step.node, action.__name__.strip("_").replace("_", " ") + command, False)
+
+    # --- commands --------------------------------------------------------------------------
+
+    def _goes_on(self, state: State, _: NodeId, index: int) -> State | None:
+        command, kind = state.commands[index], self._scope.commands[index]
+        if command.phase >= Phase.BEGINNING:
+            return None
+        answers = {me: n.answers[index] for me, n in enumerate(state.nodes) if n.answers[index] != _NO_ANSWER}
+        clusters = self._members[-1:] if kind == "add" else self._members
+        has_quorums = all(seals.is_quorum(members, answers) for members in clusters)
+        if kind == "withdraw":
+            return self._withdraws_another(state, index, answers)
+        if command.phase == Phase.ASKING:
+            seal = self._draw_seal(index, answers) if has_quorums or self._without == "ask" else None
+            return seal and self._next_round(state, index, Command(Phase.SEALING, seal))
+        if command.phase == Phase.SEALING and self._without not in ("seal", "confirm"):
+            return self._next_round(state, index, Command(Phase.CONFIRMING, command.seal))
+        if not (has_quorums or self._without == "seal"):
+            return None
+        if kind == "init" and any(number < command.seal.number for _, number in state.served):
+            raise ViolationError("init erases a bank that has served")
+        return self._next_round(state, index, Command(Phase.BEGINNING, command.seal))
+
+    def _draw_seal(self, index: int, answers: dict[NodeId, Standing]) -> Seal | None:
+        kind, id = self._scope.commands[index], str(index)
+        if self._without == "ask":
+            return Seal(seals.next_number(answers.values()), id) if answers else None
+        if kind != "reset" and any(answers[me].incarnation for me in self._members[-1] if me in answers):
+            return None
+        if kind != "add":
+            return Seal(seals.next_number(answers.values()), id)
+        number = seals.is_quorum(self._members[0], answers) and seals.number_to_join(answers.values())
+        return Seal(number, id, joins=True) if number else None
+
+    def _withdraws(self, state: State, _: NodeId, index: int) -> State | None:
+        command = state.commands[index]
+        if command.phase not in (Phase.SEALING, Phase.CONFIRMING) or command.seal.id != str(index):
+            return None
+        return self._next_round(state, index, Command(Phase.WITHDRAWING, command.seal))
+
+    def _withdraws_another(self, state: State, index: int, answers: dict[NodeId, Standing]) -> State | None:
+        command = state.commands[index]
+        if command.phase == Phase.ASKING:
+            seen = [seal for answer in answers.values() for seal in answer.seals]
+            return self._next_round(state, index, Command(Phase.CONFIRMING, seen[0])) if seen else None
+        if not any(seals.is_void(command.seal, members, answers) for members in self._members):
+            return None
+        return self._next_round(state, index, Command(Phase.WITHDRAWING, command.seal))
+
+    def _next_round(self, state: State, index: int, command: Command) -> State:
+        def renewed(node: Node) -> Node:
+            is_awaited = command.phase == Phase.CONFIRMING and bool(node.own.seal(str(index)))
+            return replace(
+                node,
+                answers=_put(node.answers, index, _NO_ANSWER),
+                has_acknowledged=_put(node.has_acknowledged, index, is_awaited),
+            )
+
+        return State(tuple(map(renewed, state.nodes)), _put(state.commands, index, command), state.served)
+
+    # --- nodes -----------------------------------------------------------------------------
+
+    def _answers(self, state: State, me: NodeId, index: int) -> State | None:
+        node, phase = state.nodes[me], state.commands[index].phase
+        if phase not in (Phase.ASKING, Phase.CONFIRMING) or node.answers[index] != _NO_ANSWER:
+            return None
+        if phase == Phase.ASKING:
+            return self._with(state, me, answers=_put(node.answers, index, node.own), ticket=index)
+        counts = node.has_acknowledged[index] and node.own.seal(str(index))
+        if not counts and self._scope.commands[index] != "withdraw":
+            return None
+        return self._with(state, me, answers=_put(node.answers, index, node.own), ticket=_NOBODY)
+
+    def _takes_seal(self, state: State, me: NodeId, index: int) -> State | None:
+        node, command = state.nodes[me], state.commands[index]
+        is_addressed = command.seal.id == str(index) and (node.cluster > 0 or not command.seal.joins)
+        has_ticket = node.ticket == index or (self._without == "ask" and not node.own.seal(str(index)))
+        if not (is_addressed and has_ticket):
+            return None
+        own = replace(node.own, seals=(*node.own.seals, command.seal))
+        answers = _put(node.answers, index, own) if self._without == "confirm" else node.answers
+        return self._with(state, me, own=own, ticket=_NOBODY, answers=answers)
+
+    def _drops_seal(self, state: State, me: NodeId, index: int) -> State | None:
+        own, command = state.nodes[me].own, state.commands[index]
+        if command.phase != Phase.WITHDRAWING or command.seal not in own.seals:
+            return None
+        others = tuple(seal for seal in own.seals if seal != command.seal)
+        return self._with(state, me, own=replace(own, seals=others), ticket=_NOBODY)
+
+    def _hears_of_beginning(self, state: State, me: NodeId, index: int) -> State | None:
+        """From the command, or from the Welcome of a node that has begun."""
+        node, command = state.nodes[me], state.commands[index]
+        if command.phase != Phase.BEGINNING:
+            return None
+        seal = command.seal
+        role = seals.role_in(node.own, seal.number, seal.id, node.cluster in command.begun_in)
+        if role is None:
+            return None
+        votes = role == "voter" or self._without == "begin"
+        if votes and node.forgotten == seal.number:
+            raise ViolationError(f"node {me + 1} begins incarnation {seal.number} again, without its votes")
+        begun = replace(command, begun_in=command.begun_in | {node.cluster})
+        state = state._replace(commands=_put(state.commands, index, begun))
+        return self._with(state, me, own=Standing(seal.number, votes), ticket=_NOBODY)
+
+    def _loses_its_disk(self, state: State, me: NodeId, _: int) -> State | None:
+        node = state.nodes[me]
+        if len(self._members[node.cluster]) == 1 or any(each.is_wiped for each in state.nodes):
+            return None
+        # An added cluster has no first leader, so nothing happens there until a majority has begun.
+        number = node.own.incarnation
+        has_joined = any(each.seal.joins and node.cluster in each.begun_in for each in state.commands)
+        may_have_voted = node.own.votes and (not has_joined or (node.cluster, number) in state.served)
+        forgotten = number if may_have_voted else 0
+        # It may rejoin the first incarnation at any time, and loses nothing by doing that at once.
+        own = Standing(self._scope.clusters[node.cluster][1], votes=False)
+        return self._with(state, me, own=own, ticket=_NOBODY, is_wiped=True, forgotten=forgotten)
+
+    def _answers_the_wiped_node(self, state: State, me: NodeId, _: int) -> State | None:
+        node = state.nodes[me]
+        if not node.own.votes or node.own.seals or node.told_wiped == node.own.incarnation:
+            return None
+        waiting = (each for each in state.nodes if each.is_wiped and not each.own.votes)
+        if not any(
+            (each.cluster, each.own.incarnation) == (node.cluster, node.own.incarnation) for each in waiting
+        ):
+            return None
+        return self._with(state, me, told_wiped=node.own.incarnation)
+
+    def _regains_its_vote(self, state: State, me: NodeId, _: int) -> State | None:
+        """Rule 10 of docs/protocol/paxos.md. The answers to the wiped node may be old by now."""
+        node = state.nodes[me]
+        own = node.own
+        if own.votes or own.seals or not own.incarnation:
+            return None
+        others = [state.nodes[other] for other in self._members[node.cluster] if other != me]
+        has_told = [node.is_wiped and other.told_wiped == own.incarnation for other in others]
+        present = [other.own for other, told in zip(others, has_told, strict=True) if not told]
+        if any(each.seals or each.incarnation != own.incarnation for each in present):
+            return None
+        if sum(has_told) + sum(each.votes for each in present) < majority(len(others) + 1):
+            return None
+        return self._with(state, me, own=Standing(own.incarnation, votes=True))
+
+    def _with(self, state: State, me: NodeId, **changes: object) -> State:
+        nodes = _put(state.nodes, me, replace(state.nodes[me], **changes))
+        then = State(nodes, state.commands, state.served)
+        return self._with_served(then) if "own" in changes else then
+
+    # --- invariants ------------------------------------------------------------------------
+
+    def _serving(self, state: State) -> Iterator[tuple[int, int]]:
+        for cluster, members in enumerate(self._members):
+            standings = (state.nodes[me].own for me in members)
+            numbers = [own.incarnation for own in standings if own.votes and not own.seals]
+            for number in set(numbers):
+                if numbers.count(number) >= majority(len(members)):
+                    yield cluster, number
+
+    def _with_served(self, state: State) -> State:
+        return State(state.nodes, state.commands, state.served.union(self._serving(state)))
+
+    def _check(self, state: State, node: NodeId) -> None:
+        begun = [command.seal for command in state.commands if command.phase == Phase.BEGINNING]
+        if not begun:
+            return
+        for cluster, number in self._serving(state):
+            if number < max(begun).number:
+                raise ViolationError(
+                    f"cluster {cluster + 1} serves incarnation {number}, which will be erased"
+                )
+        for first, second in combinations(state.commands, 2):
+            is_same_log = first.seal.number == second.seal.number and first.begun_in & second.begun_in
+            if is_same_log and not (first.seal.joins and second.seal.joins):
+                raise ViolationError(f"two commands begin incarnation {first.seal.number}")
+        if any(command.phase == Phase.WITHDRAWING and command.seal in begun for command in state.commands):
+            raise ViolationError("a command that may have begun a node is withdrawn")
+
+
+def _put(items: tuple[Item, ...], index: int, item: Item) -> tuple[Item, ...]:
+    return (*items[:index], item, *items[index + 1 :])
