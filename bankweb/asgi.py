@@ -45,7 +45,7 @@ from bankweb.ledger.visits import Visits
 from bankweb.observatory.consumers import LiveConsumer
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import growth, start_over
-from bankweb.orchestration.actions import LinkFaultsAtConnection
+from bankweb.orchestration.actions import LinkFaultsAtConnection, SealsLeftBehind
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.consumers import WorkerConsumer
 from bankweb.orchestration.node_connections import connections, run_at_first_connection
@@ -129,6 +129,7 @@ steps.steps()
 owners.watch()
 keeper()
 connections().listeners.append(LinkFaultsAtConnection())
+connections().listeners.append(SealsLeftBehind())
 growth.before_restarts.append(lambda: gatherer().gather(fresh_s=0))  # the traffic, for the plan that fills
 start_over.background_work |= {
     "a benchmark": lambda: benchmarks().running,

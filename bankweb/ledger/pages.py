@@ -66,6 +66,7 @@ async def cluster(request: HttpRequest) -> HttpResponse:
         "hosts": hosts.host_rows(),
         "exposed": hosts.exposed_nodes(),
         "waiting": hosts.waiting_nodes(),
+        "sealed": hosts.sealed_nodes(),
         "conflict": hosts.topology_conflict(),
     }
     return render(request, "cluster.html", context)

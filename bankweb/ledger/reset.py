@@ -42,7 +42,8 @@ class Reset(BankView):
 
         The history of transfers begins anew; `paxos-bank history FILE` exports it beforehand.
 
-        Responds when every running node has confirmed. Killed nodes reset when they are started again.
+        Brings back killed and paused nodes first, and responds when a majority of each cluster has confirmed.
+        Without such majorities it answers 503, and changes nothing.
 
         With `forget_keys`, which needs an admin, the site then forgets all users' keys, and continues no
         earlier bulk request. An old key pays anew, even after the restore of an earlier backup.

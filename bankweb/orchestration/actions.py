@@ -11,8 +11,10 @@ steps) requested it, ``scenario`` is the title of that scenario; otherwise it is
 from __future__ import annotations
 
 import asyncio
+import logging
 import time
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, Final
 from urllib.parse import unquote
@@ -21,19 +23,29 @@ import msgspec
 from django.http import HttpRequest
 
 from bankweb.identity import action_log
-from bankweb.orchestration import faults, processes
+from bankweb.orchestration import faults, hosts, processes
+from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
 from bankweb.orchestration.faults import FaultyLink
 from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.orchestration.nodes import ACTIONS, state_of
 from bankweb.rest.problems import Problem, Unanswered
-from bankweb.tasks import finish
-from consensus.client.exclusive import BankBusyError, Claim
+from bankweb.tasks import finish, start
+from consensus.client.errors import OperatorError
+from consensus.client.exclusive import Claim
 from consensus.client.rest import SCENARIO_HEADER
+from consensus.client.sealing import NoQuorumError, Sealing, UnconfirmedError
 from consensus.protocol.faults import ENDING, NODE_ACTIONS, LinkFault, NodeAction
+from consensus.protocol.seals import next_number
 from consensus.protocol.types import NodeId
 
-RESET_DEADLINE_S: Final = 10.0
+_log = logging.getLogger(__name__)
+
+RESET_DEADLINE_S: Final = 15.0
+RESET_TITLE: Final = "A reset from the site"
+SETTLE_PAUSE_S: Final = 1.0
+SETTLE_PAUSE_MAX_S: Final = 15.0
+_POLL_S: Final = 0.05
 SCENARIO_TITLE_MAX: Final = 100
 
 ForgetKeys = Callable[[int], Awaitable[None]]
@@ -191,8 +203,8 @@ def _report_links_healed(node: NodeId, asked_us: int) -> None:
 async def reset(actor: str, scenario: str = "", forget_keys: ForgetKeys | None = None) -> str:
     """Reset the bank to its initial balances, with empty logs and sessions.
 
-    Each reset increases the bank's incarnation number. This function returns when every running node has
-    confirmed. A killed node resets when it is started again. ``forget_keys`` is called only after that.
+    Each reset increases the bank's incarnation number. It first brings back the nodes that were killed or
+    paused, and needs a majority of each cluster. ``forget_keys`` is called once these have confirmed.
     """
     experiments().require_reset_allowed()
     await processes.refresh()
@@ -200,35 +212,89 @@ async def reset(actor: str, scenario: str = "", forget_keys: ForgetKeys | None =
 
 
 async def _claim_and_reset(actor: str, scenario: str, forget_keys: ForgetKeys | None) -> str:
-    running_nodes = [node for node in connections().connected() if state_of(node) != "paused"]
-    reported = connections().incarnation
-    try:
-        async with Claim(connections().ask).held(running_nodes, "A reset from the site") as present:
-            incarnation = max(present, reported) + 1
-            operation = partial(_reset, running_nodes, incarnation, forget_keys)
-            arguments = {"incarnation": incarnation} | ({"forget_keys": True} if forget_keys else {})
-            await run_logged(actor, "reset", arguments, operation, scenario)
-    except BankBusyError as error:
-        raise Problem("conflict", str(error)) from None
+    await _revive_processes()
+    async with _sealing() as sealing:
+        answers = await sealing.ask()
+        incarnation = next_number(answers.values(), above=connections().incarnation)
+
+        async def begin() -> None:
+            await _confirm_reset(partial(sealing.begin, answers, incarnation))
+            for node in sealing.nodes:
+                connections().nodes[node].status |= {"incarnation": incarnation}
+            if forget_keys is not None:
+                await forget_keys(incarnation)
+
+        arguments = {"incarnation": incarnation} | ({"forget_keys": True} if forget_keys else {})
+        await run_logged(actor, "reset", arguments, begin, scenario)
     return "The bank was reset: every account has its initial balance again."
 
 
-async def _reset(running_nodes: list[NodeId], incarnation: int, forget_keys: ForgetKeys | None) -> None:
-    if not running_nodes:
-        raise Problem("unavailable", "no node is connected to the site, so there is nothing to reset")
-    calls = (
-        connections().call(node, "reset", deadline_s=RESET_DEADLINE_S, incarnation=incarnation)
-        for node in running_nodes
-    )
-    results = await asyncio.gather(*calls, return_exceptions=True)
-    failures = [str(result) for result in results if isinstance(result, BaseException)]
-    for node, result in zip(running_nodes, results, strict=True):
-        if not isinstance(result, BaseException):
-            connections().nodes[node].status |= {"incarnation": incarnation}
-    if failures:
-        raise Problem("unconfirmed", f"the reset is not complete: {'; '.join(failures)}")
-    if forget_keys is not None:
-        await forget_keys(incarnation)
+async def _revive_processes() -> None:
+    """A node that does not come back in time misses the reset, as one on another host would."""
+    endings = {
+        node: ENDING[state] for node in connections().nodes if (state := processes.state(node)) in ENDING
+    }
+    await asyncio.gather(*(_revive(node, ending) for node, ending in endings.items()))
+    starting = [node for node in connections().nodes if node in endings or _should_connect(node)]
+    with suppress(TimeoutError):
+        async with asyncio.timeout(RESET_DEADLINE_S):
+            while not all(map(connections().is_up, starting)):  # noqa: ASYNC110
+                await asyncio.sleep(_POLL_S)
+
+
+def _should_connect(node: NodeId) -> bool:
+    """A process that is down for no reason has just been restarted."""
+    state = processes.state(node)
+    return state == "running" or (state == "down" and not processes.reason(node))
+
+
+@asynccontextmanager
+async def _sealing() -> AsyncIterator[Sealing]:
+    async def call(node: NodeId, name: str, timeout_s: float, **arguments: Any) -> Any:
+        try:
+            deadline_s = min(timeout_s, RESET_DEADLINE_S)
+            return await connections().call(node, name, deadline_s=deadline_s, **arguments)
+        except Problem as problem:
+            raise OperatorError(problem.detail) from None
+
+    try:
+        async with Claim(connections().ask).held(connections().connected(), RESET_TITLE):
+            yield Sealing(topology(), call, RESET_TITLE)
+    except OperatorError as error:
+        raise Problem("conflict", str(error)) from None
+
+
+async def _confirm_reset(begin: Callable[[], Awaitable[None]]) -> None:
+    try:
+        await begin()
+    except NoQuorumError as error:
+        raise Problem("unavailable", str(error)) from None
+    except UnconfirmedError as error:
+        raise Problem("unconfirmed", f"the reset is not complete: {error}") from None
+
+
+class SealsLeftBehind(Listener):
+    """Finishes a reset that the site has not, and frees the nodes of any command that came to nothing."""
+
+    def __init__(self) -> None:
+        self._task: asyncio.Task[None] | None = None
+
+    def on_report(self, node: NodeId, status: dict[str, Any], *_: object) -> None:
+        if status.get("sealed") and (self._task is None or self._task.done()):
+            self._task = start(self._settle())
+
+    async def _settle(self) -> None:
+        pause_s = SETTLE_PAUSE_S
+        await asyncio.sleep(pause_s)
+        while hosts.sealed_nodes():
+            try:
+                async with _sealing() as sealing:  # refused while the command that has sealed them runs
+                    if begin := await sealing.settle():
+                        await run_logged("site", "reset", {}, partial(_confirm_reset, begin))
+            except Problem as problem:
+                _log.info("the nodes stay sealed for now: %s", problem)
+            pause_s = min(2 * pause_s, SETTLE_PAUSE_MAX_S)
+            await asyncio.sleep(pause_s)
 
 
 async def reset_counters(actor: str) -> str:

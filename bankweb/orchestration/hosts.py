@@ -47,6 +47,12 @@ def waiting_nodes() -> list[NodeId]:
     return [node for node, view in connections().nodes.items() if view.status.get("formed") is False]
 
 
+def sealed_nodes() -> dict[NodeId, str]:
+    """The connected nodes that a reset or a restore has sealed, each with the title of that command."""
+    statuses = {node: connections().nodes[node].status for node in connections().connected()}
+    return {node: each["sealed"] for node, each in statuses.items() if each.get("sealed") and each["formed"]}
+
+
 def topology_conflict() -> str:
     """Advice for the operator if the site and a node disagree on the number of clusters; otherwise ""."""
     if adding := _unfinished_adding():

@@ -18,9 +18,10 @@ from consensus.client.errors import OperatorError, SecretError
 from consensus.client.exclusive import Claim
 from consensus.client.operator import CALL_TIMEOUT_S, Operator
 from consensus.client.outage import SECRET_REFUSED
+from consensus.client.sealing import Sealing
 from consensus.net.releases import is_mismatch
 from consensus.protocol.faults import ENDING
-from consensus.protocol.messages.control import RESTORES_FROM
+from consensus.protocol.seals import next_number
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
@@ -194,95 +195,67 @@ class AdminClient:
         """
         await self.ask(nodes, "hold", span_ms=1_000 * span_s)
 
-    async def reset(
-        self, timeout_s: float = RESET_TIMEOUT_S, hold_s: float = 0.0, incarnation: int = 0
-    ) -> int:
+    async def reset(self, timeout_s: float = RESET_TIMEOUT_S, hold_s: float = 0.0) -> int:
         """Reset the bank: remove all faults, and give every account its initial balance.
 
-        Returns the new incarnation once every node votes in it and each cluster has a leader. That
-        is its first leader. If this node is a learner, it needs one reset to vote and a second one to lead.
-        With a given ``incarnation`` there is no second one, and its cluster ends the hold to elect a leader.
+        Returns the new incarnation once every node that has answered votes in it and each cluster has a
+        leader. That is its first leader, if that node has answered.
 
         Args:
-            timeout_s: the time limit for the whole reset.
+            timeout_s: how long to wait for that. A node gets a third of it to answer.
             hold_s: suspend elections for this long (see :meth:`hold`), so that each cluster keeps its first
-                leader even on a busy machine.
-            incarnation: the number of the new incarnation; 0 means the next number. To restore a backup,
-                pass the number under which its state was uploaded to the nodes.
+                leader even on a busy machine. That needs every node; otherwise majorities are enough.
 
         Raises:
-            TimeoutError: a node did not reply, a learner did not catch up, or a cluster had no leader.
-            OperatorError: a node refuses a command, or another operator's command is using the bank.
+            TimeoutError: the bank was reset, but a cluster has no leader.
+            OperatorError: too few nodes answer, or another operator's command is using the bank.
         """
-        try:
-            async with self.exclusive("A reset"), asyncio.timeout(timeout_s):
-                return await self._reset(list(self._operators), timeout_s, hold_s, incarnation)
-        except TimeoutError:
-            raise TimeoutError(
-                f"the bank was not reset within {timeout_s:g} s: a node is slow, or a cluster has no leader, "
-                "or a learner cannot catch up"
-            ) from None
+        sealing = Sealing(self.topology, self.call, "A reset", timeout_s / 3)
+        async with self.exclusive("A reset"):
+            answers = await sealing.ask()
+            if not answers:
+                await self.statuses()  # raises if the secret or the release is the cause
+            if hold_s and (silent := sorted(self._operators.keys() - answers.keys())):
+                raise OperatorError(
+                    f"this reset needs every node; no reply came from {numbered('node', silent)}"
+                )
+            sealing.require_quorums(answers)
+            return await self.begin_anew(sealing, timeout_s, hold_s=hold_s)
 
-    async def _reset(self, nodes: list[NodeId], timeout_s: float, hold_s: float, incarnation: int) -> int:
-        statuses = await self.statuses(nodes, timeout_s)
-        unreachable_nodes = sorted(set(nodes) - statuses.keys())
-        if unreachable_nodes:
-            raise OperatorError(
-                f"a reset needs every node; no reply came from {numbered('node', unreachable_nodes)}"
-            )
-        if not incarnation and self._has_learner_as_first_leader(statuses):
-            await self._begin(statuses, timeout_s, 0, await self._unused_incarnation(statuses))
-            statuses = await self.wait(nodes, lambda polled: len(polled) == len(nodes), timeout_s)
-        incarnation = incarnation or await self._unused_incarnation(statuses)
-        return await self._begin(statuses, timeout_s, hold_s, incarnation)
-
-    async def uploads(self) -> set[int]:
-        """The incarnations for which restores have left a state on some node.
-
-        Raises:
-            TimeoutError, ConnectionError: a node does not answer, and so may hold any.
-        """
-        replies = await asyncio.gather(*(self.call(node, "origin") for node in self._operators))
-        return {reply["upload"] for reply in replies} - {0}
-
-    async def _unused_incarnation(self, statuses: dict[NodeId, Status]) -> int:
-        """A node that has missed a reset may hold an upload for the next number, and would begin with it."""
-        incarnation = _next_incarnation(statuses)
-        uploads = await self.uploads() if incarnation >= RESTORES_FROM else set()
-        while incarnation in uploads:
-            incarnation += 1
-        return incarnation
-
-    def _has_learner_as_first_leader(self, statuses: dict[NodeId, Status]) -> bool:
-        """Whether a cluster would need an election after a reset."""
-        return any(
-            len(cluster.members) > 1 and statuses[cluster.first_leader]["role"] == "learner"
-            for cluster in self.topology.clusters
-        )
-
-    async def _begin(
-        self, statuses: dict[NodeId, Status], timeout_s: float, hold_s: float, incarnation: int
+    async def begin_anew(
+        self,
+        sealing: Sealing,
+        timeout_s: float,
+        *,
+        above: int = 0,
+        has_upload: bool = False,
+        hold_s: float = 0.0,
     ) -> int:
-        nodes = list(statuses)
-        hold: dict[str, float] = {"hold_ms": 1_000 * hold_s} if hold_s else {}
-
-        async def send_reset(node: NodeId) -> None:
-            await self.call(node, "reset", timeout_s=timeout_s, incarnation=incarnation, **hold)
-
+        """The rest of :meth:`reset` or of a restore, with the nodes that have answered ``sealing``."""
         # ``heal`` clears a node's link faults, and the others end its simulated outages.
         for command in ("heal", *(action.name for action in ENDING.values() if not action.is_on_process)):
-            await asyncio.gather(*(self.call(node, command, timeout_s=timeout_s) for node in nodes))
-        # A learner that hears of the incarnation from a peer cannot always tell a reset from a restore.
-        learners = [node for node in nodes if statuses[node]["role"] == "learner"]
-        await asyncio.gather(*map(send_reset, learners))
-        await asyncio.gather(*(send_reset(node) for node in nodes if node not in learners))
-        await self.wait(
-            nodes,
-            lambda polled: _all_in_incarnation(polled, incarnation, len(nodes)) and _all_vote(polled),
-            timeout_s,
-        )
-        clusters = [cluster.id for cluster in self.topology.clusters if cluster.nodes]
-        await self.wait_leaders(clusters, nodes, timeout_s)
+            await self.ask(sealing.nodes, command)
+        answers = await sealing.ask()
+        incarnation = next_number(answers.values(), above)
+        await sealing.begin(answers, incarnation, has_upload=has_upload, hold_s=hold_s)
+
+        def is_ready(statuses: dict[NodeId, Status]) -> bool:
+            voters = {
+                node: status
+                for node, status in statuses.items()
+                if status["incarnation"] >= incarnation and status["role"] != "learner"
+            }
+            return (
+                len(voters) == len(statuses)
+                and leaders_in(voters).keys() == self.topology.cluster_by_id.keys()
+            )
+
+        try:
+            await self.wait(sealing.nodes, is_ready, timeout_s)
+        except TimeoutError:
+            raise TimeoutError(
+                f"the bank has begun anew, but after {timeout_s:g} s a node or a leader is still missing"
+            ) from None
         return incarnation
 
 
@@ -294,17 +267,3 @@ def leaders_in(statuses: dict[NodeId, Status]) -> dict[ClusterId, NodeId]:
         if status["role"] == "leader" and status["state"] == "up":
             leaders[status["cluster"]] = node
     return leaders
-
-
-def _next_incarnation(statuses: dict[NodeId, Status]) -> int:
-    return 1 + max(int(status["incarnation"]) for status in statuses.values())
-
-
-def _all_vote(statuses: dict[NodeId, Status]) -> bool:
-    return all(status["role"] != "learner" for status in statuses.values())
-
-
-def _all_in_incarnation(statuses: dict[NodeId, Status], incarnation: int, node_count: int) -> bool:
-    return len(statuses) == node_count and all(
-        status["incarnation"] >= incarnation for status in statuses.values()
-    )

@@ -97,12 +97,17 @@ class CheckpointDone(msgspec.Struct, frozen=True, gc=False):
 class Freeze(msgspec.Struct, frozen=True, gc=False):
     """Simulate a failure (a test set's command ``F``): ignore messages and timers, but keep the state."""
 
+    is_fault: bool = True
+    """False if the node is sealed, which the trace does not show as a failure."""
+
 
 class Thaw(msgspec.Struct, frozen=True, gc=False):
     """Recover from :class:`Freeze` (a test set's command ``R``).
 
     The node's timers restart, so it does not campaign immediately.
     """
+
+    is_fault: bool = True
 
 
 class Hold(msgspec.Struct, frozen=True, gc=False):

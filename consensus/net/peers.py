@@ -40,7 +40,8 @@ class PeersOwner(Protocol):
     def wire_dirty(self, wire: Wire) -> None:
         """Called when ``wire`` has messages to flush at the end of this event-loop iteration."""
 
-    def peer_incarnation(self, node: NodeId, incarnation: int) -> None: ...
+    def follow(self, welcome: Welcome) -> None:
+        """Called with each Welcome of a peer that is of this bank."""
 
     def learn_places(self, places: Iterable[Place]) -> None:
         """Called with the new addresses of members that were replaced."""
@@ -127,6 +128,12 @@ class Peers:
             if objection := self._owner.membership.objection(welcome):
                 self.wires[node].turn_away(objection)
 
+    def repeat_welcomes(self) -> None:
+        """Hand the latest Welcomes to the owner again, which may have had to ignore them."""
+        for welcome in list(self._welcomes.values()):
+            if not self._owner.membership.objection(welcome):
+                self._owner.follow(welcome)
+
     def _on_welcome(self, node: NodeId, welcome: Welcome) -> None:
         wire, membership = self.wires.get(node), self._owner.membership
         if wire is None:
@@ -143,7 +150,7 @@ class Peers:
         self._dialers[node].mark_hello_accepted()
         wire.takes_pongs = True
         self._owner.learn_places(welcome.places)
-        self._owner.peer_incarnation(node, welcome.incarnation)
+        self._owner.follow(welcome)
 
     def _make_dialer(self, node: Node, secret: str, queue_bytes_max: int) -> Reconnecting:
         def on_up(wire: Wire) -> None:

@@ -81,7 +81,8 @@ class ServerOwner(Protocol):
 
     def wire_dirty(self, wire: Wire) -> None: ...
 
-    def peer_incarnation(self, node: NodeId, incarnation: int) -> None: ...
+    @property
+    def begun_by(self) -> str: ...
 
     def learn_places(self, places: Iterable[Place]) -> None: ...
 
@@ -374,7 +375,6 @@ class Server:
             wire.allowed = _ALLOWED_FROM_MEMBER if is_member else _ALLOWED_FROM_OTHER_CLUSTER
             if hello.place is not None:
                 self._owner.learn_places([hello.place])
-            self._owner.peer_incarnation(hello.node, hello.incarnation)
             wire.life = self._sender_life(hello)
             previous_connection = self.peers.get(hello.node)
             if previous_connection is not None:
@@ -409,6 +409,7 @@ class Server:
                 places=self._owner.places,
                 added=self._added_clusters,
                 affiliation=self._owner.membership.affiliation,
+                begun_by=self._owner.begun_by,
             )
         )
 

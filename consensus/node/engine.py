@@ -118,7 +118,6 @@ class Engine:
         seed = int.from_bytes(os.urandom(8), "big")
         self.replica = Replica(me, topology, opened.recovered, seed, wall_offset_us())
         self.replica.apply_group_slots = APPLY_GROUP_SLOTS
-        self.replica.paxos.expect_incarnations()
         self.history = History(self.replica, files, opened.checkpoint_path.parent, opened.recovered.bootstrap)
         self._thrift = Thrift(self.replica, host.transmit)
         for data_loss in filter(None, (opened.loss, self.replica.damage)):

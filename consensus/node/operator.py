@@ -33,6 +33,7 @@ from consensus.node.telemetry import Telemetry
 from consensus.protocol import codec, topology_hosts
 from consensus.protocol.faults import LINK_ARGUMENTS, NODE_ACTIONS, LinkFault, Tampering
 from consensus.protocol.messages.control import Command, CommandReply
+from consensus.protocol.seals import Seal, Standing
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.storage.breakable_files import BreakableFiles
@@ -40,7 +41,6 @@ from consensus.storage.errors import StorageError
 from consensus.storage.folder import NodeFolder
 from consensus.trace.events import SAMPLED_PER_S
 
-FIRST_INCARNATION: Final = 1
 NOT_FORMED: Final = (
     f"this node has no data and has found no bank; once all nodes run, `{project.command('init')}` forms it"
 )
@@ -49,11 +49,12 @@ HOLD_MS_MAX: Final = 60_000
 
 REPLY_BYTES_MAX: Final = codec.FRAME_BYTES_MAX - 1_024
 """Maximum size of an encoded reply, chosen so that it fits into one websocket frame."""
-CLAIMED_COMMANDS: Final = frozenset(("snapshot", "snapshot_rows", "restore", "reset", "stop"))
+CLAIMED_COMMANDS: Final = frozenset(("snapshot", "snapshot_rows", "restore", "seal", "stop"))
 """While the node is claimed, only the claim's connection may send these."""
 _log = logging.getLogger(__name__)
 
 Count = Annotated[int, msgspec.Meta(ge=0)]
+CommandId = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{16}\Z")]
 
 
 class CommandError(Exception):
@@ -71,27 +72,32 @@ class Operated(Protocol):
     faults: Faults
     telemetry: Telemetry
     access: AccessRecords
+    ticket: str
 
     @property
     def replica(self) -> Replica: ...
     @property
-    def waits_for_formation(self) -> bool: ...
+    def standing(self) -> Standing: ...
     def status(self) -> dict[str, Any]: ...
     def counters(self, reset: bool) -> dict[str, float]: ...
     def latency(self) -> dict[str, Any]: ...
     def skew_clock(self, offset_ms: float) -> None: ...
     def stop(self) -> None: ...
-    def begin_incarnation(self, incarnation: int, hold_us: int = 0) -> None: ...
-    def confirm_reset(self) -> None: ...
-    def switch_incarnation(self, incarnation: int, learner: bool) -> None: ...
+    def set_seals(self, seals: tuple[Seal, ...]) -> None: ...
+    def hear_of(self, incarnation: int, id: str, is_from_member: bool) -> None: ...
 
 
 class _Args(msgspec.Struct, forbid_unknown_fields=True):
     """The base of the argument structs. Commands without arguments use it directly."""
 
 
-class _AllowFormationArgs(_Args):
-    process: str
+class _SealArgs(_Args):
+    seal: Seal
+    ticket: str
+
+
+class _UnsealArgs(_Args):
+    id: CommandId
 
 
 class _UnclaimArgs(_Args):
@@ -114,8 +120,8 @@ class _HoldArgs(_Args):
     span_ms: Annotated[float, msgspec.Meta(ge=0, le=HOLD_MS_MAX)]
 
 
-class _ResetArgs(_Args):
-    incarnation: Annotated[int, msgspec.Meta(ge=1, lt=2**53)]
+class _BeginArgs(_Args):
+    id: CommandId
     hold_ms: Annotated[float, msgspec.Meta(ge=0, le=HOLD_MS_MAX)] = 0.0
 
 
@@ -155,7 +161,7 @@ class _HashArgs(_Args):
 
 
 class _RestoreArgs(_Args):
-    incarnation: Annotated[int, msgspec.Meta(ge=2, lt=2**53)]
+    id: CommandId
     index: Count
     last: bool  # whether this is the final chunk of the uploaded state
     rows: bytes
@@ -203,10 +209,6 @@ class _MapArgs(_Args):
     limit: Annotated[int, msgspec.Meta(ge=1, le=inspect.MAP_MAX)] = inspect.MAP_MAX
 
 
-class _FormArgs(_Args):
-    incarnation: Annotated[int, msgspec.Meta(ge=1)] = 1
-
-
 class _AccessArgs(_Args):
     pairs: Count = 0
     sets: Count = 0
@@ -239,9 +241,7 @@ class CommandHandler:
 
     def __init__(self, node: Operated) -> None:
         self._node = node
-        self._process_name = secrets.token_hex(8)
-        """Distinguishes this process from a later one."""
-        self._restore_reader: StateReader | None = None
+        self._upload: tuple[str, StateReader] | None = None
         self._claim: _Claim | None = None
         self._answering: set[asyncio.Task[None]] = set()
         self._commands: dict[str, tuple[type[msgspec.Struct], Callable[[Any, Wire], Any]]] = {
@@ -253,13 +253,13 @@ class CommandHandler:
             },
             "stop": (_Args, lambda args, wire: node.stop()),
             "formation": (_Args, self._formation),
-            "allow_formation": (_AllowFormationArgs, self._allow_formation),
-            "form": (_FormArgs, self._form),
+            "seal": (_SealArgs, self._seal),
+            "unseal": (_UnsealArgs, self._unseal),
+            "begin": (_BeginArgs, self._begin),
             "claim": (_ClaimArgs, self._take_claim),
             "unclaim": (_UnclaimArgs, self._drop_claim),
             "origin": (_Args, self._origin),
             "hold": (_HoldArgs, lambda args, wire: self._hold(args.span_ms)),
-            "reset": (_ResetArgs, self._reset),
             "link": (_LinkArgs, lambda args, wire: self._set_link(args.to, args.fault)),
             "heal": (_Args, self._heal),
             "watch": (
@@ -387,54 +387,49 @@ class CommandHandler:
     # --- formation, reset, backup and restore ------------------------------------------
 
     def _formation(self, args: _Args, wire: Wire) -> dict[str, Any]:
-        """What ``paxos-bank init`` checks before it forms the bank."""
+        """See ``client.sealing.Answer``."""
         node = self._node
+        node.ticket = secrets.token_hex(8)
         return {
-            "waits": node.waits_for_formation,
-            "incarnation": node.incarnation,
-            "destinations": sorted(node.replica.shards.destinations()),  # clusters that accounts moved to
-            "process": self._process_name,
+            **msgspec.to_builtins(node.standing),
+            "ticket": node.ticket,
+            "lives": {str(member): life for member, life in node.replica.lives.known.items()},
+            "clusters": len(node.topology.clusters),
             "members": topology_hosts.fingerprint(node.topology),
+            "destinations": sorted(node.replica.shards.destinations()),  # clusters that accounts moved to
         }
 
-    def _allow_formation(self, args: _AllowFormationArgs, wire: Wire) -> None:
-        """Record that the whole bank was empty, so that this node may vote as soon as the bank is formed."""
-        if not self._node.waits_for_formation:
-            raise CommandError("this node belongs to a bank already")
-        if args.process != self._process_name:  # it may have lost its disk since it was found empty
-            raise CommandError("this node has been restarted during formation")
-        try:
-            self._node.folder.allow_begin()
-        except StorageError as error:
-            raise CommandError(str(error)) from error
+    def _seal(self, args: _SealArgs, wire: Wire) -> None:
+        node, seal = self._node, args.seal
+        msgspec.convert(seal.id, CommandId)
+        if not args.ticket or args.ticket != node.ticket:
+            raise CommandError("this node has restarted since it was asked, or another command came between")
+        if not node.incarnation < seal.number < 2**53:
+            raise CommandError(f"incarnation {seal.number} cannot follow {node.incarnation}")
+        if seal.has_upload and not node.folder.has_upload(seal.id):
+            raise CommandError("this node lacks the uploaded state")
+        node.set_seals((*node.folder.seals, seal))
 
-    def _form(self, args: _FormArgs, wire: Wire) -> None:
-        """Start this node's first incarnation, in a new bank or in a newly added cluster."""
+    def _unseal(self, args: _UnsealArgs, wire: Wire) -> None:
         node = self._node
-        if node.waits_for_formation:
-            if not node.folder.may_begin():  # allow_formation has not run on this node
-                raise CommandError("not every node is known to be empty")
-            node.switch_incarnation(args.incarnation, learner=False)
+        node.ticket = ""  # the seal may still be on its way
+        if node.standing.seal(args.id):
+            node.set_seals(tuple(seal for seal in node.folder.seals if seal.id != args.id))
 
-    def _reset(self, args: _ResetArgs, wire: Wire) -> None:
+    def _begin(self, args: _BeginArgs, wire: Wire) -> None:
         node = self._node
-        if args.incarnation < node.incarnation:
-            raise CommandError(f"the node is in incarnation {node.incarnation} already")
-        if node.waits_for_formation and args.incarnation == FIRST_INCARNATION:
-            raise CommandError(f"not formed: {NOT_FORMED}")
-        if args.incarnation > node.incarnation:
-            node.begin_incarnation(args.incarnation, int(args.hold_ms * 1_000))
-            return
-        node.confirm_reset()
+        if seal := node.standing.seal(args.id):
+            node.hear_of(seal.number, seal.id, is_from_member=False)
+        if node.folder.begun_by != args.id:
+            raise CommandError("this node has lost that command's seal, or holds a later one")
         if args.hold_ms:
             self._hold(args.hold_ms)
 
     def _origin(self, args: _Args, wire: Wire) -> dict[str, Any]:
-        """``origin`` is null at a learner whose state may be a placeholder."""
+        """``origin`` is null at a learner, whose state may be a placeholder."""
         replica = self._node.replica
-        is_unknown = replica.acceptor.learner and not replica.learner.follows_reset
-        origin = None if is_unknown else msgspec.to_builtins(replica.machine.state.origin)
-        return {"incarnation": replica.incarnation, "origin": origin, "upload": self._node.folder.upload()}
+        origin = None if replica.acceptor.learner else msgspec.to_builtins(replica.machine.state.origin)
+        return {"incarnation": replica.incarnation, "origin": origin}
 
     def _snapshot_rows(self, args: _SnapshotRowsArgs, wire: Wire) -> dict[str, Any]:
         """A chunk of the state before cut ``number``. ``rows`` is null until that is captured."""
@@ -446,24 +441,19 @@ class CommandHandler:
 
     def _restore(self, args: _RestoreArgs, wire: Wire) -> None:
         """Receive a chunk of the backup with which an incarnation will start; store it after the last."""
-        node = self._node
-        if args.incarnation <= node.incarnation:
-            raise CommandError(f"the node is in incarnation {node.incarnation} already")
         if args.index == 0:
-            self._restore_reader = StateReader()
-        reader = self._restore_reader
-        if reader is None or reader.chunks != args.index:
+            self._upload = args.id, StateReader()
+        id, reader = self._upload or ("", None)
+        if reader is None or (id, reader.chunks) != (args.id, args.index):
             raise CommandError("a part of the state is missing; start again")
         try:
             reader.add(args.rows)
             if args.last:
-                self._restore_reader = None
+                self._upload = None
                 reader.finish()  # verifies the hash
-                node.folder.restore(args.incarnation, reader.rows)
+                self._node.folder.restore(id, reader.rows)
         except ValueError as error:
             raise CommandError(f"the state is damaged: {error}") from error
-        except StorageError as error:
-            raise CommandError(str(error)) from error
 
     # --- faults ------------------------------------------------------------------------
 
@@ -581,7 +571,7 @@ def _send(wire: Wire, command: Command, reply: CommandReply) -> None:
 
 
 def _failure(command: Command, error: Exception) -> CommandReply:
-    if isinstance(error, msgspec.ValidationError | CommandError | Refused):
+    if isinstance(error, msgspec.ValidationError | CommandError | Refused | StorageError):
         return _refusal(command, str(error))
     _log.error("the command %s failed", command.name, exc_info=error)
     return _refusal(command, "the command failed; the node's log has the reason")

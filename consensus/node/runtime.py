@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import msgspec
 
@@ -21,7 +21,7 @@ from consensus.client.history import Replicas, Source
 from consensus.client.operator import Operator
 from consensus.core.replica import inspect
 from consensus.core.replica.replica import Replica
-from consensus.core.step_io import Disconnected, Event, Freeze, Hold, Receive, ReplyTo, Requests, Thaw, Wake
+from consensus.core.step_io import Disconnected, Event, Freeze, Receive, ReplyTo, Requests, Thaw, Wake
 from consensus.net.control import Control
 from consensus.net.peers import Peers
 from consensus.net.reconnect import Target
@@ -37,7 +37,6 @@ from consensus.node.latency import Latencies
 from consensus.node.membership import Membership
 from consensus.node.missed_moves import MissedMoves
 from consensus.node.operator import NOT_FORMED, CommandHandler
-from consensus.node.restore_inquiry import Finding, inquire, may_be_restore
 from consensus.node.telemetry import Telemetry
 from consensus.protocol.codec import encode
 from consensus.protocol.messages.bulk import AnyBulk
@@ -50,8 +49,9 @@ from consensus.protocol.messages.client import (
     Replies,
     Submit,
 )
-from consensus.protocol.messages.control import FEATURE_LEVEL, Place
+from consensus.protocol.messages.control import FEATURE_LEVEL, Place, Welcome
 from consensus.protocol.messages.paxos import PreVote
+from consensus.protocol.seals import Seal, Standing, role_in
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.storage.errors import StorageError
@@ -66,13 +66,6 @@ GC_THRESHOLDS: Final = (50_000, 20, 50)
 """High, so that the garbage collector runs rarely. That costs little, because reference cycles are rare."""
 
 _log = logging.getLogger(__name__)
-
-
-class _Inquiry(NamedTuple):
-    """The node has heard of ``incarnation``, and switches to it once ``task`` knows how it begins."""
-
-    incarnation: int
-    task: asyncio.Task[None]
 
 
 class Node:
@@ -108,9 +101,10 @@ class Node:
         self._started_s = time.monotonic()
         self.folder = folder
         self._secret = secret
-        self._followed_reset: int | None = None
-        """The incarnation into which this process has followed a peer as a learner, if that is no restore."""
-        self._inquiry: _Inquiry | None = None
+        self.ticket = ""
+        """With it, the command that has asked last can seal this node. Any change of its standing ends it."""
+        self._is_halted = False
+        """Whether it is sealed, or simulates a failure."""
         self._node_counters: Counter[str] = Counter()
         """Counters of connections and frames. The replica has its own."""
         self._latencies = Latencies()
@@ -195,6 +189,7 @@ class Node:
             OSError: the node cannot listen on its address.
         """
         self.membership.review()
+        self._halt_or_resume()
         await self._server.start()
         self._peers.start()
         for site in self._sites:
@@ -213,7 +208,6 @@ class Node:
         )
         exit_status = await self._exit_status
         warning_task.cancel()
-        self._end_inquiry()
         self._filling.stop()
         self._missed_moves.stop()
         await self._server.stop()
@@ -288,7 +282,7 @@ class Node:
         self, to: tuple[NodeId, ...], data: bytes, urgent: bool = False, is_idle: bool = False
     ) -> None:
         faults = self.faults
-        if faults.failed:
+        if self._is_halted:
             return
         wires = self._peer_wires
         for node in to:
@@ -316,7 +310,7 @@ class Node:
 
     def _transmit_delayed(self, node: NodeId, data: bytes, incarnation: int) -> None:
         self.faults.delayed_bytes -= len(data)
-        if incarnation == self.incarnation and not self.faults.failed:
+        if incarnation == self.incarnation and not self._is_halted:
             self._peers.send(node, data)
 
     def reply(self, replies: list[ReplyTo], now_us: int) -> None:
@@ -366,35 +360,13 @@ class Node:
 
     def _seeks_its_bank(self) -> bool:
         """Whether this node has no data, and cannot tell yet whether its peers are the right ones."""
-        return not (self.incarnation or self.membership.has_found_bank or self.folder.may_begin())
+        return not (self.incarnation or self.membership.has_found_bank or self.folder.seals)
 
     # --- input from peers ------------------------------------------------------------
 
-    def peer_incarnation(self, node: NodeId, incarnation: int) -> None:
-        """Switch to the incarnation that ``node`` has reported, if it is newer than this node's.
-
-        A learner does not know with which state that begins, and copies one. The exceptions are a node that
-        has been given a backup for that incarnation, and one that has received the command
-        ``allow_formation``: the whole bank was empty.
-
-        Until that command arrives, a node that waits for the bank to be formed accepts an incarnation only
-        from members of its own cluster. The whole cluster may be new, and must then wait to be formed too.
-        In an added cluster it does so even afterwards, because the other members may have missed the command.
-        """
-        if self._inquiry is not None and incarnation == self._inquiry.incarnation:
-            return
-        if incarnation > self.incarnation and not self.faults.failed and not self._seeks_its_bank():
-            ctx = self.replica.ctx
-            may_follow = not self.waits_for_formation or node in ctx.others
-            is_formed = self.folder.may_begin() and (may_follow or not ctx.cluster.begins_empty)
-            has_never_voted = is_formed or self.folder.has_restored(incarnation)
-            stays_learner = self.replica.acceptor.learner and not has_never_voted
-            if not stays_learner:
-                self.begin_incarnation(incarnation)
-            elif may_follow:
-                is_reset = not may_be_restore(self.incarnation, incarnation)
-                self.switch_incarnation(incarnation, learner=True)
-                self._followed_reset = incarnation if is_reset else None
+    def follow(self, welcome: Welcome) -> None:
+        if not self.faults.failed and not self._seeks_its_bank():
+            self.hear_of(welcome.incarnation, welcome.begun_by, welcome.node in self.replica.ctx.others)
 
     @property
     def places(self) -> tuple[Place, ...]:
@@ -440,15 +412,11 @@ class Node:
             self._filling.ask_again(node)
 
     def peer_frame(self, node: NodeId, incarnation: int, messages: list[Any]) -> None:
-        if self.faults.failed or (not incarnation and self._seeks_its_bank()):
+        if self._is_halted or (not incarnation and self._seeks_its_bank()):
             return
-        if incarnation != self.incarnation:
-            if incarnation < self.incarnation:
-                self._node_counters["frames_stale"] += 1
-                return
-            self.peer_incarnation(node, incarnation)
-            if incarnation != self.incarnation:  # this node has not switched
-                return
+        if incarnation != self.incarnation:  # if it is higher, the sender's Welcome says what to do
+            self._node_counters["frames_stale"] += 1
+            return
         connection_name, wire = self._server.peers[node]
         if self.telemetry.level >= 0:
             first_index = wire.received - len(messages)
@@ -464,7 +432,7 @@ class Node:
     # --- input from clients ----------------------------------------------------------
 
     def client_frame(self, connection: int, incarnation: int, messages: list[Any]) -> None:
-        if self.faults.failed:
+        if self._is_halted:
             return
         is_leader = self.replica.leads
         if not is_leader:
@@ -524,6 +492,7 @@ class Node:
             **inspect.status(self.replica),
             **({"note": NOT_FORMED} if self.waits_for_formation else {}),
             **({"note": trouble} if trouble else {}),
+            **self._status_of_seals(),
             "bank": self.label.bank,
             "shut_out": bool(trouble),
             **describe_journal(self.engine),
@@ -539,6 +508,21 @@ class Node:
                 if node in self._peer_wires and node not in self._server.peers
             ],
             "links": {str(to): msgspec.structs.asdict(fault) for to, fault in self.faults.links.items()},
+        }
+
+    def _status_of_seals(self) -> dict[str, Any]:
+        if not self.folder.seals:
+            return {"sealed": ""}
+        title = max(self.folder.seals).title
+        note = f"{title} has sealed this node, which keeps its data. If that command has ended, repeat it"
+        state = "failed" if self.faults.failed else "up"
+        return {
+            "sealed": title,
+            "note": note,
+            "state": state,
+            "role": "learner",
+            "established": False,
+            "leader": 0,
         }
 
     def counters(self, reset: bool) -> dict[str, float]:
@@ -571,61 +555,55 @@ class Node:
         if not self.faults.failed:
             self.engine.step(Freeze())
             self.faults.failed = self._server.silent = True
-            self.engine.clear_gate()
-            self._peers.discard()
+            self._halt_or_resume(is_fault=True)
             self._server.discard()
 
     def recover(self) -> None:
         if self.faults.failed:
-            # Discard the heartbeats that were buffered meanwhile: they are ignored while ``failed`` is set.
-            self.process_idle()
             self.faults.failed = False
-            self.engine.step(Thaw())
+            self._halt_or_resume(is_fault=True)
             self._server.resume()
+
+    def _halt_or_resume(self, is_fault: bool = False) -> None:
+        was_halted = self._is_halted
+        if was_halted:
+            self.process_idle()  # discards the heartbeats that were buffered meanwhile
+        self._is_halted = self.faults.failed or bool(self.folder.seals)
+        if self._is_halted:
+            self.engine.step(Freeze(is_fault))
+            self.engine.clear_gate()
+            self._peers.discard()
+        elif was_halted:
+            self.engine.step(Thaw(is_fault))
+        self._peers.repeat_welcomes()
 
     # --- incarnations and tracing ----------------------------------------------------
 
-    def begin_incarnation(self, incarnation: int, hold_us: int = 0) -> None:
-        """Switch to the initial state of an incarnation, and hold elections for ``hold_us``.
+    @property
+    def begun_by(self) -> str:
+        return self.folder.begun_by
 
-        If that may be a restore whose upload it has lost, it asks the other nodes first. A learner stays one
-        until the members of its cluster have answered it (``core/paxos/learner.py``).
-        """
+    @property
+    def standing(self) -> Standing:
+        return Standing(self.incarnation, not self.replica.acceptor.learner, self.folder.seals)
 
-        def switch(learner: bool) -> None:
-            may_have_forgotten = self.replica.acceptor.learner and not self.folder.may_begin()
-            asks_first = may_have_forgotten and not learner and bool(self.replica.ctx.others)
-            self.switch_incarnation(incarnation, learner, asks_first)
-            if hold_us:
-                self.engine.step(Hold(hold_us))
+    def set_seals(self, seals: tuple[Seal, ...]) -> None:
+        """Raises StorageError, and then stops: the seals on disk are unknown."""
+        self.ticket = ""
+        try:
+            self.folder.store_seals(seals)
+        except StorageError as error:
+            self.disk_failed(error)
+            raise
+        self._halt_or_resume()
 
-        async def inquire_and_switch() -> None:
-            own: Finding | None = Finding.LOST_DATA if self.replica.acceptor.learner else Finding.NO_UPLOAD
-            if self.folder.upload() > incarnation:  # it may have replaced the upload in question
-                own = None
-            lacks_state = await inquire(self.me, self.topology, incarnation, own, self._dial)
-            if lacks_state:
-                _log.error("this node does not vote until it has caught up: it lacks the restored state")
-            self._inquiry = None
-            switch(lacks_state)
-
-        has_start = self.folder.has_restored(incarnation) or self.folder.may_begin()
-        if has_start or not may_be_restore(self.incarnation, incarnation):
-            switch(learner=False)
-        elif self._inquiry is None or incarnation >= self._inquiry.incarnation:
-            self._end_inquiry()
-            _log.info("asking the other nodes whether incarnation %d is a restore", incarnation)
-            self._inquiry = _Inquiry(incarnation, self._loop.create_task(inquire_and_switch()))
-
-    def confirm_reset(self) -> None:
-        """The command ``reset`` counts for a learner also if a peer has brought the news first."""
-        if self._followed_reset == self.incarnation:
-            self.replica.learner.follows_reset = True
-
-    def _end_inquiry(self) -> None:
-        if self._inquiry is not None:
-            self._inquiry.task.cancel()
-            self._inquiry = None
+    def hear_of(self, incarnation: int, id: str, is_from_member: bool) -> None:
+        """The command ``id`` has begun ``incarnation``. A node that was not sealed for it copies a state."""
+        role = role_in(self.standing, incarnation, id, is_from_member)
+        if role is not None:
+            seal = self.standing.seal(id) or Seal(incarnation, id)
+            lacks_state = seal.has_upload and not self.folder.has_upload(id)
+            self._switch_incarnation(seal, learner=role == "learner" or lacks_state)
 
     def _dial(self, node: NodeId) -> Operator:
         address = self._places.get(node) or self.topology.nodes[node]
@@ -639,33 +617,37 @@ class Node:
         source = Source(self.label.bank, self.incarnation, self.replica.ctx.cluster.id)
         return None if self.faults.failed else Replicas(source, self.replica.ctx.others, self._dial)
 
-    def switch_incarnation(self, incarnation: int, learner: bool, asks_first: bool = False) -> None:
-        """Discard the state, record the new ``incarnation`` on disk and announce it on every connection.
+    def _switch_incarnation(self, seal: Seal, learner: bool) -> None:
+        """Discard the state, record the new incarnation on disk and announce it on every connection.
 
         This blocks the event loop for about 20 ms, but the node can do no other work during a switch anyway.
         """
+        incarnation, self.ticket = seal.number, ""
         _log.info("leaving incarnation %d for %d", self.incarnation, incarnation)
-        # An empty node may find its bank in an earlier incarnation than the one that it asks about.
-        is_joining = learner and not self.incarnation
-        if self._inquiry is not None and (incarnation >= self._inquiry.incarnation or not is_joining):
-            self._end_inquiry()
         self._filling.stop()
         self._missed_moves.stop()
         self.engine.close()
-        lives = self.replica.lives.known
+        lives = dict(self.replica.lives.known)
+        lives |= {
+            node: life
+            for node, life in seal.lives
+            if node in self.replica.ctx.others and life > lives.get(node, 0)
+        }
         try:
-            opened = self.folder.begin(incarnation, learner, lives, asks_first)
+            opened = self.folder.begin(incarnation, learner, lives, seal.id)
+            # An interrupted ``init`` may have begun this number before, so the first ballot may be used up.
+            opened.recovered.bootstrap &= not seal.joins
             self.engine = self._start_engine(opened)
         except StorageError as error:
             self.disk_failed(error)
             return
-        self.replica.learner.follows_reset = asks_first and not (opened.loss or self.replica.damage)
         self.access = AccessRecords()
         self._latencies = Latencies()
         self._peers.set_incarnation(incarnation)
         self._server.set_incarnation(incarnation)
         for site in self._sites:
             site.set_incarnation(incarnation)
+        self._is_halted = self.faults.failed
         if self.faults.failed:
             self.engine.step(Freeze())  # the injected fault also applies to the new replica
         self.engine.step(Wake())

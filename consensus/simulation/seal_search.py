@@ -156,7 +156,7 @@ class SealSearch(BreadthFirstSearch[State]):
             return self._withdraws_another(state, index, answers)
         if command.phase == Phase.ASKING:
             seal = self._draw_seal(index, answers) if has_quorums or self._without == "ask" else None
-            return seal and self._next_round(state, index, Command(Phase.SEALING, seal))
+            return self._next_round(state, index, Command(Phase.SEALING, seal)) if seal else None
         if command.phase == Phase.SEALING and self._without not in ("seal", "confirm"):
             return self._next_round(state, index, Command(Phase.CONFIRMING, command.seal))
         if not (has_quorums or self._without == "seal"):

@@ -12,8 +12,9 @@ Layout::
       label.json                            see label.py
       incarnation-<n>/journal/              see segments.py
       incarnation-<n>/checkpoint.sqlite3
-      incarnation-0/may-begin               marks a node that has never voted (see NodeFolder.allow_begin)
-      restored-<n>/checkpoint.sqlite3       a state from a backup, with which incarnation <n> will begin
+      incarnation-<n>/id                    the id of the command that began it, if one did
+      incarnation-<n>/seals.json            the seals that stop it (protocol/seals.py), if any do
+      restored-<id>/checkpoint.sqlite3      a state from a backup, with which that command will begin
 """
 
 from __future__ import annotations
@@ -26,12 +27,14 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import msgspec
 from msgspec.structs import replace
 
 from consensus import bank_folder
 from consensus.core.step_io import Recovered
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import Row
+from consensus.protocol.seals import Seal
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
 from consensus.storage import checkpoint, label, segments, stamp
 from consensus.storage.errors import FolderInUse, FolderOutdated, WrongFolder, storage_error
@@ -41,9 +44,10 @@ from consensus.storage.segments import RecoveredJournal, SegmentHeadState
 
 _log = logging.getLogger(__name__)
 
-_MAY_BEGIN_FILE: Final = "may-begin"
+_ID_FILE: Final = "id"
+_SEALS_FILE: Final = "seals.json"
 _INCARNATION_NAME: Final = re.compile(r"incarnation-(\d{1,18})")
-_RESTORED_NAME: Final = re.compile(r"restored-(\d{1,18})")
+_RESTORED_NAME: Final = re.compile(r"restored-([0-9a-f]{16}|\d{1,18})")
 UNKNOWN_INCARNATION: Final = 0
 """The incarnation number that a node with an empty folder uses until it learns the real number."""
 
@@ -85,6 +89,9 @@ class NodeFolder:
         self.files = files or Files()
         self.label = Label()
         """As it is on disk, from :meth:`start` on."""
+        self.begun_by = ""
+        """The id of the command that began the active incarnation; empty if none did, or it is not known."""
+        self.seals: tuple[Seal, ...] = ()
         self._node = node
         self._first_ballot = first
         self._before_opening = before_opening
@@ -193,33 +200,36 @@ class NodeFolder:
             raise storage_error("labelling", self.path, error) from error
         self.label = new
 
-    def allow_begin(self) -> None:
-        """Record durably that this node has never voted, so that it need not begin as a learner.
-
-        This is called while a new bank is being formed. The record is a file in the folder of the
-        placeholder incarnation, :data:`UNKNOWN_INCARNATION`. So it disappears when the node starts a real
-        incarnation or loses its disk.
+    def store_seals(self, seals: tuple[Seal, ...]) -> None:
+        """They are in the active incarnation's folder, so they end with it, or with the disk.
 
         Raises:
             StorageError: the disk fails.
         """
-        path = self._incarnation_folder(UNKNOWN_INCARNATION) / _MAY_BEGIN_FILE
+        path = self._incarnation_folder(max(self._incarnation_numbers())) / _SEALS_FILE
         try:
-            self.files.replace_file(path, b"")
+            self.files.replace_file(path, msgspec.json.encode(seals))
         except OSError as error:
             raise storage_error("writing", path, error) from error
+        self.seals = seals
 
-    def may_begin(self) -> bool:
-        """Whether :meth:`allow_begin` was called and no real incarnation has begun since."""
-        path = self._incarnation_folder(UNKNOWN_INCARNATION) / _MAY_BEGIN_FILE
-        return path.exists() and max(self._incarnation_numbers()) == UNKNOWN_INCARNATION
+    def _read_id_and_seals(self, folder: Path) -> None:
+        id_path, seals_path = folder / _ID_FILE, folder / _SEALS_FILE
+        self.begun_by = self.files.read(id_path).decode(errors="replace") if id_path.exists() else ""
+        try:
+            data = self.files.read(seals_path) if seals_path.exists() else b"[]"
+            self.seals = msgspec.json.decode(data, type=tuple[Seal, ...])
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise WrongFolder(
+                f"{seals_path} is damaged ({error}); empty {self.path}, and the node rejoins as a learner"
+            ) from error
 
     def begin(
         self,
         incarnation: int,
         learner: bool,
         lives: Mapping[NodeId, int] | None = None,
-        asks_first: bool = False,
+        id: str = "",
     ) -> OpenedIncarnation:
         """Start a new incarnation durably, and remove the earlier ones.
 
@@ -228,42 +238,40 @@ class NodeFolder:
             learner: whether to start as a learner. That is necessary if the node may have voted in this
                 incarnation before and lost the record of its votes.
             lives: how many times each member has been replaced. These counts survive a reset.
-            asks_first: whether to start with a voter's state, but to vote only as a learner would.
+            id: that of the command. A voter begins with the state that was uploaded under it, if any was.
 
         Raises:
             StorageError: the disk fails.
         """
-        files, restored_folder = self.files, self._restored_folder(incarnation)
+        files, restored_folder = self.files, self._restored_folder(id)
         # If a backup was restored for this incarnation, use the backup's folder: it has the first checkpoint.
         uses_backup = restored_folder.exists() and not learner
         staging_folder = restored_folder if uses_backup else self.path / "incarnation.new"
         try:
-            # An empty node may find its bank in the middle of a restore. But an upload must not stay until
-            # it is for the very next incarnation, which an ordinary reset would begin.
-            is_joining = learner and not any(self._incarnation_numbers())
-            keeps_upload = is_joining and not self.has_restored(incarnation + 1)
-            if not uses_backup and not keeps_upload:
-                self._remove_restored_folders()
             if not uses_backup and staging_folder.exists():
                 shutil.rmtree(staging_folder)  # left over from a crash during an earlier attempt
             promised = BALLOT_NONE if learner else self._first_ballot
-            initial_state = SegmentHeadState(promised, 0, learner or asks_first, lives or {})
+            initial_state = SegmentHeadState(promised, 0, learner, lives or {})
             segments.create(
                 files, staging_folder / "journal", self._node, incarnation, initial_state, self._segment_bytes
             )
             if self.label.level:
                 label.bar_old_releases(files, staging_folder / "journal")
+            if id:
+                files.replace_file(staging_folder / _ID_FILE, id.encode())
             files.sync_folder(staging_folder)
             files.rename(staging_folder, self._incarnation_folder(incarnation))
             files.sync_folder(self.path)
             opened_incarnation = self._open(incarnation)
+            if not learner:  # an empty node may find its bank in the middle of a restore
+                self._remove_restored_folders()
         except OSError as error:
             raise storage_error("creating an incarnation in", self.path, error) from error
         opened_incarnation.recovered.bootstrap = not learner
         return opened_incarnation
 
-    def restore(self, incarnation: int, rows: list[Row]) -> None:
-        """Durably store the initial state of ``incarnation``, replacing any earlier restored state.
+    def restore(self, id: str, rows: list[Row]) -> None:
+        """Durably store the state with which the command ``id`` will begin. It replaces all unsealed ones.
 
         Raises:
             StorageError: the disk fails.
@@ -276,29 +284,24 @@ class NodeFolder:
             (staging_folder / "journal").mkdir()
             segments.begin_after(self.files, staging_folder / "journal", checkpoint.slot_in(rows))
             self.files.sync_folder(staging_folder)
-            self.files.rename(staging_folder, self._restored_folder(incarnation))
+            self.files.rename(staging_folder, self._restored_folder(id))
             self.files.sync_folder(self.path)
         except OSError as error:
             raise storage_error("restoring into", self.path, error) from error
 
-    def has_restored(self, incarnation: int) -> bool:
-        """Whether a state waits for ``incarnation``. If so, this node cannot have voted in it yet."""
-        return self._restored_folder(incarnation).exists()
+    def has_upload(self, id: str) -> bool:
+        return self._restored_folder(id).exists()
 
-    def upload(self) -> int:
-        """The incarnation for which a state waits; 0 if there is none."""
-        matches = map(_RESTORED_NAME.fullmatch, self.files.names(self.path))
-        return max((int(match[1]) for match in matches if match), default=0)
-
-    def _restored_folder(self, incarnation: int) -> Path:
-        return self.path / f"restored-{incarnation}"
+    def _restored_folder(self, id: str) -> Path:
+        return self.path / f"restored-{id}"
 
     def _remove_restored_folders(self) -> None:
         """An upload first loses its name durably, since what a crash leaves of it would pass for a state."""
         discarded = self.path / "restored.new"
         if discarded.exists():
             shutil.rmtree(discarded)
-        for name in filter(_RESTORED_NAME.fullmatch, self.files.names(self.path)):
+        sealed = {self._restored_folder(seal.id).name for seal in self.seals}
+        for name in sorted(set(filter(_RESTORED_NAME.fullmatch, self.files.names(self.path))) - sealed):
             self.files.rename(self.path / name, discarded)
             self.files.sync_folder(self.path)
             shutil.rmtree(discarded)
@@ -310,6 +313,7 @@ class NodeFolder:
                 self._discard(number)
         folder = self._incarnation_folder(incarnation)
         journal_folder, checkpoint_path = folder / "journal", folder / "checkpoint.sqlite3"
+        self._read_id_and_seals(folder)
         journal_folder.mkdir(exist_ok=True)
         checkpoint_loss = ""
         rows: list[Row] = []

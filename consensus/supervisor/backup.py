@@ -3,17 +3,8 @@
 A backup holds each cluster's state at one cut (``core/replica/snapshot.py``), so money that was moving
 between clusters is counted once, and a restore aborts the transactions that are undecided there.
 
-A restore is a reset to the saved states:
-
-1. It checks the file and the bank, and chooses the number of the next incarnation.
-2. It uploads to every node the state of that node's cluster, labelled with this number. A cluster that the
-   backup lacks gets an empty state.
-3. It resets the bank. The first node to switch decides the restore: the others follow it, each starting from
-   its uploaded state, even if the command is killed or the node is down at that moment. A node that has lost
-   its upload begins as a learner (``node/restore_inquiry.py``).
-
-A restore that stops before step 3 leaves uploaded states behind, and an ordinary reset must not start from
-them. An ordinary reset adds one to the incarnation and discards them; a restore adds more.
+A restore uploads to each node the state of its cluster, and then begins an incarnation with these states, as
+a reset does (``client/sealing.py``). A cluster that the backup lacks gets an empty state.
 """
 
 from __future__ import annotations
@@ -24,7 +15,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient, Status
+from consensus import project
+from consensus.client import sealing
+from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient
 from consensus.client.errors import OperatorError
 from consensus.client.operator import CALL_TIMEOUT_S
 from consensus.core.bank.machine import Machine
@@ -32,7 +25,6 @@ from consensus.core.bank.origin import Ancestor, Origin
 from consensus.core.replica.recovery import genesis
 from consensus.core.replica.transfer import OutgoingTransfer
 from consensus.protocol import topology_hosts
-from consensus.protocol.messages.control import RESTORES_FROM
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import backup_file
@@ -68,7 +60,7 @@ class TornError(BackupError):
 
 
 class UnconfirmedError(BackupError):
-    """The restore may have been decided, but not every node has confirmed it."""
+    """The bank is restored, or has its data but may be sealed."""
 
 
 async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
@@ -210,7 +202,7 @@ def read_metadata(path: Path) -> Backup:
 
 
 async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool = False) -> Backup:
-    """Replace the state of the running bank with the backup in ``path``. Every node must be up.
+    """Replace the state of the running bank with the backup in ``path``.
 
     ``force`` accepts a torn backup. The result's ``total`` is the money that the bank now holds. After any
     error but :class:`UnconfirmedError`, the bank is unchanged.
@@ -227,66 +219,52 @@ async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool
             raise TornError(f"{path} is torn: {'; '.join(faults)}. To restore it as it is, add --force")
         report(f"The backup is torn: {'; '.join(faults)}.")
     async with fleet.exclusive("A restore"):
-        incarnation = max(await _common_incarnation(fleet), contents.cut.incarnation if contents.cut else 0)
-        # The reset of an interrupted restore may still arrive, and its clock may have been ahead.
-        after_uploads = 1 + max(await fleet.uploads(), default=0)
-        incarnation = max(incarnation + 2, int(time.time()), RESTORES_FROM, after_uploads)
+        command = sealing.Sealing(fleet.topology, fleet.call, f"`{project.command('restore')}`")
+        await _require_this_bank(fleet.topology, command)
         clusters = fleet.topology.clusters
         for number, cluster in enumerate(clusters, 1):
             report(f"The nodes of cluster {cluster.id} receive their state ({number} of {len(clusters)}).")
-            await _upload_state(fleet, contents, cluster.id, incarnation)
+            await _upload_state(fleet, contents, cluster.id, command)
         report("The bank is reset to the restored state.")
         try:
-            await fleet.reset(RESET_TIMEOUT_S + contents.metadata.accounts / 10_000, incarnation=incarnation)
+            timeout_s = RESET_TIMEOUT_S + contents.metadata.accounts / 10_000
+            above = contents.cut.incarnation if contents.cut else 1
+            await fleet.begin_anew(command, timeout_s, above=above, has_upload=True)
             cut = await take_cut(
                 fleet.topology, fleet.ask_one, nodes=lambda cluster: cluster.members, timeout_s=CUT_TIMEOUT_S
             )
+        except sealing.NoQuorumError as error:
+            raise BackupError(str(error)) from error
         except (TimeoutError, ConnectionError, OperatorError, CutError) as error:
             raise UnconfirmedError(
-                f"the restore is not confirmed: {error}. The bank is either wholly restored or unchanged; "
-                "start every node and repeat the command"
+                f"the restore is not confirmed: {error}. The bank is wholly restored, or has kept its data "
+                "and may be stopped until the command is repeated"
             ) from error
     if not faults and cut.total != contents.metadata.total:
         raise UnconfirmedError(f"the bank has {cut.total:,}, the backup had {contents.metadata.total:,}")
     return contents.metadata._replace(total=cut.total)
 
 
-async def _common_incarnation(fleet: AdminClient) -> int:
-    """Check that the topology is that of every node, and return the incarnation that all nodes are in."""
-    topology = fleet.topology
-    replies = await fleet.ask(topology.nodes, "formation", timeout_s=CALL_TIMEOUT_S)
-    if silent_nodes := sorted(topology.nodes.keys() - replies.keys()):
-        raise BackupError(
-            f"no reply from {numbered('node', silent_nodes)}; a restore needs every node to run"
-        )
-    for node, status in (await fleet.statuses(timeout_s=CALL_TIMEOUT_S)).items():
-        if status["clusters"] != len(topology.clusters):
+async def _require_this_bank(topology: Topology, command: sealing.Sealing) -> None:
+    try:
+        answers = await command.ask()
+        command.require_quorums(answers)
+    except OperatorError as error:
+        raise BackupError(str(error)) from error
+    for node, answer in answers.items():
+        if answer.clusters != len(topology.clusters):
             raise BackupError(
-                f"node {node} runs in a bank of {status['clusters']} clusters, and this topology has "
+                f"node {node} runs in a bank of {answer.clusters} clusters, and this topology has "
                 f"{len(topology.clusters)}; use the bank's present topology file, or finish its rollout"
             )
     # After a replacement, the other nodes run on with the former address, so one equal topology is enough.
-    if all(reply["members"] != topology_hosts.fingerprint(topology) for reply in replies.values()):
+    if all(answer.members != topology_hosts.fingerprint(topology) for answer in answers.values()):
         raise BackupError("no node runs with this topology; use the bank's present topology file")
-    incarnation: int = max(reply["incarnation"] for reply in replies.values())
-    # A node that has yet to follow an earlier restore needs that restore's upload, which ours would replace.
-    behind = [node for node, reply in replies.items() if 0 < reply["incarnation"] < incarnation]
-    for node in behind:
-        await fleet.call(node, "reset", timeout_s=STORE_TIMEOUT_S, incarnation=incarnation)
-
-    def have_followed(statuses: dict[NodeId, Status]) -> bool:
-        return all(node in statuses and statuses[node]["incarnation"] >= incarnation for node in behind)
-
-    try:
-        await fleet.wait(behind, have_followed, RESET_TIMEOUT_S)
-    except TimeoutError:
-        raise BackupError(
-            f"{numbered('node', behind)} missed a reset and cannot follow it; restore the links to the others"
-        ) from None
-    return incarnation
 
 
-async def _upload_state(fleet: AdminClient, contents: Contents, own: ClusterId, incarnation: int) -> None:
+async def _upload_state(
+    fleet: AdminClient, contents: Contents, own: ClusterId, command: sealing.Sealing
+) -> None:
     state = contents.states.get(own)
     if state is None:
         state = genesis(fleet.topology, fleet.topology.cluster_by_id[own])
@@ -299,11 +277,12 @@ async def _upload_state(fleet: AdminClient, contents: Contents, own: ClusterId, 
     stream = OutgoingTransfer(state.capture(everything=True), now_us=0)
     while stream.chunk is None or not stream.chunk.last:
         chunk = stream.next_chunk(0 if stream.chunk is None else stream.chunk.index + 1)
-        arguments = {"incarnation": incarnation, "index": chunk.index, "rows": chunk.rows, "last": chunk.last}
+        arguments = {"id": command.id, "index": chunk.index, "rows": chunk.rows, "last": chunk.last}
         await asyncio.gather(
             *(
                 fleet.call(node, "restore", timeout_s=STORE_TIMEOUT_S, **arguments)
                 for node in fleet.topology.cluster_by_id[own].members
+                if node in command.nodes
             )
         )
 

@@ -36,7 +36,7 @@ from consensus.storage.folder import NodeFolder
 from consensus.supervisor import added_clusters
 from consensus.supervisor.folder import DataFolder, FolderError, cause_of, write_durably
 
-_DATA_NAME: Final = re.compile(r"(incarnation|restored)(-[0-9]{1,18}|\.new)")
+_DATA_NAME: Final = re.compile(r"(incarnation|restored)(-[0-9]{1,18}|\.new)|restored-[0-9a-f]{16}")
 _FOLDER_STAYS: Final = frozenset((errno.ENOTEMPTY, errno.EEXIST, errno.EBUSY, errno.ENOTDIR))
 """Why ``rmdir`` refuses a folder that holds a user's files, is a mount point, or is a symbolic link."""
 

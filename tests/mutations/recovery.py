@@ -5,17 +5,13 @@ Each is detected by the test that ``tests/virtual/test_recovery_mutations.py`` n
 
 from msgspec.structs import replace
 
-from consensus.client import admin_client, formation
-from consensus.client.admin_client import AdminClient
 from consensus.core.paxos.acceptor import Acceptor
 from consensus.core.paxos.learner import Learner, Lives
 from consensus.core.paxos.paxos import Paxos
 from consensus.core.paxos.timers import ElectionTimer
 from consensus.core.replica import transfer
 from consensus.core.replica.checkpoints import Checkpoints
-from consensus.node.runtime import Node
 from consensus.storage import checkpoint, segments
-from consensus.storage.folder import NodeFolder
 from consensus.supervisor import backup, consistent_cut
 
 
@@ -75,15 +71,6 @@ def a_replaced_node_answers_for_its_replacement(patch):
     patch.setattr(Lives, "is_latest", lambda *_: True)
 
 
-def a_reset_makes_a_learner_vote(patch):
-    switch = Node.switch_incarnation
-
-    def without_asking(node, incarnation, learner, asks_first=False):
-        switch(node, incarnation, learner)
-
-    patch.setattr(Node, "switch_incarnation", without_asking)
-
-
 def any_leader_numbers_a_cut(patch):
     async def first_leader(cluster, ask, nodes):
         statuses = [await ask(node, "status") for node in nodes]
@@ -106,18 +93,6 @@ def a_promise_to_any_process_counts(patch):
     )
 
 
-def a_reset_mends_a_cluster_that_has_chosen_values(patch):
-    patch.setattr(Learner, "_may_have_chosen", lambda learner: False)
-
-
-def a_reset_that_comes_after_a_peer_is_ignored(patch):
-    patch.setattr(Node, "confirm_reset", lambda node: None)
-
-
-def a_reset_takes_every_first_leader_for_a_voter(patch):
-    patch.setattr(AdminClient, "_has_learner_as_first_leader", lambda admin, statuses: False)
-
-
 def followers_wait_for_a_leader_that_is_a_learner(patch):
     patch.setattr(ElectionTimer, "on_leader_resigned", lambda timer: None)
 
@@ -125,10 +100,6 @@ def followers_wait_for_a_leader_that_is_a_learner(patch):
 def a_term_above_the_ballot_overtakes(patch):
     term = Paxos._term_at_watermark
     patch.setattr(Paxos, "_term_at_watermark", lambda paxos: max(term(paxos), paxos.host.applied_term))
-
-
-def a_reset_does_not_wait_for_learners(patch):
-    patch.setattr(admin_client, "_all_vote", lambda statuses: True)
 
 
 def a_learner_ignores_a_hold(patch):
@@ -154,44 +125,6 @@ def a_backup_needs_every_source(patch):
     patch.setattr(backup, "_request_snapshots", request_each)
 
 
-def a_first_leader_proposes_at_once(patch):
-    patch.setattr(Paxos, "expect_incarnations", lambda paxos: None)
-
-
-def any_acknowledgement_answers_a_roll_call(patch):
-    on_ack = Paxos.on_heartbeat_ack
-
-    def as_if_for_this_process(paxos, sender, message):
-        on_ack(paxos, sender, replace(message, round=paxos.ctx.first_nonce) if paxos.roll_call else message)
-
-    patch.setattr(Paxos, "on_heartbeat_ack", as_if_for_this_process)
-
-
-def a_learner_among_five_asks_once(patch):
-    expect = Paxos.expect_incarnations
-
-    def with_the_roll_call_only(paxos):
-        expect(paxos)
-        paxos.learner.always_asks_twice = False
-
-    patch.setattr(Paxos, "expect_incarnations", with_the_roll_call_only)
-
-
-def init_asks_once(patch):
-    ask_all, replies = formation._ask_all, {}
-
-    async def from_memory(admin, topology, command, args_by_node=None):
-        if command != "formation" or admin not in replies:
-            replies[admin] = await ask_all(admin, topology, command, args_by_node)
-        return replies[admin]
-
-    patch.setattr(formation, "_ask_all", from_memory)
-
-
-def a_later_upload_counts_as_none(patch):
-    patch.setattr(NodeFolder, "upload", lambda folder: 0)
-
-
 def the_file_first_has_no_checksum(patch):
     patch.setattr(segments, "_checksum", lambda number, slot: 0)
 
@@ -211,19 +144,3 @@ def every_first_request_captures_the_state(patch):
 
 def a_receiver_never_waits_longer(patch):
     patch.setattr(transfer, "DOUBLINGS_MAX", 0)
-
-
-def an_added_node_follows_any_cluster(patch):
-    hear = Node.peer_incarnation
-
-    def as_from_a_member(node, peer, incarnation):
-        hear(node, node.replica.ctx.others[0] if node.folder.may_begin() else peer, incarnation)
-
-    patch.setattr(Node, "peer_incarnation", as_from_a_member)
-
-
-def commands_overlook_uploads(patch):
-    async def none(admin):
-        return set()
-
-    patch.setattr(AdminClient, "uploads", none)

@@ -41,6 +41,7 @@ class Owner:
 
     def __init__(self, incarnation: int = 3) -> None:
         self.incarnation = incarnation
+        self.begun_by = ""
         self.membership = OpenDoor()
         self.clock = LamportClock()
         self.events: list[tuple[Any, ...]] = []
@@ -65,8 +66,8 @@ class Owner:
     def events_of(self, kind: str) -> list[tuple[Any, ...]]:
         return [event for event in self.events if event[0] == kind]
 
-    def peer_incarnation(self, node: int, incarnation: int) -> None:
-        self._record("incarnation", incarnation)
+    def follow(self, welcome: Any) -> None:
+        self._record("incarnation", welcome.incarnation)
 
     def peer_connected(self, node: int, name: str, wire: Wire) -> None:
         self.wires[f"to {node}"] = wire

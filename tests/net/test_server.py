@@ -92,7 +92,6 @@ async def test_each_role_is_welcomed_and_its_messages_are_delivered() -> None:
         assert await node.owner.wait_for_events("operator frame") == [
             ("operator frame", [Command(7, "status")])
         ]
-        assert node.owner.events_of("incarnation") == [("incarnation", 3)]
         assert node.server.peers[2][0] == "test"
     await node.owner.wait_for_events("client lost")
     await node.owner.wait_for_events("operator lost")

@@ -184,7 +184,7 @@ async def test_reset_after_an_abandoned_restore_does_not_start_from_its_upload(a
 async def test_claimed_node_refuses_a_command_that_knows_no_claims(admin):
     async with admin.exclusive("A restore"), AdminClient(admin.topology, SECRET) as other:
         with pytest.raises(OperatorError, match="A restore"):
-            await other.call(1, "reset", incarnation=2)
+            await other.call(1, "seal")
 
 
 async def test_of_two_claims_that_reach_the_nodes_in_opposite_orders_one_succeeds():

@@ -21,6 +21,8 @@ from consensus.client.formation import FormationError, form
 from tests.node.cluster import SECRET, Bank, topology
 from tests.waiting import until
 
+SEAL = {"number": 1, "id": "a" * 16}
+
 
 @pytest.fixture
 async def bank(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Bank]:
@@ -59,7 +61,7 @@ async def test_nodes_wait_for_formation_which_happens_only_once(bank: Bank) -> N
 
 async def test_formation_fails_while_a_node_is_down(bank: Bank) -> None:
     bank.start(1, 2)
-    with pytest.raises(FormationError, match="node 3 cannot take part, so nothing was formed"):
+    with pytest.raises(FormationError, match=r"nothing was changed.*node 3 cannot take part"):
         await form(bank.topology, SECRET)
     assert incarnations(bank) == [0, 0]
     bank.start(3)
@@ -106,13 +108,12 @@ async def test_node_that_lost_its_disk_returns_as_a_learner(bank: Bank) -> None:
     await bank.wait_status(lambda statuses: statuses[2]["role"] in ("follower", "leader"))
 
 
-async def test_node_that_allowed_formation_but_missed_the_form_command_votes(bank: Bank) -> None:
+async def test_node_that_was_sealed_but_missed_the_begin_command_votes(bank: Bank) -> None:
     bank.start()
     for node in (1, 2, 3):
-        process = (await bank.call(node, "formation"))["process"]
-        await bank.call(node, "allow_formation", process=process)
+        await bank.call(node, "seal", seal=SEAL, ticket=(await bank.call(node, "formation"))["ticket"])
     await bank.stop(3)
-    await bank.call(1, "form")
+    await bank.call(1, "begin", id=SEAL["id"])
     await until(lambda: incarnations(bank) == [1, 1])
     await bank.stop(1)
     bank.start(3)
@@ -124,24 +125,22 @@ async def test_node_that_allowed_formation_but_missed_the_form_command_votes(ban
 
 async def test_node_that_restarts_during_formation_refuses_to_continue(bank: Bank) -> None:
     bank.start()
-    old_process = (await bank.call(2, "formation"))["process"]
+    old_ticket = (await bank.call(2, "formation"))["ticket"]
     await bank.stop(2)
     bank.start(2)
     from consensus.client.errors import OperatorError
 
-    with pytest.raises(OperatorError, match="restarted during formation"):
-        await bank.call(2, "allow_formation", process=old_process)
-    with pytest.raises(OperatorError, match="not every node is known to be empty"):
-        await bank.call(2, "form")
-    with pytest.raises(OperatorError, match="not formed"):
-        await bank.call(2, "reset", incarnation=1)
+    with pytest.raises(OperatorError, match="restarted since"):
+        await bank.call(2, "seal", seal=SEAL, ticket=old_ticket)
+    with pytest.raises(OperatorError, match="lost that command's seal"):
+        await bank.call(2, "begin", id=SEAL["id"])
     assert incarnations(bank) == [0, 0, 0]
 
 
 async def test_formation_fails_if_the_nodes_have_a_different_topology(bank: Bank) -> None:
     bank.start()
     other_topology = msgspec.structs.replace(bank.topology, initial_balance=7)
-    with pytest.raises(FormationError, match="nodes 1, 2, 3 started with another topology"):
+    with pytest.raises(FormationError, match="nodes 1, 2 and 3 started with another topology"):
         await form(other_topology, SECRET)
     assert incarnations(bank) == [0, 0, 0]
 

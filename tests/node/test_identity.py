@@ -90,7 +90,7 @@ async def test_a_node_on_the_volume_of_another_bank_is_not_ready_and_names_both(
         shutil.move(other.data / "node-3", bank.data)
         bank.start(3)
         await bank.wait_status(lambda statuses: all(name in readiness(statuses[3]) for name in names))
-        await until(lambda: names[1] in client.dispatcher.link(3).failure)
+        await until(lambda: names[1] in client.link(3).failure)
         assert (await client.transfer(1, 2, 1, deadline_s=15)).outcome == "committed"
     async with AdminClient(bank.topology, SECRET) as admin:
         with pytest.raises(OperatorError, match="nodes of the banks"):
@@ -125,8 +125,7 @@ async def test_after_losing_a_majority_a_bank_keeps_its_identity_with_any_backup
     assert await bank.identity() == identity
 
 
-@pytest.mark.parametrize("event", ["joins", "hears first"])
-async def test_an_empty_node_in_the_middle_of_a_restore(bank, monkeypatch, event):
+async def test_empty_nodes_that_join_in_the_middle_of_a_restore_keep_their_uploads(bank, monkeypatch):
     path = bank.data / "backup.zip"
     await transfer(bank, 7)
     async with AdminClient(bank.topology, SECRET) as admin:
@@ -135,16 +134,15 @@ async def test_an_empty_node_in_the_middle_of_a_restore(bank, monkeypatch, event
     monkeypatch.setattr(Node, "_seeks_its_bank", lambda node: not node.incarnation)
     bank.start(1, 2, bootstrap=False)
     await bank.identity()
-    reset = AdminClient.reset
+    begin_anew = AdminClient.begin_anew
 
-    async def reset_after_the_event(admin, timeout_s, incarnation):
+    async def after_they_have_joined(admin, *arguments, **options):
         monkeypatch.undo()
-        for each in (bank.nodes[1], bank.nodes[2]):
-            each.node.peer_incarnation(3, 1 if event == "joins" else incarnation)
-            assert each.node.incarnation
-        await reset(admin, timeout_s, incarnation=incarnation)
+        for node in (1, 2):
+            bank.nodes[node].node.hear_of(1, "", is_from_member=True)
+        return await begin_anew(admin, *arguments, **options)
 
-    monkeypatch.setattr(AdminClient, "reset", reset_after_the_event)
+    monkeypatch.setattr(AdminClient, "begin_anew", after_they_have_joined)
     async with AdminClient(bank.topology, SECRET) as admin:
         await backup.restore(admin, path, print)
     await wait_for_balances(bank, 93, 107)

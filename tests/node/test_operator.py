@@ -149,9 +149,11 @@ async def test_audit_started_at_the_leader_is_reported_by_every_node(bank: Bank)
     [
         ("dance", {}, "there is no command 'dance'"),
         ("status", {"now": 1}, "unknown field `now`"),
-        ("reset", {}, "missing required field `incarnation`"),
-        ("reset", {"incarnation": 0}, "Expected `int` >= 1"),
-        ("reset", {"incarnation": "2"}, "Expected `int`, got `str`"),
+        ("begin", {}, "missing required field `id`"),
+        ("begin", {"id": "../lock"}, "matching regex"),
+        ("begin", {"id": "a" * 16}, "lost that command's seal"),
+        ("seal", {"seal": {"number": 2, "id": "a" * 16}, "ticket": ""}, "since it was asked"),
+        ("unseal", {"id": 2}, "Expected `str`, got `int`"),
         ("link", {"to": 1, "cut": True}, "node 1 has no link to node 1"),
         ("link", {"to": 9, "cut": True}, "node 1 has no link to node 9"),
         ("link", {"to": 2, "loss": 1.5}, "Expected `float` <= 1.0"),
@@ -171,10 +173,10 @@ async def test_invalid_command_is_refused_with_the_reason(
     assert (await bank.call(1, "status"))["incarnation"] == 1
 
 
-async def test_reset_to_an_earlier_incarnation_is_refused(bank: Bank) -> None:
-    await bank.call(1, "reset", incarnation=3)
-    with pytest.raises(OperatorError, match="the node is in incarnation 3 already"):
-        await bank.call(1, "reset", incarnation=2)
+async def test_a_seal_for_an_earlier_incarnation_is_refused(bank: Bank) -> None:
+    ticket = (await bank.call(1, "formation"))["ticket"]
+    with pytest.raises(OperatorError, match="incarnation 1 cannot follow 1"):
+        await bank.call(1, "seal", seal={"number": 1, "id": "a" * 16}, ticket=ticket)
 
 
 async def test_stop_command_exits_with_status_0(bank: Bank) -> None:

@@ -87,8 +87,8 @@ class Stepped(AdminClient):
             await self.step(f"stop {sum(step.startswith('stop') for step in self.steps)}")
         elif name == "restore":
             await self.step(f"restore {self.topology.cluster_by_node[node].id}")
-        else:  # a command can also end when only one node has heard of the reset
-            await self.step("reset the others" if name == "reset" and node != 1 else name)
+        else:  # a command can also end when only one node is sealed, or has begun
+            await self.step(f"{name} the others" if name in ("seal", "begin") and node != 1 else name)
         return await super().call(node, name, **arguments)
 
 
@@ -108,10 +108,13 @@ class World:
             admin.topology, admin.ask_one, lambda c: c.members, accounts=True, timeout_s=WAIT_S
         )
 
-    async def settled(self):
-        """The accounts, once every node is in one incarnation and no command holds a claim."""
+    async def unclaimed(self):
         for running in list(self.bank.nodes.values()):
             await until(lambda running=running: running.node._command_handler._claim is None)
+
+    async def settled(self):
+        """The accounts, once every node is in one incarnation and no command holds a claim."""
+        await self.unclaimed()
         await self.bank.wait_status(
             lambda statuses: (
                 len({status["incarnation"] for status in statuses.values()}) == 1
@@ -271,7 +274,11 @@ async def kill_at(world, command, step):
     admin.is_dead = True
     task.cancel()
     await asyncio.wait([task])
-    is_decided = "reset" in admin.steps[:step]
+    is_decided = "seal" in admin.steps[:step]
+    if is_decided and "begin" not in admin.steps[:step]:
+        await world.unclaimed()
+        assert "repeat it" in (await world.admin.call(1, "status"))["note"]
+        assert await world.start(command)[1] == DONE
     await world.check(*([{"restore": SAVED, "reset": INITIAL}[command]] if is_decided else []))
     return True
 
@@ -284,9 +291,10 @@ async def overlap_at(world, first, step, second):
         await task
         return False
     _, other = world.start(second)
-    outcomes = [await other]
+    is_sealed = any(running.node.folder.seals for running in world.bank.nodes.values())
+    await asyncio.wait([other], timeout=1 if is_sealed else None)  # it may be waiting for a leader
     admin.go.set()
-    outcomes.append(await task)
+    outcomes = [await other, await task]
     assert DONE in outcomes, (first, step, second)
     await world.check()
     return True
@@ -306,7 +314,7 @@ async def test_repeated_and_killed_at_every_third_step(world, command, first_ste
 
 @pytest.mark.parametrize(
     ("first", "step"),
-    [("backup", "snapshot"), ("restore", "heal"), ("reset", "reset"), ("audit", "cut_accounts"),
+    [("backup", "snapshot"), ("restore", "heal"), ("reset", "begin"), ("audit", "cut_accounts"),
      ("grow", "edit"), ("replace", "edit"), ("rollout", "stop 5"), ("redistribute", "move")],
 )  # fmt: skip
 async def test_beside_another_command_at_its_most_delicate_step(world, first, step):

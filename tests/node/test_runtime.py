@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.core.context import FAR_US
 from consensus.core.paxos.timers import Heartbeats
@@ -27,6 +28,7 @@ from consensus.protocol.types import BALLOT_NONE, Ballot
 from consensus.storage import writer
 from consensus.storage.format import scan_segment
 from tests.node.cluster import SECRET, Bank, topology
+from tests.resets import reset_with
 from tests.storage.faulty import flip_bit
 from tests.waiting import until
 
@@ -184,11 +186,16 @@ async def test_transfer_commits_over_slow_and_lossy_links(
 # --- incarnations -----------------------------------------------------------------------------------
 
 
-async def test_reset_of_one_node_reaches_all_nodes_and_clients(bank: Bank) -> None:
+async def reset(bank: Bank, incarnation: int) -> str:
+    async with AdminClient(bank.topology, SECRET) as admin:
+        return (await reset_with(admin, bank.nodes, incarnation)).id
+
+
+async def test_reset_reaches_all_nodes_and_clients(bank: Bank) -> None:
     client = BankClient(bank.topology, SECRET)
     await client.start()
     assert (await client.transfer(1, 2, 10)).outcome == "committed"
-    await bank.call(2, "reset", incarnation=7)
+    id = await reset(bank, 7)
     await bank.wait_status(lambda statuses: {status["incarnation"] for status in statuses.values()} == {7})
     await wait_for_balances(bank, 100, 100)
     # The client may send this transfer before it learns of the new incarnation.
@@ -198,7 +205,7 @@ async def test_reset_of_one_node_reaches_all_nodes_and_clients(bank: Bank) -> No
     assert (await client.transfer(1, 2, 3, deadline_s=15.0)).outcome == "committed"
     await client.close()
     await wait_for_balances(bank, payer_balance, 200 - payer_balance)
-    assert (await bank.call(1, "reset", incarnation=7)) == {}
+    assert (await bank.call(1, "begin", id=id)) == {}
     await bank.stop()
     bank.start(bootstrap=False)
     await wait_for_balances(bank, payer_balance, 200 - payer_balance)
@@ -207,23 +214,25 @@ async def test_reset_of_one_node_reaches_all_nodes_and_clients(bank: Bank) -> No
 
 async def test_command_just_before_a_new_incarnation_is_answered(bank: Bank) -> None:
     before = await bank.call(2, "status")  # connects, so that the next two commands share a frame
-    status, _ = await asyncio.gather(bank.call(2, "status"), bank.call(2, "reset", incarnation=7))
+    ticket = (await bank.call(2, "formation"))["ticket"]
+    await bank.call(2, "seal", seal={"number": 7, "id": "a" * 16}, ticket=ticket)
+    status, _ = await asyncio.gather(bank.call(2, "status"), bank.call(2, "begin", id="a" * 16))
     assert status["incarnation"] == before["incarnation"]
     assert (await bank.call(2, "status"))["incarnation"] == 7
 
 
 async def test_node_that_was_down_during_a_reset_joins_the_new_incarnation(bank: Bank) -> None:
     await bank.stop(3)
-    await bank.call(1, "reset", incarnation=2)
+    await reset(bank, 2)
     await bank.wait_status(lambda statuses: {status["incarnation"] for status in statuses.values()} == {2})
     assert await transfer(bank, 10) == "committed"
     bank.start(3, bootstrap=False)
     await wait_for_balances(bank, 90, 110)
-    assert bank.nodes[3].node.status()["role"] == "follower"
+    await bank.wait_status(lambda statuses: statuses[3]["role"] == "follower")
 
 
 async def test_frames_of_an_earlier_incarnation_have_no_effect(bank: Bank) -> None:
-    await bank.call(1, "reset", incarnation=2)
+    await reset(bank, 2)
     await bank.wait_status(lambda statuses: {status["incarnation"] for status in statuses.values()} == {2})
     await bank.stop(2, 3)  # their frames may be stale too, and node 2 would take its connection back
     stale_before = (await bank.call(1, "counters")).get("frames_stale", 0)
@@ -250,7 +259,14 @@ async def test_frames_of_an_earlier_incarnation_have_no_effect(bank: Bank) -> No
     client = await send_stale_message(Role.CLIENT, 0, WhoLeads())
     await bank.wait_status(lambda statuses: statuses[1]["counters"].get("frames_stale") == stale_before + 2)
     await until(lambda: len(received) == 3)
-    welcome = Welcome(PROTOCOL_VERSION, node=1, cluster=1, incarnation=2, **greeting_of(bank, 1))
+    welcome = Welcome(
+        PROTOCOL_VERSION,
+        node=1,
+        cluster=1,
+        incarnation=2,
+        begun_by=bank.nodes[1].node.begun_by,
+        **greeting_of(bank, 1),
+    )
     assert received == [(2, welcome)] * 3, (
         "each Hello gets a Welcome, and the client gets another for its stale request"
     )
@@ -261,7 +277,7 @@ async def test_frames_of_an_earlier_incarnation_have_no_effect(bank: Bank) -> No
 
 async def test_node_that_lost_its_folder_becomes_a_learner_and_then_votes_again(bank: Bank) -> None:
     assert await transfer(bank, 10) == "committed"
-    await bank.call(1, "reset", incarnation=4)
+    await reset(bank, 4)
     await bank.wait_status(lambda statuses: {status["incarnation"] for status in statuses.values()} == {4})
     assert await transfer(bank, 20) == "committed"
     await bank.stop(3)

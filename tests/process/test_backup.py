@@ -72,10 +72,7 @@ async def test_backup_under_load_restores_a_consistent_state(bank: LocalBank, tm
     assert progress_messages[0] == "The clusters agree on a moment." and len(progress_messages) == 8
 
 
-async def test_restore_is_refused_while_a_node_is_down(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(backup, "CALL_TIMEOUT_S", 2.0)  # the test waits this long for the dead node
+async def test_restore_needs_a_majority(tmp_path: Path) -> None:
     topology = small_topology(clusters=1, nodes=3, accounts=10, balance=100)
     backup_path = tmp_path / "bank.zip"
     async with private_bank(topology) as bank, AdminClient(topology, bank.secret) as admin:
@@ -83,10 +80,11 @@ async def test_restore_is_refused_while_a_node_is_down(
             assert (await client.transfer(1, 2, 7)).outcome == "committed"
             await backup.save(admin, backup_path, lambda text: None)
             bank.children[3].kill()
-            with pytest.raises(backup.BackupError, match=r"no reply from node 3;"):
+            bank.children[2].kill()
+            with pytest.raises(backup.BackupError, match="nodes 2 and 3 cannot take part"):
                 await backup.restore(admin, backup_path, lambda text: None)
-            _version, balance = (await client.read([1])).values[1]
-            assert balance == 93
+            status = await admin.call(1, "status")
+            assert (status["incarnation"], status["sealed"]) == (1, "")
 
 
 async def test_restore_refuses_a_bank_of_another_size_and_a_truncated_file(tmp_path: Path) -> None:

@@ -400,6 +400,33 @@ def _after(progress: Progress, flight: Flight, result: TxResult) -> Progress:
     return progress._replace(codes=bytes(codes), decisions=decisions)
 
 
+class FakeSeals:
+    """A node's part in a reset. Each method answers the command of its name."""
+
+    def __init__(self) -> None:
+        self.incarnation = 1
+        self.seals: dict[str, dict[str, Any]] = {}
+
+    def formation(self) -> dict[str, Any]:
+        standing = {"incarnation": self.incarnation, "votes": True, "seals": list(self.seals.values())}
+        return standing | {"ticket": "t", "lives": {}, "clusters": 1, "members": "", "destinations": []}
+
+    def seal(self, seal: dict[str, Any], ticket: str) -> dict[str, Any]:
+        self.seals[seal["id"]] = seal
+        return {}
+
+    def unseal(self, id: str) -> dict[str, Any]:
+        self.seals.pop(id, None)
+        return {}
+
+    def begin(self, id: str, hold_ms: float) -> dict[str, Any]:
+        self.incarnation, self.seals = self.seals[id]["number"], {}
+        return {}
+
+
+SEAL_COMMANDS = ("formation", "seal", "unseal", "begin")
+
+
 class FakeWorker:
     """A node process, as the site sees it through the control connection.
 
@@ -413,9 +440,9 @@ class FakeWorker:
         self.node = node
         self.leader = leader
         self.commands: list[Command] = []
-        self.answers: dict[str, Any] = {
-            name: {} for name in ("watch", "fail", "recover", "reset", "link", "heal")
-        }
+        self.answers: dict[str, Any] = {name: {} for name in ("watch", "fail", "recover", "link", "heal")}
+        self.seals = FakeSeals()
+        self.answers |= {name: getattr(self.seals, name) for name in SEAL_COMMANDS}
         self.silent: set[str] = set()
         self.closed_with: int | None = None
         headers = [(b"host", b"localhost"), (b"authorization", f"Bearer {secret}".encode())]
@@ -434,6 +461,8 @@ class FakeWorker:
             "role": "leader" if self.node == self.leader else "follower",
             "established": self.node == self.leader,
             "state": self.state,
+            "formed": True,
+            "sealed": "".join(seal["title"] for seal in self.seals.seals.values()),
             "ballot": [1, self.leader],
             "leader": self.leader,
             "watermark": 7,

@@ -24,7 +24,7 @@ from consensus.protocol import codec
 from consensus.protocol.messages.control import CommandReply, Telemetry
 from consensus.protocol.types import TxId
 from consensus.supervisor import control_socket
-from tests.site.fakes import FakeBank
+from tests.site.fakes import SEAL_COMMANDS, FakeBank, FakeSeals
 from tests.site.restart import drain_store, kill_site
 
 KILLED, CUT = "killed", "cut"
@@ -104,7 +104,7 @@ class Bank(FakeBank):
 class Machines:
     """Six fake nodes and their supervisor. Their state survives a restart of the site."""
 
-    MUTATING_COMMANDS = ("fail", "recover", "reset", "link", "heal", "counters")
+    MUTATING_COMMANDS = ("fail", "recover", "begin", "link", "heal", "counters")
 
     def __init__(self, injector: FaultInjector) -> None:
         self.injector = injector
@@ -113,6 +113,7 @@ class Machines:
     def begin(self) -> None:
         """Put all nodes into their initial state."""
         self.incarnation = 1
+        self.seals = {node: FakeSeals() for node in range(1, 7)}
         self.states: dict[int, Any] = dict.fromkeys(range(1, 7), "up")
         self.processes = dict.fromkeys(range(1, 7), ("running", "up"))  # (actual state, wanted state)
         self.links: set[tuple[int, int]] = set()  # faulty links, as (from node, to node)
@@ -161,6 +162,9 @@ class Machines:
         assert connection is not None
         if fault_before or fault_after:
             connections().detach(connection)
+        elif command.name in SEAL_COMMANDS and not is_mutating:
+            body = getattr(self.seals[node], command.name)(**command.args)
+            connections().handle_message(connection, CommandReply(command.id, True, body))
         else:
             is_supported = is_mutating or command.name == "watch"
             connections().handle_message(connection, CommandReply(command.id, is_supported, {}))
@@ -169,8 +173,9 @@ class Machines:
         match name:
             case "fail" | "recover":
                 self.states[node] = "failed" if name == "fail" else "up"
-            case "reset":
-                self.incarnation = max(self.incarnation, args["incarnation"])
+            case "begin":
+                self.seals[node].begin(**args)
+                self.incarnation = self.seals[node].incarnation
             case "link":
                 self.links.add((node, args["to"]))
             case "heal":

@@ -293,5 +293,5 @@ async def test_reset_is_refused_while_an_operator_has_claimed_a_node(
     answer = await site.post("/api/reset/")
     assert answer.status == 409 and "A restore" in answer.json["detail"]
     assert not [
-        command for worker in workers.values() for command in worker.commands if command.name == "reset"
+        command for worker in workers.values() for command in worker.commands if command.name == "seal"
     ]

@@ -149,7 +149,7 @@ async def test_rest_reset_is_refused_until_the_experiment_ends(
     await experiments().wait_and_reserve(A_BENCHMARK)
     refusal = await site.post("/api/reset/")
     assert (refusal.status, "uses the live bank" in refusal.json["detail"]) == (409, True)
-    assert not workers[1].received("reset")
+    assert not workers[1].received("seal")
     experiments().release_bank(A_BENCHMARK)
     assert (await site.post("/api/reset/")).status == 200
 

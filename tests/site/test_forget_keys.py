@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 
 import pytest
 
@@ -29,9 +30,13 @@ async def nodes_that_reset(bank, workers):
             worker.answers["origin"] = {"incarnation": incarnation, "origin": {"complete": True}}
         return {}
 
+    def begin_at(worker, **arguments):
+        worker.seals.begin(**arguments)
+        return begin(worker.seals.incarnation)
+
     begin(1)
     for worker in workers.values():
-        worker.answers["reset"] = begin
+        worker.answers["begin"] = partial(begin_at, worker)
 
 
 async def send(site, path="", body=TRANSFER, key="k"):
@@ -56,8 +61,8 @@ async def test_keys_stay_unless_an_admin_has_reset_the_bank(site, workers):
     token = await create_token((await sign_in_with_password(site, "ann"))[0])
     assert (await Site(site.application).post("/api/reset/", FORGET, token=token)).status == 403
     assert (await site.post("/api/reset/", FORGET | {"start_over": "x"})).status == 400
-    assert not workers[1].received("reset")
-    del workers[2].answers["reset"]
+    assert not workers[1].received("seal")
+    del workers[2].answers["begin"], workers[3].answers["begin"]
     assert (await site.post("/api/reset/", FORGET)).status == 504
     assert await Claim.objects.acount() == 1
 

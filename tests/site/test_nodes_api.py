@@ -437,7 +437,7 @@ async def test_the_end_of_a_fault_is_dated_before_its_effects(
     assert all(dated_us[kind] <= took_effect_us[kind] for kind in kinds)
 
 
-async def test_reset_succeeds_only_if_every_running_node_confirms(
+async def test_reset_succeeds_only_if_a_majority_of_each_cluster_confirms(
     site: Site, workers: Workers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     from bankweb.orchestration import actions
@@ -445,12 +445,58 @@ async def test_reset_succeeds_only_if_every_running_node_confirms(
     await _wait_for_reports(workers)
     answer = await site.post("/api/reset/")
     assert (answer.status, answer.json["incarnation"]) == (200, 2)
-    assert all(worker.received("reset") == [{"incarnation": 2}] for worker in workers.values())
-    monkeypatch.setattr(actions, "RESET_DEADLINE_S", 0.05)
-    workers[5].silent.add("reset")  # node 5 will not answer this command
-    second_answer = await site.post("/api/reset/")
-    assert second_answer.status == 504
-    assert "node 5 did not answer" in second_answer.json["detail"]
+    assert all(worker.seals.incarnation == 2 for worker in workers.values())
+    monkeypatch.setattr(actions, "RESET_DEADLINE_S", 0.3)
+    workers[5].silent.add("formation")
+    assert (await site.post("/api/reset/")).json["incarnation"] == 3
+    workers[6].silent.add("formation")
+    refused = await site.post("/api/reset/")
+    assert refused.status == 503 and "nodes 5 and 6 cannot take part" in refused.json["detail"]
+    assert len(workers[1].received("seal")) == 2
+    workers[6].silent = {"begin"}
+    unconfirmed = await site.post("/api/reset/")
+    assert unconfirmed.status == 504 and "cluster 2 may or may not" in unconfirmed.json["detail"]
+
+
+async def test_reset_waits_for_the_killed_nodes_that_it_restarts(
+    site: Site, workers: Workers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from bankweb.orchestration import processes
+
+    async def restart(operation: str, node: int) -> None:
+        states[node] = "down"  # as the supervisor answers, before the process runs
+
+    states = dict.fromkeys((5, 6), "killed")
+    monkeypatch.setattr(processes, "state", lambda node: states.get(node, ""))
+    monkeypatch.setattr(processes, "act", restart)
+    for node in states:
+        await workers[node].close()
+    resetting = asyncio.create_task(site.post("/api/reset/"))
+    await until(lambda: "killed" not in states.values())
+    for node in states:
+        workers[node] = FakeWorker(site.application, node, leader=4)
+        await workers[node].connect()
+    assert (await resetting).status == 200
+    assert {worker.seals.incarnation for worker in workers.values()} == {2}
+
+
+@pytest.mark.parametrize(("sealed", "incarnation"), [((1, 2, 3, 4, 5), 3), ((1, 2, 3, 4), 1)])
+async def test_site_finishes_its_interrupted_reset_only_if_that_has_stopped_every_cluster(
+    site: Site, workers: Workers, monkeypatch: pytest.MonkeyPatch, sealed: tuple[int, ...], incarnation: int
+) -> None:
+    from bankweb.orchestration import actions
+    from bankweb.orchestration.node_connections import connections
+
+    monkeypatch.setattr(actions, "SETTLE_PAUSE_S", 0.01)
+    for node in sealed:
+        workers[node].seals.seal({"number": 2, "id": "a", "title": actions.RESET_TITLE}, "t")
+    status = workers[1].status
+    connections().nodes[1].status = status
+    assert "A reset from the site has stopped" in (await site.get("/")).text
+    actions.SealsLeftBehind().on_report(1, status)
+    await until(lambda: not any(worker.seals.seals for worker in workers.values()))
+    await workers[1].report()
+    assert {worker.seals.incarnation for worker in workers.values()} == {incarnation}
 
 
 async def test_user_action_and_its_effect_appear_in_the_live_feed(site: Site, workers: Workers) -> None:
@@ -586,14 +632,15 @@ async def test_action_continues_when_the_browser_disconnects(site: Site, workers
     from bankweb.identity.models import Action
     from bankweb.orchestration import actions
 
-    workers[5].silent.add("reset")  # node 5 will not answer this command
+    del workers[4].answers["begin"]
+    workers[5].silent.add("begin")  # node 5 will not answer this command
     reset_task = asyncio.create_task(actions.reset("local"))
-    await until(lambda: workers[5].received("reset"))
+    await until(lambda: workers[5].received("begin"))
     reset_task.cancel()
     await asyncio.gather(reset_task, return_exceptions=True)
     assert [action.result async for action in Action.objects.filter(command="reset")] == ["begun"]
-    [command] = [command for command in workers[5].commands if command.name == "reset"]
+    [command] = [command for command in workers[5].commands if command.name == "begin"]
     await workers[5].send(CommandReply(command.id, False, {"error": "its disk is full"}))
     await asyncio.gather(*tasks._tasks, return_exceptions=True)
     logged_results = [action.result async for action in Action.objects.filter(command="reset")]
-    assert logged_results == ["the reset is not complete: node 5 refused reset: its disk is full"]
+    assert len(logged_results) == 1 and logged_results[0].startswith("the reset is not complete: cluster 2")

@@ -230,10 +230,10 @@ async def test_link_heal_and_reset_forms_send_their_commands(browser: Site, work
     assert workers[1].received("heal")
     assert "link 1 → 2 cut" not in (await _get_page(browser, "/help/"))
     reset_page = await _get_page(browser, "/reset/")
-    assert "cannot be undone" in reset_page and "Killed nodes and cut links stay" in reset_page
-    assert not workers[1].received("reset")
+    assert "cannot be undone" in reset_page and "Killed and paused nodes run again" in reset_page
+    assert not workers[1].received("seal")
     await browser.form("/reset/")
-    assert workers[1].received("reset")
+    assert workers[1].received("seal")
 
 
 @pytest.mark.parametrize("path", ["/nodes/1/fail/", "/links/", "/heal/", "/sign-out/"])

@@ -45,13 +45,13 @@ async def test_the_answer_names_the_new_bank_before_the_site_may_be_stopped(site
     await until(lambda: supervisor.operations == ["start-over", "answered"])
     logged = {"old_bank": "first", "bank": "second", "incarnation": 2}
     assert [action[1:] for action in await logged_actions()] == [("start-over", logged, "ok")]
-    assert not workers[1].received("reset")
+    assert not workers[1].received("seal")
 
 
 @pytest.mark.parametrize(("bank_name", "status"), [("other", 409), ("", 409), (None, 400), (True, 400)])
 async def test_a_wrong_field_does_not_even_reset(site, supervisor, workers, bank_name, status):
     assert (await site.post("/api/reset/", {"start_over": bank_name})).status == status
-    assert (supervisor.operations, workers[1].received("reset")) == ([], [])
+    assert (supervisor.operations, workers[1].received("seal")) == ([], [])
 
 
 @pytest.mark.parametrize("body", [b"", b" {} "])

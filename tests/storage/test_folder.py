@@ -16,6 +16,7 @@ import pytest
 
 from consensus.protocol.messages.records import LearnerMark, SegmentHead
 from consensus.protocol.messages.rows import Row
+from consensus.protocol.seals import Seal
 from consensus.protocol.types import BALLOT_NONE, Ballot
 from consensus.storage.errors import FolderInUse, FolderOutdated, StorageError
 from consensus.storage.folder import UNKNOWN_INCARNATION, NodeFolder, OpenedIncarnation
@@ -185,13 +186,13 @@ def test_incarnation_begins_with_the_state_restored_for_it(tmp_path: Path) -> No
     rows = [Row("meta", "slot", (7,)), Row("accounts", 3, (50, 2, 0))]
     for incarnation, expected_rows in ((1_000, rows), (1_001, [])):
         folder = open_folder(tmp_path)
-        folder.restore(1_000 if expected_rows else 2_000, rows)
+        folder.restore("1000" if expected_rows else "2000", rows)
         folder.close()
         partial_journal = folder.path / "restored-1000" / "journal"
         if expected_rows:
             (partial_journal / "00000001.new").write_bytes(b"half a segment")
         folder = open_folder(tmp_path)
-        opened = folder.begin(incarnation, learner=False, lives={6: 1})
+        opened = folder.begin(incarnation, learner=False, lives={6: 1}, id=str(incarnation))
         folder.files.close(opened.journal.current.fd)
         folder.close()
         recovered = opened.recovered
@@ -204,14 +205,16 @@ def test_incarnation_begins_with_the_state_restored_for_it(tmp_path: Path) -> No
         ]
 
 
-@pytest.mark.parametrize(("joined", "is_kept"), [(5, True), (6, False)])
-def test_an_empty_node_that_joins_keeps_its_upload_unless_a_reset_would_use_it(tmp_path, joined, is_kept):
+def test_an_upload_stays_while_its_seal_does_and_when_an_empty_node_joins(tmp_path):
+    first, second, third = (letter * 16 for letter in "abc")
     start_and_close(tmp_path, bootstrap=False)
-    folder = open_folder(tmp_path)
-    folder.restore(7, [Row("meta", "slot", (1,))])
-    folder.files.close(folder.begin(joined, learner=True).journal.current.fd)
-    folder.close()
-    assert folder.has_restored(7) is is_kept
+    with closing(open_folder(tmp_path)) as folder:
+        folder.restore(first, [Row("meta", "slot", (1,))])
+        folder.files.close(folder.begin(5, learner=True).journal.current.fd)
+        folder.store_seals((Seal(6, first),))
+        folder.restore(second, [])
+        folder.restore(third, [])
+        assert list(map(folder.has_upload, (first, second, third))) == [True, False, True]
 
 
 def test_a_replacement_never_bootstraps_and_refuses_the_folder_of_an_earlier_life(tmp_path):
@@ -224,11 +227,11 @@ def test_a_replacement_never_bootstraps_and_refuses_the_folder_of_an_earlier_lif
             folder.start(bootstrap=True, life=2)
 
 
-def test_the_mark_of_a_node_that_never_voted_is_void_beside_a_real_incarnation(tmp_path):
-    start_and_close(tmp_path)
-    with closing(open_folder(tmp_path)) as folder:
-        assert not folder.may_begin()
-        folder.allow_begin()
-        assert folder.may_begin()
-        (folder.path / "incarnation-1").mkdir()
-        assert not folder.may_begin()
+def test_a_damaged_seal_stops_the_start(tmp_path):
+    start_and_close(tmp_path, bootstrap=True)
+    (tmp_path / f"node-{NODE}" / "incarnation-1" / "seals.json").write_bytes(b"[{")
+    with (
+        closing(open_folder(tmp_path)) as folder,
+        pytest.raises(StorageError, match=r"seals\.json is damaged"),
+    ):
+        folder.start(bootstrap=False)

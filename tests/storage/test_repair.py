@@ -268,8 +268,8 @@ def test_a_replacement_that_loses_its_first_record_keeps_its_life(data):
 def test_an_upload_that_loses_its_checkpoint_begins_no_voter(data):
     start_and_close(data, bootstrap=True)
     with closing(open_folder(data)) as folder:
-        folder.restore(1_000, [Row("meta", "slot", (7,))])
+        folder.restore("1000", [Row("meta", "slot", (7,))])
         (folder.path / "restored-1000" / "checkpoint.sqlite3").unlink()
-        opened = folder.begin(1_000, learner=False)
+        opened = folder.begin(1_000, learner=False, id="1000")
         folder.files.close(opened.journal.current.fd)
     assert opened.recovered.learner

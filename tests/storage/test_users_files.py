@@ -14,7 +14,7 @@ def test_a_restore_and_a_reset_keep_copies_of_an_upload(tmp_path):
     (own / "restored-2.bak").mkdir()
     (own / "restored-2.tar.gz").touch()
     with closing(open_folder(tmp_path)) as folder:
-        folder.restore(2, [])
+        folder.restore("2", [])
         folder.files.close(folder.begin(3, learner=False).journal.current.fd)
     assert sorted(path.name for path in own.glob("restored*")) == ["restored-2.bak", "restored-2.tar.gz"]
 

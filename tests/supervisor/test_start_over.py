@@ -84,7 +84,12 @@ def check_new_bank(path, new):
             opened = own.start(bootstrap=False, shape=shape_of(FIRST))
             os.close(opened.journal.current.fd)
             state = opened.recovered
-            assert (own.label.bank, state.incarnation, state.learner, own.upload()) == (new.bank, 8, False, 0)
+            assert (own.label.bank, state.incarnation, state.learner, [*own.path.glob("restored*")]) == (
+                new.bank,
+                8,
+                False,
+                [],
+            )
             assert (state.rows, opened.loss) == ([], "")
     assert [(path / name).read_text() for name in KEPT] == list(KEPT)
     assert added_clusters.former_keys(folder) == ["key"]

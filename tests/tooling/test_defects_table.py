@@ -22,7 +22,7 @@ ROWS = {
     )
 }
 """(tests, mutations) by defect number. Each test or mutation is written as ``path::function``."""
-DEFECT_COUNT = 54
+DEFECT_COUNT = 59
 
 SITE_MUTATIONS_PREFIX = "consensus.sandbox.boards."
 """Mutations that the site also offers are defined in this package, and the tests import them."""
@@ -52,7 +52,7 @@ def function_docstrings(path: str) -> dict[str, str]:
 def names_used_by_tests() -> set[str]:
     """All names that the tests with mutations refer to. Defining a function does not count."""
     used_names: set[str] = set()
-    folders = ("simulation", "mutations", "core/twophase")
+    folders = ("simulation", "mutations", "core/twophase", "virtual")
     for path in (path for folder in folders for path in TESTS_DIR.glob(f"{folder}/*.py")):
         tree = ast.parse(path.read_text(encoding="utf-8"))
         for node in ast.walk(tree):

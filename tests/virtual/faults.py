@@ -37,6 +37,7 @@ class Faults:
         self._bank, self._random, self._programs, self._seen = bank, random, programs, seen
         self.struck_s = {}
         self.only_copies = {}
+        self.has_resets = False
         self._wiped = set()
         self._down = set()
         self._laggards = []
@@ -102,10 +103,22 @@ class Faults:
             await self._bank.stop(node, cuts_power=True)
             await self._start_later(node, span_s)
 
+    def _can_lose_data(self, node):
+        """A member that has missed a reset is a learner, and so counts as the cluster's one loss."""
+        bank, members = self._bank, self._bank.topology.cluster_by_node[node].members
+        if node in self._down or len(members) == 1 or not self._wiped.isdisjoint(members):
+            return False
+        if not self.has_resets:
+            return True
+        standings = [bank.nodes[member].standing for member in members if member in bank.nodes]
+        return sum(
+            each.votes and each.incarnation == max(standings).incarnation for each in standings
+        ) == len(members)
+
     async def wipe(self, node, span_s):
         """A cluster loses one disk at most, and never its only one."""
         cluster = self._bank.topology.cluster_by_node[node]
-        if node not in self._down and len(cluster.members) > 1 and self._wiped.isdisjoint(cluster.members):
+        if self._can_lose_data(node):
             self._down.add(node)
             histories = {
                 me: each.engine.history for me, each in self._bank.nodes.items() if me in cluster.members
@@ -121,8 +134,7 @@ class Faults:
     async def damage(self, node, span_s):
         """Lose or spoil one file after a crash, and kill the repair. A cluster has one such loss at most."""
         bank, random = self._bank, self._random
-        members = bank.topology.cluster_by_node[node].members
-        if node in self._down or len(members) == 1 or not self._wiped.isdisjoint(members):
+        if not self._can_lose_data(node):
             return
         self._down.add(node)
         self._wiped.add(node)

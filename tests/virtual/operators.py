@@ -8,12 +8,14 @@ from functools import partial
 
 from consensus.client.errors import OperatorError
 from consensus.client.results import UNKNOWN
+from consensus.protocol.seals import is_void
 from consensus.redistribution.mover import AccountMove, BankResetError, Mover
 from consensus.supervisor import backup, backup_file
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.verification.checker.history import AUDIT, BACKUP
 from tests.virtual.bank import until
 
+BREAKS_PER_RESET = 2
 RESET = None
 """In place of a backup's path: a reset is like a restore of the new bank."""
 
@@ -24,6 +26,7 @@ class Operators:
     def __init__(self, world):
         self._world, self._bank, self._topology = world, world.bank, world.bank.topology
         self._random = world.random("operators")
+        self._breaks = world.random("breaks")
         accounts = range(1, self._topology.accounts + 1)
         self.owners = {account: self._topology.initial_owner(account).id for account in accounts}
         self.backups = []
@@ -163,9 +166,28 @@ class Operators:
     async def restore(self, saved):
         """Repeat the command until it succeeds, as its errors advise."""
         async with self._bank.admin() as admin:
+            admin.call = partial(self._call_or_break, admin.call)
             while True:
                 await asyncio.sleep(0.1)
                 with self._may_fail_under_faults("reset" if saved is RESET else "restore"):
                     if saved is RESET:
                         return await admin.reset()
                     return await backup.restore(admin, saved, report=lambda line: None)
+
+    async def _call_or_break(self, call, node, name, **arguments):
+        """Under faults, a step of the command loses its request or its reply."""
+        if name == "begin":
+            self._check_that_no_cluster_serves(arguments["id"])
+        is_faulty = self._world.plan.faults and name in ("formation", "seal", "unseal", "begin")
+        if not is_faulty or self._breaks.random() > BREAKS_PER_RESET / (4 * len(self._topology.nodes)):
+            return await call(node, name, **arguments)
+        self._world.seen[f"broken {name}"] += 1
+        if self._breaks.random() < 0.5:
+            await call(node, name, **arguments)
+        raise ConnectionError("the connection broke")
+
+    def _check_that_no_cluster_serves(self, id):
+        standings = {me: node.standing for me, node in self._bank.nodes.items()}
+        for seal in filter(None, (each.seal(id) for each in standings.values())):
+            for cluster in self._topology.clusters:
+                assert not is_void(seal, cluster.members, standings), f"cluster {cluster.id} is not stopped"

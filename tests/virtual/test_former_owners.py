@@ -9,6 +9,7 @@ from consensus.client.informant import Informant
 from consensus.client.rerouting import ASK_AGAIN_S
 from consensus.node.missed_moves import ROUND_S, START_ROUNDS
 from consensus.protocol.messages.client import Level
+from consensus.protocol.seals import Seal
 from tests.sweeps import sweep
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.former_owners import kill_a_majority_with_its_leader, move
@@ -218,7 +219,7 @@ async def test_a_node_from_before_a_reset_tells_nobody_of_its_moves(bank):
     await move(bank, {1: 2}, source=1)
     bank.network.cut([1, 2, 3, 7, 8, 9], [4, 5, 6], 60)
     for node in (1, 2, 3, 7, 8, 9):
-        bank.nodes[node].begin_incarnation(2)
+        bank.nodes[node]._switch_incarnation(Seal(2, ""), learner=False)
     await asyncio.sleep(0.1)
     kill(bank)
     async with bank.client() as client:

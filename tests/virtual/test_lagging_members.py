@@ -1,6 +1,5 @@
 """A cut has every acknowledged transfer, whichever minority answers the operator from the past."""
 
-import asyncio
 from contextlib import suppress
 from itertools import repeat
 from unittest.mock import Mock
@@ -9,6 +8,7 @@ import pytest
 
 from consensus.supervisor import backup, backup_file
 from consensus.supervisor.consistent_cut import take_cut
+from tests.resets import reset_with
 from tests.virtual.bank import on_virtual_bank, until
 from tests.virtual.test_restores import THREE
 
@@ -62,7 +62,7 @@ async def test_a_member_that_has_missed_a_reset_does_not_answer_for_its_cluster(
         await audited_balance(bank)
     cut_off(bank, 1)
     async with bank.admin() as admin:
-        await asyncio.gather(*(admin.call(node, "reset", incarnation=2) for node in (2, 3)))
+        await reset_with(admin, (2, 3))
     await until(lambda: any(bank.nodes[node].replica.established for node in (2, 3)))
     await pay(bank)
     assert await audited_balance(bank) == 70

@@ -9,8 +9,11 @@ import pytest
 from msgspec.structs import replace
 
 from consensus.client.admin_client import leaders_in
+from consensus.client.errors import OperatorError
+from consensus.client.sealing import Sealing
 from consensus.core.replica.replica import STARTUP_GRACE_US
 from consensus.supervisor import backup, backup_file
+from tests.resets import reset_with
 from tests.sweeps import sweep
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.test_restores import (
@@ -19,7 +22,6 @@ from tests.virtual.test_restores import (
     THREE,
     balances,
     lose_disk,
-    loses_command,
     restore,
     save,
 )
@@ -39,27 +41,10 @@ def replaced(topology, *nodes):
     return replace(topology, clusters=(replace(cluster, nodes=members),))
 
 
-@on_virtual_bank(THREE)
-async def test_a_late_reset_does_not_erase_the_votes_of_a_node_that_has_lost_its_disk(bank):
-    async with bank.admin() as admin:
-        await admin.call(1, "reset", incarnation=2)
-        await until(lambda: all(node.incarnation == 2 for node in bank.nodes.values()))
-        bank.kill(2)
-        assert await spend_all(bank, receiver=2)  # with the votes of nodes 1 and 3
-        bank.kill(1), bank.kill(3), bank.wipe(3)
-        bank.start(2), bank.start(3)
-        await admin.call(3, "reset", incarnation=2)
-    bank.nodes[3].relabel(bank.nodes[2].label)  # as if node 1 had named the bank before it died
-    assert not await spend_all(bank, receiver=1), "the same money is spent twice"
-    bank.start(1)
-    await bank.healthy()
-    assert await balances(bank) == {1: 100, 2: 200}
-
-
 @pytest.mark.parametrize("is_restore", [False, True], ids=["reset", "restore"])
 @on_virtual_bank(THREE)
 async def test_a_replacement_does_not_vote_beside_the_old_node_after(bank, is_restore):
-    """Node 2 never hears of the replacement. The two nodes 3 take turns at one address."""
+    """Node 2 hears of the replacement only from the seal. The two nodes 3 take turns at one address."""
     topologies, running = {"old": bank.topology, "new": replaced(bank.topology, 3)}, "old"
 
     def restart(third, *others):
@@ -77,19 +62,15 @@ async def test_a_replacement_does_not_vote_beside_the_old_node_after(bank, is_re
     restart("new", 1, 2)
     await until(lambda: 3 in bank.nodes and bank.nodes[3].label.bank)
     bank.network.cut([3], [1, 2], span_s=1)
-    incarnation = 2_000_000_000 if is_restore else 2
     async with bank.admin() as admin:
+        sealing = Sealing(bank.topology, admin.call, "A command")
         if is_restore:
-            await backup._upload_state(admin, backup_file.read(bank.folder / "backup"), 1, incarnation)
-        await asyncio.gather(*(admin.call(node, "reset", incarnation=incarnation) for node in (1, 2, 3)))
+            await backup._upload_state(admin, backup_file.read(bank.folder / "backup"), 1, sealing)
+        await sealing.begin(await sealing.ask(), 2, has_upload=is_restore)
     bank.network.reset(3)
-    restart("old", 1, 2)
-    await asyncio.sleep(2)  # the old node follows the others, and votes
+    assert [node.life_of(3) for node in bank.nodes.values()] == [1] * 3, "the old node would count"
     restart("new", 1)
-    has_paid_with_the_new_node = await spend_all(bank, receiver=4)
-    restart("old", 2)
-    assert await spend_all(bank, receiver=5)
-    assert not has_paid_with_the_new_node, "the same money is spent twice"
+    assert await spend_all(bank, receiver=4)
 
 
 @pytest.mark.parametrize("losers", sweep([(1,), (1, 2), (2, 3), (1, 2, 3)], [(1, 2)]))
@@ -135,41 +116,6 @@ async def test_the_first_leader_leads_after_a_reset_that_found_it_a_learner(bank
 
 
 @on_virtual_bank(THREE)
-async def test_a_reset_to_a_given_incarnation_holds_no_election_that_it_needs(bank):
-    await make_learner(bank, 1)
-    async with bank.admin() as admin:
-        assert await admin.reset(hold_s=60, incarnation=2) == 2
-
-
-@on_virtual_bank(Setup(clusters=2, nodes=3, accounts=10))
-async def test_a_reset_mends_learners_that_have_followed_their_peer_already(bank):
-    await lose_disk(bank, 5, 6)
-    async with bank.admin() as admin:
-        await admin.call(4, "reset", incarnation=2)
-        await until(lambda: all(node.incarnation == 2 for node in bank.nodes.values()))
-        await admin.ask((5, 6), "reset", incarnation=2)
-    await asyncio.sleep(2)
-    assert not any(node.replica.acceptor.learner for node in bank.nodes.values()), "they stay learners"
-
-
-@on_virtual_bank(THREE)
-async def test_a_reset_goes_to_the_learners_first(bank):
-    await make_learner(bank, 3)
-    async with bank.admin() as admin:
-        call, order = admin.call, []
-
-        async def slow_to_the_learner(node, name, **arguments):
-            if name == "reset":
-                await asyncio.sleep(0.05 if node == 3 else 0)
-                order.append(node)
-            return await call(node, name, **arguments)
-
-        admin.call = slow_to_the_learner
-        await admin.reset()
-    assert order[0] == 3
-
-
-@on_virtual_bank(THREE)
 async def test_a_former_learner_votes_and_is_held_when_a_reset_returns(bank):
     await make_learner(bank, 3)
     async with bank.admin() as admin:
@@ -181,86 +127,29 @@ async def test_a_former_learner_votes_and_is_held_when_a_reset_returns(bank):
 
 
 @on_virtual_bank(THREE)
-async def test_a_reset_fails_in_time_if_a_learner_cannot_catch_up(bank):
+async def test_a_learner_is_held_once_it_votes(bank):
     await make_learner(bank, 3)
-    bank.network.cut([3], [2], span_s=10)
     async with bank.admin() as admin:
-        with pytest.raises(TimeoutError, match=r"within 2 s.*a learner cannot catch up"):
+        await admin.hold([3], 60)
+    await bank.healthy()
+    assert bank.nodes[3].replica.paxos.timer.held, "it may campaign"
+
+
+@on_virtual_bank(THREE)
+async def test_a_reset_fails_in_time_if_no_leader_is_elected(bank):
+    bank.kill(1)
+    bank.network.cut([3], [2], span_s=20)
+    async with bank.admin() as admin:
+        with pytest.raises(TimeoutError, match=r"after 2 s.*a leader is still missing"):
             await admin.reset(timeout_s=2)
+        with pytest.raises(OperatorError, match="needs every node; no reply came from node 1"):
+            await admin.reset(timeout_s=2, hold_s=60)
 
 
-@pytest.mark.parametrize("losers", [(1,), (1, 2), (1, 2, 3)], ids=str)
-@on_virtual_bank(Setup(clusters=2, nodes=3, accounts=10))
-async def test_a_hold_does_not_keep_a_learner_as_the_first_leader(bank, losers):
-    """All nodes get one reset with a hold at once."""
-    if len(losers) == 1:
-        await make_learner(bank, 1)
-    else:
-        await lose_disk(bank, *losers)
-    async with bank.admin() as admin:
-        await admin.ask(bank.nodes, "reset", incarnation=2, hold_ms=60_000)
-    await asyncio.sleep(2)
-    assert bank.leader(1), "nobody is elected"
-    assert all(bank.nodes[node].replica.paxos.timer.held for node in (4, 5, 6))
-
-
-@pytest.mark.parametrize("has_later_upload", [(1,), (2, 3)], ids=["itself", "its peers"])
+@pytest.mark.parametrize("hold_s", [0, 60])
 @on_virtual_bank(THREE)
-async def test_the_late_reset_of_a_restore_does_not_bring_the_initial_balances(bank, has_later_upload):
-    """The upload of a later restore has replaced that for incarnation 2,000,000,000."""
-    await save(bank)
-    for node in has_later_upload:
-        bank.nodes[node].folder.restore(2_000_000_005, [])
+async def test_a_first_leader_that_has_missed_the_seal_is_not_waited_for(bank, hold_s):
     async with bank.admin() as admin:
-        await admin.call(1, "reset", incarnation=2_000_000_000)
-        await asyncio.sleep(1)
-        assert await balances(bank) == SAVED, "the restore is taken for a reset"
-        await admin.reset()
-    assert await balances(bank) == INITIAL
-
-
-AHEAD_OF_THE_CLOCK = 1_900_000_000
-
-
-async def leave_uploads(bank, admin, incarnation):
-    await backup._upload_state(admin, backup_file.read(bank.folder / "backup"), 1, incarnation)
-
-
-@on_virtual_bank(THREE)
-async def test_a_reset_does_not_take_the_number_of_an_upload(bank):
-    await save(bank)
-    async with bank.admin() as admin:
-        await admin.reset(incarnation=AHEAD_OF_THE_CLOCK)
-        await leave_uploads(bank, admin, AHEAD_OF_THE_CLOCK + 2)
-        bank.network.cut([1, 2], [3], span_s=0.5)
-        await admin.call(1, "reset", incarnation=AHEAD_OF_THE_CLOCK + 1)
-        await admin.reset()
-    seen = [node.replica.machine.state.accounts[1].balance for node in bank.nodes.values()]
-    assert seen == [INITIAL[1]] * 3, "a node begins with the upload"
-
-
-@on_virtual_bank(THREE)
-async def test_a_restore_outnumbers_an_interrupted_one_whose_clock_was_ahead(bank):
-    await save(bank)
-    async with bank.admin() as admin:
-        await leave_uploads(bank, admin, AHEAD_OF_THE_CLOCK)
-        await restore(bank)
-        await admin.ask_one(1, "reset", incarnation=AHEAD_OF_THE_CLOCK)
-    await asyncio.sleep(0.5)
-    assert await balances(bank) == SAVED, "the late reset undoes the restore"
-
-
-@on_virtual_bank(THREE)
-async def test_a_reset_does_not_overlook_the_upload_of_a_node_whose_answer_is_lost(bank):
-    await save(bank)
-    async with bank.admin() as admin:
-        await admin.reset(incarnation=AHEAD_OF_THE_CLOCK)
-        await leave_uploads(bank, admin, AHEAD_OF_THE_CLOCK + 2)
-        bank.network.cut([1, 2], [3], span_s=0.5)
-        await admin.call(1, "reset", incarnation=AHEAD_OF_THE_CLOCK + 1)
-        with loses_command(3, "origin"), pytest.raises(ConnectionError):
-            await admin.reset()
-        await admin.reset()
-    assert [node.replica.machine.state.accounts[1].balance for node in bank.nodes.values()] == [
-        INITIAL[1]
-    ] * 3
+        await reset_with(admin, (2, 3), hold_s=hold_s)
+    await asyncio.sleep(STARTUP_GRACE_US / 2e6)
+    assert bank.leader(1), "the others wait for a learner to lead"

@@ -6,9 +6,11 @@ from contextlib import closing
 from pathlib import Path
 from random import Random
 
+import msgspec
 import pytest
 
 from consensus.protocol.messages.rows import Row
+from consensus.protocol.seals import Seal
 from consensus.protocol.types import Ballot
 from consensus.storage import database, files, label
 from consensus.storage.files import Files
@@ -128,23 +130,22 @@ def test_old_releases_stay_barred(disk, node):
 def test_an_upload_that_is_replaced_is_whole_or_gone(disk, node):
     """An empty folder of that name would let the node begin the restore with the balances of a new bank."""
     for _ in range(2):
-        node.restore(3, [Row("meta", "slot", ("7",))])
+        node.restore("3", [Row("meta", "slot", ("7",))])
     upload = node.path / "restored-3"
     assert all(upload / "checkpoint.sqlite3" in remains for remains in disk.meanwhile if upload in remains)
     assert contents(upload, disk.now()) == {None}
 
 
-def test_an_upload_that_a_reset_has_discarded_does_not_return(disk, node):
-    """The next reset would take it for its first state."""
-    node.restore(3, [Row("meta", "slot", ("7",))])
-    os.close(node.begin(2, learner=False).journal.current.fd)
-    after_the_reset = [each for each in disk.meanwhile + disk.now() if node.path / "incarnation-2" in each]
-    assert contents(node.path / "restored-3", after_the_reset) == {"missing"}
+def test_a_seal_and_the_id_of_an_incarnation_survive_a_power_cut(disk, node):
+    node.store_seals((Seal(2, "a"),))
+    assert contents(node.path / "incarnation-1/seals.json", disk.now()) == {msgspec.json.encode(node.seals)}
+    os.close(node.begin(2, learner=False, id="a").journal.current.fd)
+    assert contents(node.path / "incarnation-2/id", disk.now()) == {b"a"}
 
 
 def test_uploads_and_resets_get_over_a_half_written_upload_and_leak_no_descriptor(node):
     descriptors = os.listdir("/dev/fd")
     (node.path / "restored.new").mkdir()
-    node.restore(3, [Row("meta", "slot", (7,))])
-    os.close(node.begin(3, learner=False).journal.current.fd)
+    node.restore("3", [Row("meta", "slot", (7,))])
+    os.close(node.begin(3, learner=False, id="3").journal.current.fd)
     assert not list(node.path.glob("restored*")) and len(os.listdir("/dev/fd")) <= len(descriptors)

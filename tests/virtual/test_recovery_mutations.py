@@ -10,11 +10,11 @@ from consensus.storage.errors import FolderOutdated
 from consensus.supervisor.backup import BackupError
 from tests.core.paxos import test_catchup, test_learner
 from tests.core.replica import test_lives, test_primary_order, test_recovery, test_transfer
-from tests.mutations import recovery
+from tests.mutations import recovery, seals
 from tests.storage import test_repair
 from tests.virtual import test_lagging_members as lagging
 from tests.virtual import test_late_resets as resets
-from tests.virtual import test_new_incarnations as incarnations
+from tests.virtual import test_seals
 from tests.virtual.bank import MEMORY_FOLDER
 
 
@@ -75,16 +75,6 @@ DETECTIONS = [
         "promise is forgotten",
     ),
     (
-        recovery.a_reset_makes_a_learner_vote,
-        resets.test_a_late_reset_does_not_erase_the_votes_of_a_node_that_has_lost_its_disk,
-        "spent twice",
-    ),
-    (
-        recovery.a_reset_makes_a_learner_vote,
-        partial(resets.test_a_replacement_does_not_vote_beside_the_old_node_after, is_restore=True),
-        "spent twice",
-    ),
-    (
         recovery.any_leader_numbers_a_cut,
         partial(
             lagging.test_a_member_that_is_cut_off_does_not_date_the_cut, node=1, look=lagging.audited_balance
@@ -104,30 +94,8 @@ DETECTIONS = [
         "a forgotten promise counts",
     ),
     (
-        recovery.a_reset_mends_a_cluster_that_has_chosen_values,
-        partial(
-            test_lives.test_a_reset_mends_a_lost_majority_only_if_nothing_is_chosen,
-            test_lives.FIRST_BALLOT,
-            0,
-            0,
-            2,
-            False,
-        ),
-        "may be lost",
-    ),
-    (
-        recovery.a_reset_that_comes_after_a_peer_is_ignored,
-        resets.test_a_reset_mends_learners_that_have_followed_their_peer_already,
-        "stay learners",
-    ),
-    (
-        recovery.a_reset_takes_every_first_leader_for_a_voter,
-        partial(resets.test_the_first_leader_leads_after_a_reset_that_found_it_a_learner, hold_s=0),
-        "another node leads",
-    ),
-    (
         recovery.followers_wait_for_a_leader_that_is_a_learner,
-        partial(resets.test_the_first_leader_leads_after_a_reset_that_found_it_a_learner, hold_s=0),
+        partial(resets.test_a_first_leader_that_has_missed_the_seal_is_not_waited_for, hold_s=0),
         "wait for a learner",
     ),
     (
@@ -136,19 +104,14 @@ DETECTIONS = [
         "may be lost",
     ),
     (
-        recovery.a_reset_does_not_wait_for_learners,
-        resets.test_a_former_learner_votes_and_is_held_when_a_reset_returns,
-        "does not vote yet",
-    ),
-    (
         recovery.a_learner_ignores_a_hold,
-        resets.test_a_former_learner_votes_and_is_held_when_a_reset_returns,
+        resets.test_a_learner_is_held_once_it_votes,
         "may campaign",
     ),
     (
         recovery.a_hold_outlasts_its_leaders_disk,
-        partial(resets.test_a_hold_does_not_keep_a_learner_as_the_first_leader, losers=(1,)),
-        "nobody is elected",
+        partial(resets.test_a_first_leader_that_has_missed_the_seal_is_not_waited_for, hold_s=60),
+        "wait for a learner",
     ),
     (
         recovery.a_journal_without_a_record_of_its_last_segment_is_old,
@@ -159,34 +122,6 @@ DETECTIONS = [
         recovery.a_backup_needs_every_source,
         lagging.test_a_backup_outlives_a_source_that_dies_before_it_is_asked,
         "no backup",
-    ),
-    (
-        recovery.a_first_leader_proposes_at_once,
-        incarnations.test_a_first_leader_proposes_nothing_until_a_majority_has_answered_its_process,
-        "may be used again",
-    ),
-    (
-        recovery.any_acknowledgement_answers_a_roll_call,
-        incarnations.test_a_first_leader_proposes_nothing_until_a_majority_has_answered_its_process,
-        "a lost process counts",
-    ),
-    (
-        recovery.a_learner_among_five_asks_once,
-        incarnations.test_a_learner_does_not_return_to_an_incarnation_that_a_majority_has_left,
-        "votes in the former",
-    ),
-    (
-        recovery.init_asks_once,
-        incarnations.test_init_does_not_take_a_node_for_new_that_has_voted_since_the_others_answered,
-        "vote as a new node",
-    ),
-    (
-        recovery.a_later_upload_counts_as_none,
-        partial(
-            resets.test_the_late_reset_of_a_restore_does_not_bring_the_initial_balances,
-            has_later_upload=(2, 3),
-        ),
-        "taken for a reset",
     ),
     (
         recovery.the_file_first_has_no_checksum,
@@ -210,19 +145,44 @@ DETECTIONS = [
         "comes too late",
     ),
     (
-        recovery.an_added_node_follows_any_cluster,
-        incarnations.test_init_forms_an_added_cluster_after_it_was_killed_between_two_members,
-        "begun alone",
+        seals.any_node_speaks_for_its_cluster,
+        test_seals.test_a_reset_that_reaches_a_minority_is_refused_and_changes_nothing,
+        "a minority has reset",
     ),
     (
-        recovery.commands_overlook_uploads,
-        resets.test_a_reset_does_not_take_the_number_of_an_upload,
-        "begins with the upload",
+        seals.a_sealed_node_goes_on,
+        test_seals.test_an_interrupted_restore_erases_nothing_that_was_acknowledged_after_it,
+        "acknowledges a transfer",
     ),
     (
-        recovery.commands_overlook_uploads,
-        resets.test_a_restore_outnumbers_an_interrupted_one_whose_clock_was_ahead,
-        "undoes the restore",
+        seals.a_late_seal_needs_no_ticket,
+        test_seals.test_the_late_commands_of_a_restore_do_nothing_after_a_reset,
+        "erased a transfer",
+    ),
+    (
+        seals.a_number_overlooks_seals,
+        test_seals.test_a_node_of_an_interrupted_restore_follows_a_later_reset,
+        "two commands begin",
+    ),
+    (
+        seals.a_node_votes_without_the_seal,
+        test_seals.test_a_node_that_has_lost_its_seal_and_upload_does_not_vote_with_the_initial_balances,
+        "the initial balances",
+    ),
+    (
+        seals.a_late_seal_needs_no_ticket,
+        test_seals.test_a_late_seal_does_not_let_a_node_vote_again_that_has_lost_its_disk,
+        "its earlier votes",
+    ),
+    (
+        seals.seals_are_only_in_memory,
+        test_seals.test_an_interrupted_restore_erases_nothing_that_was_acknowledged_after_it,
+        "broken the seal",
+    ),
+    (
+        seals.an_acknowledged_seal_counts,
+        test_seals.test_a_seal_that_was_lost_with_its_disk_does_not_count,
+        "a majority serves",
     ),
 ]
 

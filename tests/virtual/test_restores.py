@@ -5,7 +5,6 @@ import shutil
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from itertools import product
-from unittest import mock
 
 import pytest
 
@@ -33,10 +32,10 @@ async def save(bank):
 
 async def restore(bank, before_reset=None):
     class Interrupted(AdminClient):
-        async def reset(self, timeout_s, incarnation):
+        async def begin_anew(self, sealing, timeout_s, **options):
             if before_reset:
-                await before_reset(self, incarnation)
-            return await super().reset(timeout_s, incarnation=incarnation)
+                await before_reset(self, sealing.id)
+            return await super().begin_anew(sealing, timeout_s, **options)
 
     async with Interrupted(bank.topology, bank.secret) as admin:
         await backup.restore(admin, bank.folder / "backup", quiet)
@@ -49,18 +48,6 @@ async def lose_disk(bank, *nodes, bootstrap=False):
     for node in nodes:
         bank.start(node, bootstrap)
     await asyncio.sleep(1.5)
-
-
-def loses_command(node, name):
-    """Within this context, an operator's connection to ``node`` breaks at that command."""
-    call = AdminClient.call
-
-    async def call_or_break(admin, *command, **arguments):
-        if command == (node, name):
-            raise ConnectionError("the connection broke")
-        return await call(admin, *command, **arguments)
-
-    return mock.patch.object(AdminClient, "call", call_or_break)
 
 
 async def balances(bank):
@@ -84,20 +71,17 @@ async def nobody_votes_with_initial_balances(bank):
         watching.cancel()
 
 
-LOSSES = list(product([1, 3], ["all", "itself", "a peer"], ["disk", "disk, with --bootstrap", "upload"]))
+LOSSES = list(product([1, 3], ["disk", "disk, with --bootstrap", "upload"]))
 
 
-@pytest.mark.parametrize(("loser", "told_first", "loss"), sweep(LOSSES, LOSSES[::4], unpacks=True))
+@pytest.mark.parametrize(("loser", "loss"), sweep(LOSSES, LOSSES[::2], unpacks=True))
 @on_virtual_bank(THREE)
-async def test_a_node_without_its_upload_takes_the_state_from_its_cluster(bank, loser, told_first, loss):
-    async def lose(admin, incarnation):
+async def test_a_node_without_its_upload_takes_the_state_from_its_cluster(bank, loser, loss):
+    async def lose(admin, id):
         if loss == "upload":
-            shutil.rmtree(bank.folder / f"node-{loser}" / f"restored-{incarnation}")
+            shutil.rmtree(bank.folder / f"node-{loser}" / f"restored-{id}")
         else:
             await lose_disk(bank, loser, bootstrap=loss != "disk")
-        if told_first != "all":
-            await admin.call(loser if told_first == "itself" else 2, "reset", incarnation=incarnation)
-            await until(lambda: all(node.incarnation == incarnation for node in bank.nodes.values()))
 
     await save(bank)
     async with nobody_votes_with_initial_balances(bank):
@@ -114,7 +98,7 @@ def test_a_cluster_whose_majority_lacks_the_state_serves_nobody_until_the_next_r
     async def main(bank):
         await save(bank)
         async with nobody_votes_with_initial_balances(bank):
-            with pytest.raises(backup.UnconfirmedError):
+            with pytest.raises(backup.BackupError, match=r"nothing was changed.*lacks the uploaded state"):
                 await restore(bank, lambda *_: lose_disk(bank, *losers))
             async with bank.client() as client:
                 for _ in range(3):  # they take turns among the nodes
@@ -137,19 +121,6 @@ async def test_a_restored_node_that_loses_only_its_checkpoint_does_not_lead(bank
     assert bank.nodes[1].replica.acceptor.learner
 
 
-@on_virtual_bank(THREE)
-async def test_a_majority_that_missed_two_resets_of_a_restored_bank_votes_at_once(bank):
-    await save(bank)
-    await restore(bank)
-    bank.kill(1), bank.kill(2)
-    async with bank.admin() as admin:
-        for _ in range(2):
-            await admin.call(3, "reset", incarnation=bank.nodes[3].incarnation + 1)
-    bank.start(1), bank.start(2)
-    await until(lambda: len({node.incarnation for node in bank.nodes.values()}) == 1 and len(bank.nodes) == 3)
-    assert await balances(bank) == INITIAL
-
-
 @on_virtual_bank(TWO_SINGLES)
 async def test_a_reset_of_a_restored_bank_mends_a_cluster_without_disks(bank):
     await save(bank)
@@ -157,15 +128,6 @@ async def test_a_reset_of_a_restored_bank_mends_a_cluster_without_disks(bank):
     await lose_disk(bank, 1)
     async with bank.admin() as admin:
         await admin.reset()
-    assert await balances(bank) == INITIAL
-
-
-@on_virtual_bank(THREE)
-async def test_a_reset_may_have_the_number_of_a_restore(bank):
-    await save(bank)
-    async with bank.admin() as admin:
-        await admin.reset(incarnation=2_000_000_000, hold_s=30)
-    assert all(node.replica.paxos.timer.held for node in bank.nodes.values())
     assert await balances(bank) == INITIAL
 
 
@@ -219,22 +181,12 @@ async def grow(bank):
     await bank.healthy()
 
 
-@pytest.mark.parametrize(
-    ("is_earlier_command", "losers"), [(True, ()), (True, (4,)), (False, (4,)), (False, (4, 5, 6))]
-)
+@pytest.mark.parametrize("losers", [(), (4,), (4, 5, 6)])
 @on_virtual_bank(THREE)
-async def test_a_cluster_that_the_backup_lacks_begins_empty(bank, monkeypatch, is_earlier_command, losers):
-    upload = backup._upload_state
-
-    async def upload_saved_states_only(fleet, contents, own, incarnation):
-        if own == 1:
-            await upload(fleet, contents, own, incarnation)
-
+async def test_a_cluster_that_the_backup_lacks_begins_empty(bank, losers):
     await save(bank)
     await grow(bank)
     await lose_disk(bank, *losers)
-    if is_earlier_command:
-        monkeypatch.setattr(backup, "_upload_state", upload_saved_states_only)
     await restore(bank)
     await bank.healthy()
     assert await balances(bank) == SAVED

@@ -100,7 +100,7 @@ class World:
             await self._settle()
             await self._resume_again()
             await self._check()
-            self.waits.is_healthy = False
+            self.waits.is_healthy, self._faults.has_resets = False, True
             self._first_incarnation = self.bank.leader(1).replica.incarnation
             backups = [*self._operators.backups, RESET] if self.plan.backups else []
             for saved in self.random("restores").sample(backups, min(2, len(backups))):

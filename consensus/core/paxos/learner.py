@@ -19,17 +19,9 @@ So it follows the log as a learner, and does not vote until three conditions hol
 
 Queries carry a random nonce that changes at each restart, so answers to an earlier process are ignored.
 
-The answers come at different times, and a member may lose its disk right after its own. Where that matters,
-the node asks everybody again, until two rounds in a row have the same processes in the same roles. Then the
-answers all held at one moment, between these rounds. It matters in three cases:
-
-* The node is a replacement. Once all members know its life at one moment, none can forget it for good.
-* The node was a learner when the bank was reset or restored. The command may be late, and the node may have
-  forgotten a replacement, so it stays a learner. But a reset also mends a cluster whose majority has lost
-  its data. If the answers show such a cluster, the node votes as soon as all have answered, unless
-  they also show that the cluster may have chosen a value since the reset.
-* The bank can be reset, and the cluster has so many members that another may be a learner too. A member may
-  begin a later incarnation after its answer, in which this node has voted before it lost its disk.
+The answers come at different times, and a member may lose its disk right after its own. So a replacement asks
+everybody again, until two rounds in a row have the same processes in the same roles. Then all members knew
+its life at one moment, between these rounds, and none can forget it for good.
 """
 
 from __future__ import annotations
@@ -67,10 +59,6 @@ class Learner:
         """When to send the next query; 0 if none is due."""
         self.reason = ""
         """Why the node does not vote yet, for the status page."""
-        self.follows_reset = False
-        """Whether this process has begun the incarnation on an operator's word, with its initial state."""
-        self.always_asks_twice = False
-        self._initial_slot = acceptor.log.watermark
         self._nonce = self._process = ctx.draw()
         self._answers: dict[NodeId, LearnerReply] = {}
         self._previous_round: dict[NodeId, tuple[int, bool]] = {}
@@ -109,8 +97,6 @@ class Learner:
             leading_round,
             self.lives.known,
             self._process,
-            acceptor.log.watermark,
-            acceptor.log.last,
         )
         self.ctx.send((sender,), reply, after=self.ctx.position)
 
@@ -136,8 +122,7 @@ class Learner:
             node: answer for node, answer in self._answers.items() if self.lives.is_latest(node, answer.lives)
         }
         other_learner_count = sum([answer.learner for answer in self._answers.values()])
-        is_majority_lost = len(self.ctx.others) - other_learner_count < max(self.ctx.quorums)
-        if is_majority_lost and not self.follows_reset:
+        if len(self.ctx.others) - other_learner_count < max(self.ctx.quorums):
             self.reason = "too many members lost their disks: those with intact disks are not a majority"
             return
         silent_names = [f"n{node}" for node in self.ctx.others if node not in self._answers]
@@ -148,36 +133,16 @@ class Learner:
             self._answers, self._nonce = {}, self.ctx.draw()
             self.on_timer()
             return
-        if is_majority_lost and self._may_have_chosen():
-            self.reason = "too many members lost their disks, and the cluster has been in use since the reset"
-            return
         self._has_adopted_promise = True
         self.reason = "waiting for a leader that has a majority without this node"
         highest_promise = max([answer.promised for answer in self._answers.values()])
         if highest_promise > self.acceptor.promised:
             self.acceptor.promise(highest_promise, adopted=True)
-        if is_majority_lost:
-            self._goal = 0
-            self.vote_if_caught_up()
-
-    def _may_have_chosen(self) -> bool:
-        """Whether the answers show a value of this incarnation that a learner may have voted for.
-
-        Any accepted value may be chosen. Only the first leader knows better, for as long as its term lasts.
-        """
-        answers = self._answers.values()
-        highest_promise = max(answer.promised for answer in answers)
-        is_first_term = highest_promise == Ballot(1, self.ctx.cluster.first_leader) and any(
-            answer.round for answer in answers
-        )
-        slots = [answer.watermark if is_first_term else answer.last for answer in answers]
-        return max(slots) > self._initial_slot
 
     def _needs_another_round(self) -> bool:
         this_round = {node: (answer.process, answer.learner) for node, answer in self._answers.items()}
         previous_round, self._previous_round = self._previous_round, this_round
-        asks_twice = self.lives.own_life > 0 or self.follows_reset or self.always_asks_twice
-        return asks_twice and this_round != previous_round
+        return self.lives.own_life > 0 and this_round != previous_round
 
     def on_heartbeat(self, message: Heartbeat) -> None:
         """Set the goal if this heartbeat shows that condition 2 of the module docstring holds.

@@ -22,7 +22,7 @@ Level 3 has bulks, level 4 packed bulks, level 5 the bank's identity, level 6 co
 transfers.
 """
 RESTORES_FROM = 10**9
-"""No restore begins a lower incarnation, because every release takes the Unix time for its number."""
+"""A restore that left no origin has at least this incarnation, because it took the Unix time for it."""
 
 
 class Role(StrEnum):
@@ -81,6 +81,7 @@ class Welcome(Message, tag=121):
     * ``added``: the members of each cluster that started without accounts. Such a cluster may have been added
       to the running bank, and so be missing from a client's topology.
     * ``affiliation``: a later Welcome follows when it changes. A peer that is refused for it gets one too.
+    * ``begun_by``: the id of the command that began the incarnation (``protocol/seals.py``).
     """
 
     version: int
@@ -90,6 +91,7 @@ class Welcome(Message, tag=121):
     places: tuple[Place, ...] = ()
     added: dict[ClusterId, tuple[Place, ...]] = msgspec.field(default_factory=dict)
     affiliation: Affiliation = msgspec.field(default_factory=Affiliation)
+    begun_by: str = ""
 
 
 class Command(Message, tag=122):

@@ -193,7 +193,6 @@ class LearnerReply(Message, tag=17):
     * ``round``: the sender's last heartbeat round if it leads in the ballot ``promised``; otherwise 0.
     * ``lives``: those of the replaced members, which the learner may have lost with its disk.
     * ``process``: a random number that changes when the sender restarts.
-    * ``watermark``, ``last``: the sender's watermark, and the highest slot in its log.
     """
 
     nonce: int
@@ -202,8 +201,6 @@ class LearnerReply(Message, tag=17):
     round: int = 0
     lives: dict[int, int] = msgspec.field(default_factory=dict)
     process: int = 0
-    watermark: Slot = 0
-    last: Slot = 0
 
 
 class IndexQuery(Message, tag=18):

@@ -101,7 +101,6 @@ class _Log:
     """What the replica uses of :class:`Paxos`, of its ``leader`` and of its ``log``."""
 
     view_slot = watermark = 0
-    roll_call = None
 
     def __init__(self, ballot: Ballot) -> None:
         self.ballot = ballot

@@ -5,8 +5,6 @@ from __future__ import annotations
 from typing import Any
 from unittest.mock import Mock
 
-import pytest
-
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import Outputs, Persisted, Receive, Recovered, Wake
 from consensus.protocol.codec import encode_batch
@@ -167,16 +165,6 @@ def test_replacement_asks_until_two_rounds_are_answered_by_the_same_processes() 
     assert replica.acceptor.promised == Ballot(5, 2)
 
 
-def test_learners_at_different_times_are_no_lost_majority_after_a_reset() -> None:
-    replica = Replica(1, topology_of(5, 10, 100), Recovered(1, bootstrap=True, learner=True), seed=1)
-    replica.learner.follows_reset = True
-    for learners in ((2, 3), (3, 4)):
-        answer_round(replica, {2: 20, 3: 30, 4: 40, 5: 50}, learners)
-        assert replica.acceptor.learner
-    answer_round(replica, {2: 20, 3: 30, 4: 40, 5: 50}, learners=(3, 4))
-    assert not replica.acceptor.learner and replica.acceptor.promised == Ballot(5, 2)
-
-
 def test_learner_does_not_take_the_answer_of_a_replaced_node_for_that_of_its_replacement() -> None:
     """Only the replacement may know of a ballot that the learner has promised it and forgotten."""
     replica = start_replica(1, learner=True)
@@ -186,23 +174,3 @@ def test_learner_does_not_take_the_answer_of_a_replaced_node_for_that_of_its_rep
     reply = LearnerReply(query.nonce, Ballot(7, 3), learner=False, lives={3: 1})
     replica.step(2, Receive(3, [reply], life=1))
     assert replica.acceptor.promised == Ballot(7, 3), "the promise is forgotten"
-
-
-@pytest.mark.parametrize(
-    ("promised", "round", "watermark", "last", "votes"),
-    [
-        (FIRST_BALLOT, 0, 0, 0, True),
-        (FIRST_BALLOT, 7, 0, 2, True),  # the first leader knows that its proposals are not chosen
-        (FIRST_BALLOT, 7, 1, 2, False),
-        (FIRST_BALLOT, 0, 0, 2, False),  # a follower, or a leader that has restarted, does not know
-        (Ballot(2, 1), 7, 0, 2, False),  # nor does a later leader
-    ],
-)
-def test_a_reset_mends_a_lost_majority_only_if_nothing_is_chosen(promised, round, watermark, last, votes):
-    replica = Replica(2, topology_of(3, 10, 100), Recovered(1, bootstrap=True, learner=True), seed=1)
-    replica.learner.follows_reset = True
-    for _ in range(2):
-        nonce = replica.learner._nonce
-        replica.step(2, Receive(1, [LearnerReply(nonce, promised, False, round, {}, 10, watermark, last)]))
-        replica.step(2, Receive(3, [LearnerReply(nonce, FIRST_BALLOT, True, process=30)]))
-    assert replica.acceptor.learner != votes, "a chosen value may be lost"

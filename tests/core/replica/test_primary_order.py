@@ -102,6 +102,10 @@ def test_an_entry_from_a_backup_overtakes_nothing_since_the_ballots_begin_anew(o
     assert not is_revived(rows=rows, incarnation=RESTORES_FROM)
 
 
+def test_an_origin_counts_whatever_the_number_of_the_incarnation():
+    assert is_revived(rows=checkpoint_with_the_view(Origin(True, (Ancestor(1, slot=1),))), incarnation=2)
+
+
 def test_a_term_above_the_candidates_ballot_overtakes_nothing_whatever_the_origin_says():
     term = Ballot(9, 2)
     rows = checkpoint_with_the_view(Origin(complete=True), Batch(term, 0, [NewView(term, 0, [], 0)]))

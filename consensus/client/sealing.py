@@ -1,0 +1,204 @@
+"""Begins an incarnation, for ``init``, a reset or a restore. docs/protocol/incarnations.md has the reasons.
+
+1. *Ask* the nodes where they stand. Each answer has a ticket, which ends if anything else happens there.
+2. *Seal* them with these tickets, and ask again. If too few still hold the seal, take it back.
+3. *Begin*. A node that misses this follows the first peer that has begun.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from consensus.client.errors import ClientError, OperatorError
+from consensus.protocol import seals
+from consensus.protocol.seals import Seal, Standing
+from consensus.protocol.topology import Cluster, Topology
+from consensus.protocol.types import ClusterId, NodeId, majority
+from consensus.wording import numbered
+
+ASK_TIMEOUT_S: Final = 5.0
+WRITE_TIMEOUT_S: Final = 15.0
+
+Call = Callable[..., Awaitable[Any]]
+"""Like ``AdminClient.call``. It raises OSError or ClientError if there is no reply, or a refusal."""
+
+
+class NoQuorumError(OperatorError):
+    """The bank is unchanged, since ``nodes`` do not take part."""
+
+    def __init__(self, message: str, nodes: Collection[NodeId]) -> None:
+        super().__init__(message)
+        self.nodes = nodes
+
+
+class UnconfirmedError(OperatorError):
+    """The new incarnation has begun, or nodes stay sealed, with their data, until the command is repeated."""
+
+
+class Answer(Standing, frozen=True, kw_only=True):
+    """The reply to the command ``formation``."""
+
+    ticket: str
+    lives: dict[NodeId, int]
+    clusters: int
+    members: str
+    destinations: list[ClusterId]
+
+
+Answers = Mapping[NodeId, Answer]
+
+
+class Sealing:
+    """One run of a command. ``title`` names it to those who find the nodes sealed."""
+
+    def __init__(
+        self, topology: Topology, call: Call, title: str, ask_timeout_s: float = ASK_TIMEOUT_S
+    ) -> None:
+        self.id = secrets.token_hex(8)
+        self.nodes = list(topology.nodes)
+        """Those that have answered every round so far."""
+        self._topology, self._call, self._title, self._ask_timeout_s = topology, call, title, ask_timeout_s
+        self._lives = {node.id: node.life for node in topology.nodes.values() if node.life}
+        self._reasons: dict[NodeId, str] = {}
+
+    async def ask(self) -> dict[NodeId, Answer]:
+        """Raises OperatorError if the bank has a cluster that this command would leave running."""
+        replies = await self._send("formation", self._ask_timeout_s, {node: {} for node in self.nodes})
+        answers = {node: msgspec.convert(each, Answer, str_keys=True) for node, each in replies.items()}
+        for node, answer in answers.items():
+            if answer.clusters > len(self._topology.clusters):
+                raise OperatorError(
+                    f"node {node} runs in a bank of {answer.clusters} clusters, and this topology has "
+                    f"{len(self._topology.clusters)}; use the bank's present topology file"
+                )
+            self._lives |= {each: life for each, life in answer.lives.items() if life > self._life_of(each)}
+        for node in [node for node in answers if answers[node].lives.get(node, 0) < self._life_of(node)]:
+            self._reasons[node] = "it was replaced"
+            del answers[node]
+        self.nodes = list(answers)
+        return answers
+
+    def _life_of(self, node: NodeId) -> int:
+        return self._lives.get(node, 0)
+
+    def require_quorums(self, answers: Answers, clusters: Iterable[Cluster] | None = None) -> None:
+        """Raises NoQuorumError unless these nodes can stop each of ``clusters``, by default all."""
+        lacking = [
+            cluster
+            for cluster in (self._topology.clusters if clusters is None else clusters)
+            if not seals.is_quorum(cluster.members, answers)
+        ]
+        if lacking:
+            missing = [node for cluster in lacking for node in cluster.members if node not in answers]
+            raise NoQuorumError(
+                f"nothing was changed: {numbered('cluster', [cluster.id for cluster in lacking])} must "
+                f"answer with a majority of voters, or with every node, and {self._describe(missing)}. "
+                "Start what is missing and repeat the command",
+                missing,
+            )
+
+    def _describe(self, missing: list[NodeId]) -> str:
+        first = self._topology.nodes[missing[0]]
+        reason = self._reasons.get(first.id, "it has restarted, or another command came between")
+        return f"{numbered('node', missing)} cannot take part (node {first.id} on {first.host}: {reason})"
+
+    async def begin(
+        self,
+        answers: Answers,
+        number: int,
+        *,
+        joining: Collection[Cluster] = (),
+        has_upload: bool = False,
+        hold_s: float = 0.0,
+        counted: Collection[NodeId] | None = None,
+    ) -> None:
+        """Seal the nodes that have just given ``answers``, and begin incarnation ``number``.
+
+        Args:
+            joining: the clusters that are added to the bank; the others are then left alone.
+            has_upload: whether the nodes begin with what was uploaded under :attr:`id`.
+            hold_s: for how long the new incarnation holds no election.
+            counted: the nodes among which the quorums must be, if not among all.
+
+        Raises:
+            NoQuorumError, UnconfirmedError
+        """
+        clusters = joining or self._topology.clusters
+        self.require_quorums(answers, clusters)
+        asked = [node for cluster in clusters for node in cluster.members if node in answers]
+        seal = Seal(number, self.id, self._title, has_upload, bool(joining), tuple(self._lives.items()))
+        document = msgspec.to_builtins(seal)
+        tickets = {node: {"seal": document, "ticket": answers[node].ticket} for node in asked}
+        self.nodes = list(await self._send("seal", WRITE_TIMEOUT_S, tickets))
+        holders = await self._confirm()
+        try:
+            self.require_quorums(
+                {n: holders[n] for n in holders if counted is None or n in counted}, clusters
+            )
+        except NoQuorumError as error:
+            if missing := await self._withdraw(self.id, asked):
+                raise UnconfirmedError(
+                    f"no node has begun anew, but some may stay sealed: {self._describe(missing)}. "
+                    "Start what is missing and repeat the command"
+                ) from error
+            raise
+        if self._topology.lease and len(holders) < sum(len(cluster.members) for cluster in clusters):
+            await asyncio.sleep(self._topology.timings.election_min_ms / 1e3)  # a leader may have a lease
+        start = {"id": self.id, "hold_ms": 1_000 * hold_s}
+        begun = await self._send("begin", WRITE_TIMEOUT_S, dict.fromkeys(holders, start))
+        for cluster in clusters:
+            missing = [node for node in cluster.members if node not in begun]
+            if len(cluster.members) - len(missing) < majority(len(cluster.members)):
+                raise UnconfirmedError(
+                    f"cluster {cluster.id} may or may not have begun anew: {self._describe(missing)}. "
+                    "Start what is missing and repeat the command"
+                )
+
+    async def _confirm(self) -> Answers:
+        """Those that still hold the seal all held it at one moment, before this round.
+
+        Without it, a node could take the seal, lose its disk and vote again before the next one is sealed.
+        """
+        holders = await self.ask()
+        return {node: answer for node, answer in holders.items() if answer.seal(self.id)}
+
+    async def _withdraw(self, id: str, nodes: Collection[NodeId]) -> list[NodeId]:
+        """Returns the nodes that may have kept the seal."""
+        replies = await self._send("unseal", self._ask_timeout_s, {node: {"id": id} for node in nodes})
+        return [node for node in nodes if node not in replies]
+
+    async def settle(self) -> Callable[[], Awaitable[None]] | None:
+        """Withdraw the seals of commands that cannot have begun a node. The caller has claimed the bank.
+
+        Returns what finishes an earlier run of this reset, if that has stopped every cluster. A seal on fewer
+        nodes is no reason to reset, since the bank may have been serving ever since.
+        """
+        seen = {seal for answer in (await self.ask()).values() for seal in answer.seals}
+        answers, clusters = await self.ask(), self._topology.clusters
+        void = [seal for seal in seen if any(seals.is_void(seal, each.members, answers) for each in clusters)]
+        for seal in void:
+            await self._withdraw(seal.id, answers)
+        if void or not seen or (last := max(seen)).title != self._title:
+            return None
+        holders = {node: answer for node, answer in answers.items() if answer.seal(last.id)}
+        if not all(seals.is_quorum(cluster.members, holders) for cluster in clusters):
+            return None
+        return lambda: self.begin(answers, seals.next_number(answers.values()), counted=holders)
+
+    async def _send(
+        self, name: str, timeout_s: float, arguments: Mapping[NodeId, Mapping[str, Any]]
+    ) -> dict[NodeId, Any]:
+        async def send(node: NodeId) -> Any:
+            try:
+                return await self._call(node, name, timeout_s=timeout_s, **arguments[node])
+            except (OSError, ClientError) as error:
+                self._reasons[node] = str(error)
+                return None
+
+        replies = zip(arguments, await asyncio.gather(*map(send, arguments)), strict=True)
+        return {node: reply for node, reply in replies if reply is not None}

@@ -1,0 +1,55 @@
+"""Mutations of how an incarnation begins. ``tests/virtual/test_recovery_mutations.py`` names their tests."""
+
+from consensus.client import admin_client
+from consensus.client.sealing import Sealing
+from consensus.node import runtime
+from consensus.node.operator import CommandHandler
+from consensus.protocol import seals
+from consensus.storage.folder import NodeFolder
+
+
+def any_node_speaks_for_its_cluster(patch):
+    """Defect 55."""
+    patch.setattr(seals, "is_quorum", lambda members, standings: any(node in standings for node in members))
+
+
+def a_sealed_node_goes_on(patch):
+    """Defect 56."""
+    patch.setattr(runtime.Node, "set_seals", lambda node, new: node.folder.store_seals(new))
+
+
+def a_late_seal_needs_no_ticket(patch):
+    """Defect 57."""
+    patch.setattr(CommandHandler, "_seal", lambda handler, args, wire: handler._node.set_seals((args.seal,)))
+
+
+def a_number_overlooks_seals(patch):
+    """Defect 58."""
+
+    def above_incarnations(standings, above=0):
+        return 1 + max(above, *(standing.incarnation for standing in standings))
+
+    patch.setattr(admin_client, "next_number", above_incarnations)
+
+
+def a_node_votes_without_the_seal(patch):
+    """Defect 59."""
+    patch.setattr(runtime, "role_in", lambda *arguments: seals.role_in(*arguments) and "voter")
+
+
+def seals_are_only_in_memory(patch):
+    patch.setattr(NodeFolder, "store_seals", lambda folder, new: setattr(folder, "seals", new))
+
+
+def an_acknowledged_seal_counts(patch):
+    ask = Sealing.ask
+
+    async def only_once(sealing):
+        sealing.first_answers = getattr(sealing, "first_answers", None) or await ask(sealing)
+        return sealing.first_answers
+
+    async def as_acknowledged(sealing):
+        return {node: sealing.first_answers[node] for node in sealing.nodes}
+
+    patch.setattr(Sealing, "ask", only_once)
+    patch.setattr(Sealing, "_confirm", as_acknowledged)

@@ -1,0 +1,316 @@
+"""A reset, a restore or ``init`` happens everywhere or nowhere (docs/protocol/incarnations.md)."""
+
+import asyncio
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from unittest import mock
+
+import pytest
+
+from consensus.client import formation
+from consensus.client.admin_client import AdminClient
+from consensus.client.errors import ClientError, OperatorError
+from consensus.client.sealing import NoQuorumError, Sealing, UnconfirmedError
+from consensus.node.health_file import readiness
+from consensus.protocol.topology_hosts import with_new_cluster
+from consensus.supervisor import backup
+from tests.resets import reset_with
+from tests.virtual.bank import Setup, on_virtual_bank, until
+from tests.virtual.test_restores import INITIAL, SAVED, THREE, balances, lose_disk, restore, save
+
+pytestmark = pytest.mark.long
+SIX = Setup(clusters=2, nodes=3, accounts=10)
+
+
+@contextmanager
+def losing(name, nodes, before=None):
+    """Operators' connections to ``nodes`` break at that command. Yields the commands, to send them late."""
+    call, lost = AdminClient.call, []
+
+    async def call_or_break(admin, node, command, **arguments):
+        if command == name and node in nodes:
+            lost.append((node, command, arguments))
+            if before and len(lost) == 1:
+                await before()
+            raise ConnectionError("the connection broke")
+        return await call(admin, node, command, **arguments)
+
+    with mock.patch.object(AdminClient, "call", call_or_break):
+        yield lost
+
+
+def part(bank, these, those, span_s):
+    bank.network.cut(these, those, span_s)
+    bank.network.cut(those, these, span_s)
+
+
+async def pays(bank):
+    """Whether 40 from account 3 to account 4 are acknowledged."""
+    with suppress(ClientError):
+        async with bank.client() as client:
+            return (await client.transfer(3, 4, 40, deadline_s=5)).outcome == "committed"
+    return False
+
+
+async def has_kept_the_payment(bank):
+    with suppress(ClientError):
+        async with bank.client() as client:
+            return await client.balances([3, 4], deadline_s=10) == {3: 60, 4: 140}
+    return False
+
+
+async def reset(bank):
+    async with bank.admin() as admin:
+        return await admin.reset()
+
+
+async def begin_a_restore_only_at_node_3(bank):
+    await save(bank)
+    others = [node for node in bank.nodes if node != 3]
+    part(bank, [3], others, 1)
+    with losing("begin", others), pytest.raises(backup.UnconfirmedError):
+        await restore(bank)
+    assert bank.nodes[3].incarnation == 2
+    bank.kill(3)
+    bank.network.reset(3)
+    await asyncio.sleep(2)
+
+
+@on_virtual_bank(SIX)
+async def test_a_reset_that_reaches_a_minority_is_refused_and_changes_nothing(bank):
+    await save(bank)
+    part(bank, [1, 4], [2, 3, 5, 6], 3)
+    refusal = None
+    async with bank.admin() as admin:
+        try:
+            await reset_with(admin, [1, 4])
+        except OperatorError as error:
+            refusal = error
+    await asyncio.sleep(4)
+    assert {node.incarnation for node in bank.nodes.values()} == {1}, "a minority has reset the bank"
+    assert await balances(bank) == SAVED
+    assert isinstance(refusal, NoQuorumError) and refusal.nodes == [2, 3, 5, 6]
+
+
+@on_virtual_bank(THREE)
+async def test_an_interrupted_restore_erases_nothing_that_was_acknowledged_after_it(bank):
+    await begin_a_restore_only_at_node_3(bank)
+    assert not await pays(bank), "the former incarnation acknowledges a transfer"
+    bank.kill(1), bank.kill(2)
+    bank.start(1), bank.start(2)
+    await asyncio.sleep(1)
+    assert not await pays(bank), "a restart has broken the seal"
+    assert "restore` has sealed this node" in readiness(bank.nodes[1].status())
+    bank.start(3)
+    await bank.healthy()
+    assert await balances(bank) == SAVED
+
+
+@on_virtual_bank(THREE)
+async def test_the_late_commands_of_a_restore_do_nothing_after_a_reset(bank):
+    await save(bank)
+    with losing("seal", bank.nodes) as seals, pytest.raises(backup.BackupError, match="nothing was changed"):
+        await restore(bank)
+    with losing("begin", bank.nodes) as begins, pytest.raises(backup.UnconfirmedError):
+        await restore(bank)
+    await reset(bank)
+    assert await pays(bank)
+    async with bank.admin() as admin:
+        for node, name, arguments in seals + begins:
+            await admin.ask_one(node, name, **arguments)
+    await asyncio.sleep(1)
+    assert await has_kept_the_payment(bank), "a late command has erased a transfer"
+
+
+@on_virtual_bank(SIX)
+async def test_a_node_of_an_interrupted_restore_follows_a_later_reset(bank):
+    await begin_a_restore_only_at_node_3(bank)
+    assert await reset(bank) > 2, "two commands begin one incarnation"
+    assert await pays(bank)
+    bank.start(3)
+    await bank.healthy()
+    assert await has_kept_the_payment(bank) and await balances(bank) == INITIAL
+
+
+@on_virtual_bank(SIX)
+async def test_a_node_that_has_lost_its_seal_and_upload_does_not_vote_with_the_initial_balances(bank):
+    """Cluster 2 is idle, so its state in the backup is that of a reset."""
+    client = bank.client()
+    await client.start(clusters=[1])
+    await client.transfer(1, 2, 100)
+    await client.close()
+    async with bank.admin() as admin:
+        await backup.save(admin, bank.folder / "backup", lambda line: None)
+    part(bank, [1, 2, 3], [4, 5, 6], 3)
+    with losing("begin", (1, 2, 3)), pytest.raises(backup.UnconfirmedError):
+        await restore(bank)
+    await lose_disk(bank, 1)
+    await asyncio.sleep(5)
+    await lose_disk(bank, 6)
+    await until(lambda: not any(node.replica.acceptor.learner for node in bank.nodes.values()))
+    seen = [bank.nodes[node].replica.machine.state.accounts[1].balance for node in (1, 2, 3)]
+    assert seen == [0] * 3, "a node votes with the initial balances"
+
+
+@on_virtual_bank(THREE)
+async def test_a_seal_that_was_lost_with_its_disk_does_not_count(bank):
+    """Node 1 takes the seal, loses its disk and votes again, all before node 2 is sealed."""
+    async with bank.admin() as admin:
+
+        async def call(node, name, **arguments):
+            if (node, name) == (2, "seal"):
+                await until(lambda: bank.nodes[1].folder.seals)
+                await asyncio.sleep(0.1)
+                await lose_disk(bank, 1)
+                await bank.healthy()
+            return await admin.call(node, name, **arguments)
+
+        sealing = Sealing(bank.topology, call, "A reset")
+        sealing.nodes = [1, 2]
+        with suppress(OperatorError):
+            await sealing.begin(await sealing.ask(), 2)
+    assert bank.nodes[2].incarnation == 1, "it begins while a majority serves"
+    assert not bank.nodes[2].folder.seals and await pays(bank)
+
+
+@on_virtual_bank(THREE)
+async def test_a_late_seal_does_not_let_a_node_vote_again_that_has_lost_its_disk(bank):
+    with losing("seal", [3]) as lost:
+        await reset(bank)
+    await lose_disk(bank, 3)
+    await bank.healthy()
+    bank.kill(1), bank.kill(2)
+    await lose_disk(bank, 3)
+    ((_, _, arguments),) = lost
+    async with bank.admin() as admin:
+        await admin.ask_one(3, "seal", **arguments)
+        await admin.ask_one(3, "begin", id=arguments["seal"]["id"])
+    assert bank.nodes[3].replica.acceptor.learner, "it votes without its earlier votes"
+
+
+@on_virtual_bank(THREE)
+async def test_a_withdrawn_seal_leaves_an_earlier_one_and_its_upload(bank):
+    await begin_a_restore_only_at_node_3(bank)
+    with losing("seal", [2]), pytest.raises(backup.BackupError, match="nodes 2 and 3 cannot take part"):
+        await restore(bank)
+    assert not await pays(bank)
+    bank.start(3)
+    await bank.healthy()
+    assert await balances(bank) == SAVED
+
+
+@on_virtual_bank(THREE)
+async def test_a_restore_can_be_repeated_while_a_node_is_down(bank):
+    await begin_a_restore_only_at_node_3(bank)
+    await restore(bank)
+    assert await pays(bank)
+    bank.start(3)
+    await bank.healthy()
+    assert await has_kept_the_payment(bank) and await balances(bank) == SAVED
+
+
+@on_virtual_bank(THREE)
+async def test_a_seal_that_has_not_stopped_the_bank_is_withdrawn_and_never_finished(bank):
+    with losing("seal", [1, 2]), losing("unseal", [3]), pytest.raises(UnconfirmedError, match="stay sealed"):
+        await reset(bank)
+    assert await pays(bank) and bank.nodes[3].folder.seals
+    async with bank.admin() as admin:
+        unsure = Sealing(bank.topology, admin.call, "A reset")
+        unsure.nodes = [2, 3]
+        assert await unsure.settle() is None and bank.nodes[3].folder.seals
+        assert await Sealing(bank.topology, admin.call, "A reset").settle() is None
+    bank.kill(1)
+    assert await has_kept_the_payment(bank)
+
+
+@on_virtual_bank(SIX)
+async def test_a_reset_that_has_stopped_the_bank_is_finished_only_by_its_own_kind(bank):
+    await save(bank)
+    with losing("begin", bank.nodes), pytest.raises(UnconfirmedError):
+        await reset(bank)
+    async with bank.admin() as admin:
+        assert await Sealing(bank.topology, admin.call, "Another command").settle() is None
+        assert not await pays(bank)
+        finish = await Sealing(bank.topology, admin.call, "A reset").settle()
+        await finish()
+    assert await balances(bank) == INITIAL
+
+
+@on_virtual_bank(replace(THREE, lease=True))
+async def test_a_leader_that_has_missed_a_reset_has_no_lease_when_it_returns(bank):
+    await save(bank)
+    async with bank.client() as client, bank.admin() as admin:
+        await client.read([1], level="lease")
+        part(bank, [1], [2, 3], 5)
+        await reset_with(admin, [2, 3])
+        bank.network.cut([2, 3], ["main"], 5)
+        assert not (await client.read([1], level="lease", deadline_s=0.05)).values
+
+
+@on_virtual_bank(Setup(clusters=1, nodes=3, accounts=10, init=True))
+async def test_a_slow_init_does_not_erase_the_bank_that_another_has_formed(bank):
+    async def form_and_pay():
+        patch.stop()
+        assert await formation.form(bank.topology, bank.secret)
+        assert await pays(bank)
+        is_formed.set()
+
+    async def call_late(admin, node, name, **arguments):
+        if (node, name) == (3, "seal"):
+            await form_and_pay()
+        if name == "seal":
+            await is_formed.wait()
+        return await call(admin, node, name, **arguments)
+
+    call, is_formed = AdminClient.call, asyncio.Event()
+    patch = mock.patch.object(AdminClient, "call", call_late)
+    await asyncio.sleep(0.5)
+    patch.start()
+    with pytest.raises(formation.FormationError):
+        await formation.form(bank.topology, bank.secret)
+    assert await has_kept_the_payment(bank)
+
+
+async def add_nodes(bank, *hosts_of_clusters):
+    for hosts in hosts_of_clusters:
+        bank.topology = with_new_cluster(bank.topology, ["127.0.0.1"] * hosts)
+    for node in list(bank.nodes):
+        await bank.stop(node)
+    for node in bank.topology.nodes:
+        bank.start(node)
+    await asyncio.sleep(0.5)
+
+
+@pytest.mark.parametrize("step", ["seal", "begin"])
+@on_virtual_bank(Setup(clusters=1, nodes=1, accounts=10))
+async def test_an_interrupted_init_adds_its_clusters_when_it_is_repeated(bank, step):
+    await reset(bank)
+    assert await pays(bank)
+    await add_nodes(bank, 3, 1)
+    lost = losing(step, [2, 3, 4, 5] if step == "begin" else [3])
+    with lost, losing("unseal", bank.nodes), pytest.raises(formation.FormationError):
+        await formation.form(bank.topology, bank.secret)
+    assert await has_kept_the_payment(bank)
+    assert await formation.form(bank.topology, bank.secret)
+    await bank.healthy()
+    assert {node.incarnation for node in bank.nodes.values()} == {2}
+    assert await has_kept_the_payment(bank)
+
+
+@on_virtual_bank(Setup(clusters=1, nodes=1, accounts=10))
+async def test_init_adds_no_cluster_to_a_sealed_bank(bank):
+    await add_nodes(bank, 3)
+    with losing("begin", bank.nodes), pytest.raises(UnconfirmedError):
+        await reset(bank)
+    with pytest.raises(formation.FormationError, match="repeat that command"):
+        await formation.form(bank.topology, bank.secret)
+    await reset(bank)
+    await bank.healthy()
+
+
+@on_virtual_bank(Setup(clusters=1, nodes=1, accounts=10))
+async def test_a_reset_refuses_a_topology_that_lacks_a_cluster(bank):
+    async with bank.admin() as admin:
+        await add_nodes(bank, 1)
+        with pytest.raises(OperatorError, match="a bank of 2 clusters"):
+            await admin.reset()
