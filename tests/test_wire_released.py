@@ -44,6 +44,7 @@ def test_every_kind_of_log_entry_that_the_first_release_lacks_has_a_level() -> N
         "Convoy",
         "ZeroTransact",
         "ZeroPrepare",
+        "MoveInstall",
     }, "a new kind needs a higher feature level and protocol version"
 
 

@@ -266,11 +266,16 @@ class ClusterChannel:
             return
         serial, items = self.next_serial(), []
         this_try: Tries = ((link.node.id, serial),)
+        strayed: list[int] = []
         for pending in batch:  # Pending.on_sent, without a call and a tuple for each
+            if pending.tries and any(
+                node not in self.leadership.cluster.members for node, _ in pending.tries
+            ):
+                strayed.append(pending.item.number)
             pending.unanswered += 1
             pending.tries += this_try
             items.append(pending.item)
-        link.send(codec.encode(Submit(session.id, session.settled_below, items, serial)))
+        link.send(codec.encode(Submit(session.id, session.settled_below, items, serial, tuple(strayed))))
 
     def send_bulk(self, session: Session, bulk: BulkRequest) -> bool:
         if (link := self.leader_link) is None:

@@ -92,6 +92,7 @@ ENTRIES: Final[dict[type[Message], EntryWords]] = {
         "reserve", "move", "the destination expects a batch", is_housekeeping=True, is_incidental=True
     ),
     entries.MoveInstall: _COPY,
+    entries.MoveInstallUsed: _COPY,
     entries.MoveInstallOpen: _COPY,
     entries.MoveFlip: EntryWords(
         "flip", "move", "the source gives the accounts up; this is the commit point of a move"

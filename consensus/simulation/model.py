@@ -93,7 +93,8 @@ class Bank(ModelState):
                 self._bulk(entry, changed_accounts)
             elif isinstance(entry, OpenSession):
                 if entry.session in self.sessions:
-                    self.sessions[entry.session].opened = True
+                    session = self.sessions[entry.session]
+                    session.opened, session.used = True, session.used or slot
                 elif len(self.sessions) < self.sessions_max:
                     self.sessions[entry.session] = ModelSession(slot)
             elif isinstance(entry, MoveEntry):

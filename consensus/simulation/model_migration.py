@@ -18,6 +18,7 @@ from consensus.protocol.messages.entries import (
     MoveFlip,
     MoveInstall,
     MoveInstallOpen,
+    MoveInstallUsed,
     MovePrepare,
     MoveReserve,
     MoveRollback,
@@ -165,7 +166,10 @@ class ModelMigration:
                 if moved_session.id not in bank.sessions:
                     bank.whole.forgotten_sessions.add(moved_session.id)
                 continue
-            session = bank.store_migrated_session(moved_session.id, opened=isinstance(entry, MoveInstallOpen))
+            is_used = bool(outcomes) or isinstance(entry, MoveInstallUsed)
+            session = bank.store_migrated_session(
+                moved_session.id, isinstance(entry, MoveInstallOpen), is_used
+            )
             session.settle(moved_session.settled_below)
             for number, outcome in outcomes.items():
                 tx = TxId(moved_session.id, number)
@@ -178,8 +182,13 @@ class ModelMigration:
                     )
                 if number >= session.settled_below and number not in session.verdicts:
                     session.verdicts[number] = verdict
-                    if not outcome.is_fence:
-                        bank.verdict_by_tx.setdefault(tx, verdict)
+                    # An abort that this cluster has evicted may have been made again by another.
+                    if (
+                        not outcome.is_fence
+                        and bank.verdict_by_tx.setdefault(tx, verdict).status
+                        and verdict.status
+                    ):
+                        bank.verdict_by_tx[tx] = verdict
 
     def _check_repeats_are_refused(self, payer: AccountId) -> None:
         bank = self._bank

@@ -202,14 +202,15 @@ class ModelState:
             return len(self.sessions) < self.sessions_max
         return settled_below > stored_session.settled_below
 
-    def store_migrated_session(self, session: SessionId, opened: bool) -> ModelSession:
+    def store_migrated_session(self, session: SessionId, opened: bool, is_used: bool) -> ModelSession:
         """Get or create a migrated session; if the table is full, evict the least recently used session."""
         if session not in self.sessions and len(self.sessions) >= self.sessions_max:
             least_recent_id = min(self.sessions, key=lambda other: (self.sessions[other].used, other))
             self._evict(least_recent_id)
             self.displaced += 1
-        stored_session = self.sessions.setdefault(session, ModelSession(self.slot, opened))
-        stored_session.used = self.slot
+        stored_session = self.sessions.setdefault(session, ModelSession(0, opened))
+        if is_used:
+            stored_session.used = self.slot
         return stored_session
 
     def _evict(self, session_id: SessionId) -> None:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from consensus.core.bank import twophase
+from consensus.client import cluster_channel
+from consensus.core.bank import migration_rules, twophase
 from consensus.core.bank.machine import Machine
 from consensus.core.bank.migration_rules import MigrationRules
 from consensus.core.bank.migration_state import MigrationState
@@ -17,7 +18,8 @@ from consensus.core.bank.twophase_state import Prepared
 from consensus.core.migration.source import OutgoingBatch, Source
 from consensus.core.twophase import participant
 from consensus.protocol import session_rules
-from consensus.protocol.messages.entries import MoveFlip
+from consensus.protocol.messages.client import Submit
+from consensus.protocol.messages.entries import MoveFlip, MoveInstall, MoveInstallOpen
 from consensus.protocol.messages.migration import (
     MovedSession,
     MoveReply,
@@ -59,12 +61,20 @@ def what_moves_in_opens_its_session(patch: Patch) -> None:
     """A migration reopens an evicted client session, so transactions with forgotten outcomes run again."""
     original_merge = MigrationRules._merge
 
-    def merge_as_opened(
-        self: MigrationRules, slot: int, moved_session: MovedSession, is_opened: bool
-    ) -> None:
-        original_merge(self, slot, moved_session, True)
+    def merge_as_opened(self: MigrationRules, slot: int, moved: MovedSession, entry: MoveInstall) -> None:
+        original_merge(self, slot, moved, MoveInstallOpen(entry.source, entry.number, [], []))
 
     patch.setattr(MigrationRules, "_merge", merge_as_opened)
+
+
+def every_arriving_session_counts_as_used(patch: Patch) -> None:
+    """One move from an old cluster pushes out the sessions that are in use at its destination."""
+    patch.setattr(migration_rules, "MoveInstallUsed", MoveInstall)
+
+
+def a_retry_does_not_say_that_it_has_strayed(patch: Patch) -> None:
+    """The payer's new owner runs what the former one has run and forgotten."""
+    patch.setattr(cluster_channel, "Submit", lambda *fields: Submit(*fields[:4]))
 
 
 def open_is_never_in_doubt(patch: Patch) -> None:

@@ -14,6 +14,7 @@ CAUSES = {
     entries.PartDecide: txn.TxDecision,
     entries.Finish: txn.TxAck,
     entries.MoveInstall: migration.MoveInstall,
+    entries.MoveInstallUsed: migration.MoveInstall,
     entries.MoveInstallOpen: migration.MoveInstall,
     entries.MoveFlip: migration.MoveReply,
     entries.MoveActivate: migration.MoveFlip,

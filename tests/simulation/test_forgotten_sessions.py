@@ -162,7 +162,8 @@ class Run(ManualCluster):
             number, program.is_in_doubt = self.random.choice(program.waiting), True
             item = item_of(number, PAYER, program.payments[number])
             program.tries[number] = (*program.tries.get(number, ()), (cluster, 0))
-            message = Submit(program.session, min(program.payments), [item])
+            strayed = (number,) if {each for each, _ in program.tries[number]} != {cluster} else ()
+            message = Submit(program.session, min(program.payments), [item], strayed=strayed)
         else:
             return
         self.under_way += [(program, cluster, message)] * self.random.choice((1, 2))

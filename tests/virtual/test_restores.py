@@ -168,6 +168,8 @@ async def test_a_bulk_that_a_slow_save_has_delayed_past_a_restore_deletes_no_out
         await restores[0]
         assert list(late.statuses) == ["not_run"] * 2
         assert list((await client.resolve_many(undecided_in_backup.progress)).statuses) == ["not_run"] * 2
+        sessions = bank.nodes[1].replica.machine.state.sessions.values()
+        assert any(outcome.statuses for each in sessions for outcome in each.outcomes.values())
     assert await balances(bank) == INITIAL
 
 

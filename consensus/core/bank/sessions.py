@@ -17,6 +17,8 @@ from consensus.protocol.types import CONVOY_SUFFIX, OPEN_NUMBERS_MAX, SessionId,
 
 FORGETFUL: Final = b"forgetful " + CONVOY_SUFFIX
 """Among the sessions that move with accounts, it says that some may be missing. No client can open it."""
+NEVER: Final = 0
+"""Slots begin at 1. A session that was never used is not opened either."""
 
 _encoder = msgspec.msgpack.Encoder()
 _outcomes_decoder = msgspec.msgpack.Decoder(dict[int, Outcome])
@@ -25,7 +27,9 @@ _outcomes_decoder = msgspec.msgpack.Decoder(dict[int, Outcome])
 class Session:
     """Outcomes of one client's transactions, by number.
 
-    ``used_slot`` is the log slot in which the session was last used.
+    ``used_slot`` is the log slot in which the session was last used, or ``NEVER`` if it has only arrived,
+    without outcomes. ``raised_slot`` is the last slot in which a move has raised ``settled_below``. It is not
+    stored: a leader needs it only to tell what has changed since one of its own moves.
 
     ``opened`` says whether the client has opened the session in this cluster. A session can also arrive from
     another cluster, together with migrating accounts. Such a session accepts no transactions until its client
@@ -33,7 +37,7 @@ class Session:
     session earlier and forgotten its outcomes.
     """
 
-    __slots__ = ("id", "opened", "outcomes", "settled_below", "used_slot")
+    __slots__ = ("id", "opened", "outcomes", "raised_slot", "settled_below", "used_slot")
 
     def __init__(
         self, id: SessionId, settled_below: int = 0, used_slot: Slot = 0, opened: bool = True
@@ -42,6 +46,7 @@ class Session:
         self.opened = opened
         self.settled_below = settled_below
         self.used_slot = used_slot
+        self.raised_slot: Slot = 0
         self.outcomes: dict[int, Outcome] = {}
 
     def settle(self, below: int) -> None:
@@ -88,7 +93,7 @@ class Session:
         Raises:
             msgspec.DecodeError: the bytes are not packed outcomes.
         """
-        session = cls(id, settled_below, used_slot=abs(used_slot), opened=used_slot >= 0)
+        session = cls(id, settled_below, used_slot=abs(used_slot), opened=used_slot > NEVER)
         session.outcomes = unpack(packed)
         return session
 

@@ -372,6 +372,7 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
     entries.MovePrepare: ("MovePrepare", ("plan", "part", "destination", "accounts")),
     entries.MoveReserve: ("MoveReserve", ("source", "number", "below")),
     entries.MoveInstall: ("MoveInstall", ("source", "number", "accounts", "sessions")),
+    entries.MoveInstallUsed: ("MoveInstallUsed", ("source", "number", "accounts", "sessions")),
     entries.MoveInstallOpen: ("MoveInstallOpen", ("source", "number", "accounts", "sessions")),
     entries.MoveFlip: ("MoveFlip", ("number",)),
     entries.MoveActivate: ("MoveActivate", ("source", "number", "below")),

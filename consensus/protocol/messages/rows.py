@@ -19,7 +19,7 @@ TABLES: Final[dict[str, tuple[str, ...]]] = {
     ),
     # One row per client, with the results of its transactions. The client has received the results of all
     # transactions numbered below ``settled_below``. ``used_slot`` is the log slot of the session's last use,
-    # negated if the client has not opened the session in this cluster.
+    # negated if the client has not opened the session in this cluster, and 0 if it was never used here.
     "sessions": (
         "id BLOB PRIMARY KEY",
         "settled_below INTEGER NOT NULL",

@@ -56,6 +56,7 @@ from consensus.protocol.messages.entries import (
     MoveFlip,
     MoveInstall,
     MoveInstallOpen,
+    MoveInstallUsed,
     MovePrepare,
     MoveReserve,
     MoveRollback,
@@ -64,7 +65,7 @@ from consensus.protocol.messages.entries import (
     PartPrepare,
     Resolve,
 )
-from consensus.protocol.messages.migration import Step
+from consensus.protocol.messages.migration import MovedSession, Step
 from consensus.protocol.messages.txn import MOVED, DecisionRow, PrepareRow, TxRow
 from consensus.protocol.types import TxId
 from tests.core.bank.batches import (
@@ -426,6 +427,44 @@ def test_only_sessions_used_since_the_given_slot_are_sent() -> None:
     (recent_chunk,) = sessions_to_send(source.state, 1, CHUNK_BYTES, since_slot)
     assert [sent_session.id for sent_session in recent_chunk] == [BOB]
     assert len(sessions_to_send(source.state, 1, 1)) == 2, "with a limit of 1 byte, each session gets a chunk"
+
+
+def arrive(machine: Machine, kind: type[MoveInstall], *sessions: bytes) -> None:
+    """These sessions come from cluster 1, with a higher ``settled_below`` and no outcomes."""
+    moved = [MovedSession(session, 5, migration_rules.NO_OUTCOMES) for session in sessions]
+    apply(machine, MoveReserve(1, 1, 0), kind(1, 1, [], moved))
+
+
+def eviction_order(machine: Machine) -> list[bytes]:
+    order = []
+    while machine.state.sessions:
+        order.append(machine.state.longest_idle())
+        apply(machine, EvictSessions(order[-1:]))
+    return order
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "order", "level"), [(MoveInstall, b"xzaby", 7), (MoveInstallUsed, b"baxyz", 0)]
+)
+def test_sessions_without_outcomes_arrive_as_old_unless_the_entry_is_an_earlier_releases(
+    kind: type[MoveInstall], order: bytes, level: int, is_restored: bool
+) -> None:
+    machine = make_machine(2, sessions=(ALICE, BOB))
+    arrive(machine, kind, b"z" * 16, b"y" * 16, ALICE, b"x" * 16)
+    machine = Machine(BankState.restore(rows_of(machine.state)), 2) if is_restored else machine
+    assert not machine.state.sessions[b"x" * 16].opened and machine.state.level == level
+    apply(machine, OpenSession(b"y" * 16))
+    assert bytes(session[0] for session in eviction_order(machine)) == order
+
+
+def test_a_settled_below_that_has_arrived_since_the_given_slot_is_sent_on() -> None:
+    machine = make_machine(2, sessions=(ALICE, BOB))
+    since_slot = machine.state.slot + 1
+    arrive(machine, MoveInstall, ALICE)
+    apply(machine, prepare_entry([11], destination=3))
+    ((sent,),) = sessions_to_send(machine.state, 1, CHUNK_BYTES, since_slot)
+    assert (sent.id, sent.settled_below) == (ALICE, 5)
 
 
 def test_an_outcome_known_at_the_destination_is_never_replaced() -> None:

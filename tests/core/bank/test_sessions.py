@@ -63,7 +63,7 @@ def test_packed_outcomes_are_canonical_and_round_trip() -> None:
     assert list(session.outcomes) != list(sorted_session.outcomes)
     assert session.pack() == sorted_session.pack(), "the order in which outcomes were added does not matter"
     decoded = Session.of_columns(session.id, *session.columns())
-    assert (decoded.id, decoded.settled_below, decoded.used_slot, decoded.opened) == (session.id, 0, 0, True)
+    assert (decoded.id, decoded.settled_below, decoded.used_slot, decoded.opened) == (session.id, 0, 0, False)
     assert decoded.outcomes == session.outcomes
 
 

@@ -100,11 +100,14 @@ def test_a_restored_state_has_no_changes_to_checkpoint() -> None:
     assert {row.table for row in all_rows(restored.capture(everything=False))} == {"meta"}
 
 
-def test_the_state_hash_covers_every_row() -> None:
+@pytest.mark.parametrize("level", [0, 7])
+def test_the_state_hash_covers_every_row(level: int) -> None:
     """If any one row is changed or removed, the state cannot be restored."""
-    rows = rows_of(populated_machine().state)
+    state = populated_machine().state
+    state.level = level
+    rows = rows_of(state)
     for i, row in enumerate(rows):
-        if row.key == "origin":  # release 0.2 has no such row, so its absence means "not known"
+        if row.key == "origin" and not level:  # release 0.2 has no such row, so its absence means "not known"
             assert not BankState.restore(rows[:i] + rows[i + 1 :]).origin.complete
         else:
             with pytest.raises(StateError):
