@@ -25,7 +25,7 @@ from consensus.client.results import (
 )
 from consensus.protocol import codec, session_rules
 from consensus.protocol.messages.bulk import SubmitBulk
-from consensus.protocol.messages.client import Open, Opened, Outcome, Refusal, Refused, ResolveRequest, Status
+from consensus.protocol.messages.client import Open, Opened, Outcome, Refusal, Refused, ResolveRequest
 from consensus.protocol.types import OPEN_NUMBERS_MAX, SCOPED_PREFIX, AccountId, ClusterId, SessionId, TxId
 
 NUMBERS_MAX: Final = 1_000
@@ -217,12 +217,6 @@ class Resolves:
         resolve = self._pending.pop(tx_id, None)
         if resolve is None:
             return False
-        # Without a payer, a cluster aborts whatever it does not know. That binds no other cluster.
-        is_blind_abort = outcome.status == Status.COORDINATOR_TIMEOUT and not outcome.payer
-        has_other_clusters = len(self._channels) > 1 or epoch > 0
-        if is_blind_abort and has_other_clusters and not (resolve.payer or resolve.is_bulk):
-            self._give_up(resolve, NO_PAYER, "only the payer's cluster can tell, so name the payer")
-            return True
         latency_ms = (self._host.now() - resolve.started_s) * 1e3
         self._deliver(
             resolve, from_outcome(tx_id, resolve.clusters, resolve.legs, outcome, epoch, latency_ms)
@@ -246,6 +240,8 @@ class Resolves:
             resolve.refusal = message.reason
             if message.is_fenced:
                 self._give_up(resolve, SESSION_EXPIRED, FENCED)
+            elif message.reason == Refusal.NO_PAYER and not resolve.payer:  # a later caller may have named it
+                self._give_up(resolve, NO_PAYER, "only the payer's cluster can tell, so name the payer")
             elif self._may_open(resolve):
                 resolve.is_opening, resolve.resend_s = True, 0.0
                 resolve.refusal = 0  # only the answer to the opener tells whether the outcome is lost

@@ -122,6 +122,10 @@ def transfer_legs(
     return sender, -amount, receiver, amount
 
 
+ANY_PAYER: Final = -1
+"""The payer of an abort that lacked one, in a bank of one cluster. Such an abort moves with every account."""
+
+
 def payer_of(legs: Sequence[int]) -> AccountId:
     """The *payer* of a transaction: the first account that it debits.
 

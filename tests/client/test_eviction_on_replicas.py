@@ -25,7 +25,7 @@ from consensus.simulation.invariants import Checker
 from consensus.simulation.manual_cluster import Flight, ManualCluster
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES, tightened
 from tests.client.fake_node import ACCOUNTS_PER_CLUSTER, SECRET, FakeBank, FakeNode, start_fake_bank
-from tests.mutations.migration import open_is_never_in_doubt
+from tests.mutations.migration import a_retry_does_not_say_that_it_has_strayed, open_is_never_in_doubt
 from tests.waiting import until
 
 SESSIONS_MAX = 4
@@ -124,5 +124,6 @@ async def test_evicted_outcome_is_unknown_and_its_transfer_runs_once(
 
 async def test_the_retry_pays_twice_if_the_client_never_says_that_it_is_in_doubt(two_clusters, monkeypatch):
     open_is_never_in_doubt(monkeypatch)
+    a_retry_does_not_say_that_it_has_strayed(monkeypatch)
     with pytest.raises(AssertionError, match="'committed' == 'unknown'"):
         await test_evicted_outcome_is_unknown_and_its_transfer_runs_once(two_clusters, "retry", False)

@@ -203,7 +203,8 @@ async def test_a_commit_that_was_evicted_before_its_payer_moved_is_unknown(world
     async with world.client() as successor:
         await successor.balance(1, deadline_s=30)  # it learns of the move
         result = await successor.resolve(paid.id, cluster=2, payer=payer, deadline_s=30)
-    assert (result.outcome, result.reason, world.paid) == ("unknown", "session_expired", 1)
+    reason = "session_expired" if payer else "no_payer"
+    assert (result.outcome, result.reason, world.paid) == ("unknown", reason, 1)
 
 
 async def test_a_bulk_is_still_aborted_there(world):

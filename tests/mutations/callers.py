@@ -86,7 +86,7 @@ def a_client_vouches_for_a_transaction_that_it_still_tries(patch):
 def a_resolve_that_cannot_know_logs_nothing(patch):
     """A late try runs after the caller was told ``session_expired``."""
 
-    def refuse(self, asker, tx, payer):
+    def refuse(self, state, asker, tx, payer):
         self._refuse(asker, tx.session, [tx.number], Refusal.SESSION_EXPIRED)
 
     patch.setattr(Admission, "_fence", refuse)

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from consensus.client import cluster_channel
 from consensus.core.bank import migration_rules, twophase
 from consensus.core.bank.machine import Machine
@@ -16,9 +18,10 @@ from consensus.core.bank.migration_state import MigrationState
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase_state import Prepared
 from consensus.core.migration.source import OutgoingBatch, Source
+from consensus.core.replica.admission import Admission
 from consensus.core.twophase import participant
 from consensus.protocol import session_rules
-from consensus.protocol.messages.client import Submit
+from consensus.protocol.messages.client import ResolveRequest, Submit
 from consensus.protocol.messages.entries import MoveFlip, MoveInstall, MoveInstallOpen
 from consensus.protocol.messages.migration import (
     MovedSession,
@@ -164,3 +167,13 @@ RARE: tuple[Mutation, ...] = (
     whoever_is_asked_ends_it,
 )
 """Mutations that only one seed in 100 or 1,000 detects. ``tests/core/bank`` has a scenario for each."""
+
+
+def a_resolve_without_a_payer_aborts(patch: Patch) -> None:
+    """The abort stays in the payer's former cluster, and hides the commit that returns with the payer."""
+    resolve = Admission.resolve
+
+    def as_if_only_here(self: Admission, state: BankState, connection: int, message: ResolveRequest) -> None:
+        resolve(self, state, connection, replace(message, only_here=tuple(message.numbers)))
+
+    patch.setattr(Admission, "resolve", as_if_only_here)

@@ -5,10 +5,14 @@ from functools import partial
 
 import pytest
 
+from consensus.core.bank.migration_rules import sessions_to_send
+from consensus.core.bank.sessions import unpack
 from consensus.core.step_io import Move, Requests
 from consensus.protocol.messages.client import Open
 from consensus.protocol.messages.control import FEATURE_LEVEL
+from consensus.protocol.messages.entries import MovePrepare
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
+from tests.core.bank.batches import apply, copy_of
 from tests.mutations import migration
 from tests.virtual.bank import Setup, on_virtual_bank, until
 
@@ -71,7 +75,33 @@ async def test_a_retry_at_the_new_owner_does_not_repeat_what_the_former_has_forg
     assert result.outcome == outcome, result
 
 
+@on_virtual_bank(OLD)
+async def test_a_resolve_without_a_payer_hides_no_commit(bank):
+    async with bank.client() as client:
+        await client.transfer(3, 4, 1)
+        await move(bank, 1, 1, 2)
+        paid = await client.transfer(1, 21, 100)
+    async with bank.client() as successor:
+        blind = await successor.resolve(paid.id, cluster=1)
+        await move(bank, 1, 2, 1)
+        assert (await successor.resolve(paid.id, payer=1)).outcome == "committed", "the commit is hidden"
+    assert (blind.outcome, blind.reason) == ("unknown", "no_payer")
+
+
+@on_virtual_bank(Setup(clusters=1, nodes=1, accounts=40))
+async def test_in_a_bank_of_one_cluster_it_aborts_and_the_abort_will_follow_any_account(bank):
+    async with bank.client() as client, bank.client() as successor:
+        await client.transfer(3, 4, 1)
+        tx = client.new_tx_id()
+        assert (await successor.resolve(tx, cluster=1)).outcome == "aborted"
+    machine = copy_of(bank.nodes[1].replica.machine)
+    apply(machine, MovePrepare(b"p" * 16, 0, 2, (7,)))
+    (chunk,) = sessions_to_send(machine.state, 1, 10**6)
+    assert [list(unpack(each.outcomes)) for each in chunk if each.id == tx.session] == [[tx.number]]
+
+
 DETECTIONS = [
+    (migration.a_resolve_without_a_payer_aborts, test_a_resolve_without_a_payer_hides_no_commit, "is hidden"),
     (
         migration.every_arriving_session_counts_as_used,
         test_a_move_from_an_old_cluster_pushes_out_no_session_in_use,

@@ -118,7 +118,7 @@ def test_unknown_session_is_refused_only_after_going_through_the_log() -> None:
     node = LeaderHarness()
     node.followers_reply = False
     node.submit(Item(0, pay(1, 2, 1)), Item(1, pay(1, 2, 1)), session=BOB)
-    node.request(ResolveRequest(BOB, [2]))
+    node.request(ResolveRequest(BOB, [2], (1,)))
     assert node.take_refusals() == {} and proposed_numbers(node) == [0, 1]
     node.followers_reply = True
     node.wait_ms(100)
@@ -492,12 +492,21 @@ def test_resolve_returns_known_outcomes_aborts_new_numbers_and_refuses_undecided
     node = LeaderHarness()
     node.submit(Item(0, pay(1, 2, 5)), Item(1, pay(3, 11, 5)))
     first_outcome = node.take_outcomes()[0]
-    node.request(ResolveRequest(ALICE, [0, 1, 2]))
+    node.request(ResolveRequest(ALICE, [0, 1, 2], (1, 3, 1)))
     outcomes = node.take_outcomes()
     assert outcomes[0] == first_outcome and outcomes[2].status == Status.COORDINATOR_TIMEOUT
     assert node.take_refusals() == {1: Refusal.IN_DOUBT}
     node.submit(Item(2, pay(1, 2, 5)))
     assert node.take_outcomes() == {2: outcomes[2]} and node.balance(1) == 95
+
+
+def test_resolve_without_a_payer_aborts_only_what_cannot_have_run_elsewhere() -> None:
+    node = LeaderHarness()
+    node.request(ResolveRequest(ALICE, [0, 1], only_here=(1,)))
+    assert node.take_refusals() == {0: Refusal.NO_PAYER} and list(node.take_outcomes()) == [1]
+    assert list(node.replica.machine.state.sessions[ALICE].outcomes) == [1]
+    node.request(ResolveRequest(ALICE, [1]))  # an earlier release has stored such aborts for any caller
+    assert node.take_refusals() == {1: Refusal.NO_PAYER}
 
 
 def test_resolve_for_an_unknown_session_is_refused() -> None:
@@ -510,7 +519,7 @@ def test_resolving_many_numbers_does_not_block_the_queue() -> None:
     """A single entry with all these numbers would be too large for any batch."""
     node = LeaderHarness()
     numbers = list(range(OPEN_NUMBERS_MAX))
-    node.request(ResolveRequest(ALICE, numbers))
+    node.request(ResolveRequest(ALICE, numbers, (1,) * len(numbers)))
     node.wait_ms(100)
     outcomes = node.take_outcomes()
     assert sorted(outcomes) == numbers and set(statuses(outcomes).values()) == {Status.COORDINATOR_TIMEOUT}

@@ -18,7 +18,7 @@ def bulk(number, payers):
 def test_open_and_resolve_that_cannot_be_logged_are_refused(monkeypatch):
     node = LeaderHarness()
     monkeypatch.setattr(proposal_queue, "CONTROL_MAX", 0)
-    node.request(Open(BOB), ResolveRequest(ALICE, [3]))
+    node.request(Open(BOB), ResolveRequest(ALICE, [3], (1,)))
     refusals = [(each.reason, each.numbers) for each in node.take_replies(Refused)]
     assert refusals == [(Refusal.OVERLOADED, []), (Refusal.IN_DOUBT, [3])]
 
