@@ -77,10 +77,6 @@ class PropertyFile(NamedTuple):
         return {**merged, **overrides}
 
 
-def read_workload(path: str) -> dict[str, Any]:
-    return read_property_file(path).options
-
-
 def read_property_file(path: str) -> PropertyFile:
     workload = _read_file(path)
     if workload.impossible:

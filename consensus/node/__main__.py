@@ -10,7 +10,6 @@ error. The node logs JSON lines to stderr. If it cannot start, it prints the rea
 from __future__ import annotations
 
 import argparse
-import logging
 import os
 import socket
 import sys
@@ -51,8 +50,6 @@ DATA_VARIABLE = "PAXOS_BANK_DATA"
 EXIT_OTHER = 1
 SWITCH_INTERVAL_S = 0.001
 """Maximum time that the event loop's thread keeps the GIL while the journal's thread waits for it."""
-
-_log = logging.getLogger("consensus.node")
 
 
 class ConfigError(Exception):

@@ -291,7 +291,6 @@ class SimClient:
         self.commit_times_us: list[int] = []
         self.aborted = 0
         self.resolved = 0
-        self.sessions_lost = 0
         self.restarts = 0
         self.cross_cluster_commits = 0
         self.conflicts = 0
@@ -639,7 +638,6 @@ class SimClient:
             if self.session not in self._checkers[place.cluster.id].bank.evicted and not cannot_tell:
                 detail = f"{Refusal(reason).name} for {[tx.item.number for tx in refused]}"
                 raise Violation("open numbers are remembered", detail)
-            self.sessions_lost += 1
             self._begin_session()
             return True
         if session_rules.may_open_to_resolve(reason, is_opened=place.opened):

@@ -47,7 +47,6 @@ __all__ = [
     "BackupError",
     "TornError",
     "UnconfirmedError",
-    "read_metadata",
     "restore",
     "save",
 ]
@@ -202,10 +201,6 @@ async def _download_state(fleet: AdminClient, node: NodeId, cut_number: int) -> 
             raise BackupError(f"node {node} no longer has the state for this backup; repeat the command")
         else:
             await asyncio.sleep(POLL_S)  # this node has not applied the cut yet
-
-
-def read_metadata(path: Path) -> Backup:
-    return backup_file.read(path).metadata
 
 
 async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool = False) -> Backup:

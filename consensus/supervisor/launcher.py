@@ -222,19 +222,16 @@ class LocalBank:
 
     # --- waiting ------------------------------------------------------------
 
-    async def wait_ready(
-        self, timeout_s: float = READY_TIMEOUT_S, *, clusters: Iterable[ClusterId] | None = None
-    ) -> None:
+    async def wait_ready(self, timeout_s: float = READY_TIMEOUT_S) -> None:
         """Wait until every running node responds and every cluster has a leader.
 
-        Paused nodes are ignored. If ``clusters`` is given, only those clusters need a leader.
+        Paused nodes are ignored.
 
         Raises:
             StartError: a node has exited, or the timeout has expired.
         """
-        required_clusters = set(self.topology.cluster_by_id if clusters is None else clusters)
         running_nodes = {node for node, child in self.children.items() if child.running and not child.paused}
-        await self._wait_for(running_nodes, required_clusters, timeout_s)
+        await self._wait_for(running_nodes, set(self.topology.cluster_by_id), timeout_s)
 
     async def _wait_for(
         self, nodes: set[NodeId], required_clusters: set[ClusterId], timeout_s: float

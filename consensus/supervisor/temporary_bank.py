@@ -26,6 +26,15 @@ def to_stderr(text: str) -> None:
     sys.stderr.flush()
 
 
+def sizes_of(topology: Topology) -> dict[str, int]:
+    return {
+        "clusters": len(topology.clusters),
+        "nodes": len(topology.clusters[0].members),
+        "accounts": topology.accounts,
+        "balance": topology.initial_balance,
+    }
+
+
 def topology_of(clusters: int, nodes: int, accounts: int, balance: int) -> Topology:
     """Create a topology on free ports of this machine, and print any warnings about its size.
 

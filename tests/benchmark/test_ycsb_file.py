@@ -11,7 +11,7 @@ from consensus.benchmark.generator import LoadError
 from consensus.benchmark.operations import branches
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.ycsb import Ycsb
-from consensus.benchmark.ycsb_file import read_workload
+from consensus.benchmark.ycsb_file import read_property_file
 from consensus.cli.bench.main import bench_options, with_workload
 from consensus.protocol.topology_file import generate
 from tests.benchmark.test_command import parse_bench_arguments
@@ -93,7 +93,7 @@ def test_unsupported_or_invalid_workload_is_refused_with_the_reason(
     file = tmp_path / "workloadx"
     file.write_text(WORKLOAD_TEXT.replace(*change))
     with pytest.raises(LoadError, match=error_pattern):
-        read_workload(str(file))
+        read_property_file(str(file))
 
 
 def test_accounts_option_overrides_the_file_even_with_its_default_value(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
-from consensus.supervisor import backup
+from consensus.supervisor import backup, backup_file
 from consensus.supervisor.consistent_cut import take_cut
 from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.temporary_bank import private_bank
@@ -54,7 +54,7 @@ async def test_backup_under_load_restores_a_consistent_state(bank: LocalBank, tm
                 stop_load.set()
             assert (await client.transfer(2, 1, 50)).outcome == "committed"
         assert (metadata.total, metadata.accounts) == (TOTAL_MONEY, 60)
-        assert backup.read_metadata(backup_path) == metadata
+        assert backup_file.read(backup_path).metadata == metadata
 
         await backup.restore(admin, backup_path, progress_messages.append)
         cut = await take_cut(topology, admin.ask_one, lambda cluster: cluster.members, accounts=True)

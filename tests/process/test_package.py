@@ -91,7 +91,9 @@ def test_installed_package_runs_a_bank_in_an_empty_folder(tmp_path, source):
     if source == "wheel":
         uv("build", "--wheel", "--out-dir", str(tmp_path), str(ROOT))
         (package,) = tmp_path.glob("*.whl")
-        assert "consensus/py.typed" in zipfile.ZipFile(package).namelist()
+        names = zipfile.ZipFile(package).namelist()
+        assert {"consensus/py.typed", "consensus/sandbox/stories.yaml"} <= set(names)
+        assert not [name for name in names if name.startswith(("benchmarks/", "playground/", "tests/"))]
         assert package.stat().st_size < 10_000_000
     uv("venv", "--python", sys.executable, "env", cwd=tmp_path)
     uv("pip", "install", "--python", str(executable.with_name("python")), str(package))

@@ -13,7 +13,7 @@ from consensus.benchmark.communities import Traffic
 from consensus.redistribution.partitioner.hypergraph import limits
 from consensus.redistribution.partitioner.planner import GAIN_MIN_POINTS, Options, Plan, plan
 from consensus.redistribution.partitioner.request import TOO_THIN, coverage
-from consensus.redistribution.partitioner.window import Window, cross_shard_pct, hypergraph, split, window
+from consensus.redistribution.partitioner.window import Window, cross_shard_pct, hypergraph, window
 
 pytestmark = pytest.mark.long
 
@@ -187,16 +187,6 @@ def test_a_bank_that_was_just_partitioned_is_left_alone(window_and_plan: tuple[W
         part[move.account] = move.target
     second_plan = plan(generate_window("planted", 9_000), part, Options(k=3, flat_only=True))
     assert second_plan.status == "refused"
-
-
-def test_splitting_a_window_preserves_transactions_and_load() -> None:
-    traffic = generate_window("multi", 3_000)
-    first, second = split(traffic, 0.5, 4)
-    assert first.count + second.count == traffic.count
-    assert 0.4 < first.count / traffic.count < 0.6
-    # Column 1 of the vertex weights is the load.
-    combined_load = hypergraph(first).vertex_weight[:, 1] + hypergraph(second).vertex_weight[:, 1]
-    assert combined_load.tolist() == hypergraph(traffic).vertex_weight[:, 1].tolist()
 
 
 def test_inconsistent_window_is_refused() -> None:

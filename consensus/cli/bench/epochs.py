@@ -19,7 +19,7 @@ from consensus.cli.common.command import UsageError
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import BALANCE_MAX
 from consensus.redistribution.partitioner import K_MAX
-from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
+from consensus.supervisor.temporary_bank import private_bank, sizes_of, to_stderr, topology_of
 
 
 async def measure(
@@ -52,7 +52,7 @@ async def measure(
     elif existing_bank:
         topology, secret = existing_bank
         bench_replay.warn_of_balances(trace, topology)
-        sizes = bench_replay.sizes_of(topology)
+        sizes = sizes_of(topology)
         result = await run.run_on_bank(
             trace_rows,
             terms,

@@ -66,7 +66,7 @@ from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.supervisor.audit import all_hold
 from consensus.supervisor.experiment_lock import claimed
-from consensus.supervisor.temporary_bank import private_bank, to_stderr, topology_of
+from consensus.supervisor.temporary_bank import private_bank, sizes_of, to_stderr, topology_of
 
 if TYPE_CHECKING:
     from consensus.benchmark.replay.trace import Trace
@@ -296,7 +296,7 @@ async def _measure_locally(
         crowding = await bench_replay.warn_of_crowding(trace, topology, None)
         result = await _start_and_measure(options, topology, bench_with_trace, on_progress)
     result["parameters"] = {
-        **bench_replay.sizes_of(topology),
+        **sizes_of(topology),
         **msgspec.to_builtins(bench),
         "connections": bench_engines.connections(options["engine"], topology, bench),
     }

@@ -144,15 +144,6 @@ def warn_of_raised_balance(options: dict[str, Any], balance: int) -> None:
         )
 
 
-def sizes_of(topology: Topology) -> dict[str, int]:
-    return {
-        "clusters": len(topology.clusters),
-        "nodes": len(topology.clusters[0].members),
-        "accounts": topology.accounts,
-        "balance": topology.initial_balance,
-    }
-
-
 def check_bank(trace: Trace | None, topology: Topology) -> None:
     if trace is None:
         return

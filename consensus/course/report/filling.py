@@ -33,6 +33,7 @@ from consensus.course.testset.runner import SetRunner, nodes_text
 from consensus.protocol.topology import Topology
 from consensus.redistribution.reshard import logged_transactions
 from consensus.supervisor.launcher import LocalBank
+from consensus.supervisor.temporary_bank import sizes_of
 from consensus.trace.balances import names as node_names
 
 DEADLINE_S: Final = 2.0
@@ -133,14 +134,7 @@ def summary(test_set: TestSet, topology: Topology) -> str:
 
 
 def _parameters(bank: LocalBank, options: BenchOptions) -> dict[str, Any]:
-    topology = bank.topology
-    return {
-        "clusters": len(topology.clusters),
-        "nodes": len(topology.clusters[0].members),
-        "accounts": topology.accounts,
-        "balance": topology.initial_balance,
-        **msgspec.to_builtins(options),
-    }
+    return {**sizes_of(bank.topology), **msgspec.to_builtins(options)}
 
 
 def bench_arguments(parameters: dict[str, Any]) -> str:

@@ -77,36 +77,12 @@ def hypergraph(seen: Window) -> Hypergraph:
     return build(seen.start, seen.accounts, seen.weight, vertex_weights)
 
 
-def split(seen: Window, share: float, seed: int) -> tuple[Window, Window]:
-    """Split the traffic into its oldest fraction ``share`` and the rest. Reads are split at random."""
-    older_weight = np.cumsum(seen.weight) - seen.weight
-    first_weight = np.clip(int(share * seen.count) - older_weight, 0, seen.weight)
-    first_reads = np.random.default_rng(seed).binomial(seen.reads, share)
-    first = _reweight_window(seen, first_weight, first_reads)
-    second = _reweight_window(seen, seen.weight - first_weight, seen.reads - first_reads)
-    return first, second
-
-
 def cross_shard_pct(seen: Window, part: Ids) -> float:
     """The percentage of transactions that cross clusters if account i is in cluster ``part[i]``."""
     total = seen.count
     if not total:
         return 0.0
     return 100.0 * _count_cross_cluster(seen.start, seen.accounts, seen.weight, part) / total
-
-
-def _reweight_window(original: Window, weight: Ints, reads: Ints) -> Window:
-    """Copy a window with new weights and reads. Transactions with weight 0 are left out."""
-    is_included = weight > 0
-    lengths = np.diff(original.start)
-    start = np.concatenate(([0], np.cumsum(lengths[is_included])))
-    return Window(
-        original.vertices,
-        start,
-        original.accounts[np.repeat(is_included, lengths)],
-        weight[is_included],
-        reads,
-    )
 
 
 @compiled

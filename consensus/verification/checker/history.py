@@ -146,17 +146,6 @@ class History(msgspec.Struct):
     operations: list[Operation]
 
 
-def read(path: Path) -> History:
-    """Read a history file.
-
-    Raises:
-        HistoryError: a line is malformed or contradicts an earlier one.
-        OSError: the file cannot be read.
-    """
-    with path.open("rb") as lines:
-        return parse(lines)
-
-
 def parse(lines: Iterable[bytes | str]) -> History:
     """Read lines of a history, skipping empty ones; raises :class:`HistoryError` as :func:`read` does."""
     return collect(_decode(lines))

@@ -28,7 +28,6 @@ from consensus.verification.checker.history import (
     HistoryError,
     Position,
     parse,
-    read,
     write,
 )
 from consensus.verification.checker.judge import judge
@@ -279,7 +278,7 @@ def test_check_history_command_reports_the_verdict_in_output_and_exit_code(
     write(valid_path, [genesis(3), *COMMITTED_TRANSFER])
     _, stale_read_events = PLANTED_ANOMALIES["stale read"]
     write(stale_read_path, [genesis(3), *stale_read_events])
-    assert len(read(valid_path).operations) == 1
+    assert len(parse(valid_path.read_bytes().splitlines()).operations) == 1
     assert check_history_command.main({"file": valid_path, "json": True}) == 0
     assert json.loads(capsys.readouterr().out)["verdict"] == "ok"
     assert check_history_command.main({"file": stale_read_path, "json": False}) == 1
