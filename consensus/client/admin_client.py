@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
-from collections.abc import Callable, Coroutine, Iterable, Mapping
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final, Self
 
@@ -85,10 +85,14 @@ class AdminClient:
         }
         if not replies and any(self._operators[node].secret_refused for node in node_ids):
             raise SecretError(SECRET_REFUSED)
-        for node in () if replies else node_ids:
-            if is_mismatch(failure := self._operators[node].failure):
-                raise OperatorError(failure)
+        if not replies:
+            self._require_same_protocol(node_ids)
         return replies
+
+    def _require_same_protocol(self, nodes: Iterable[NodeId]) -> None:
+        failures = [self._operators[node].failure for node in nodes]
+        if all(failures) and (mismatch := next(filter(is_mismatch, failures), "")):
+            raise OperatorError(mismatch)
 
     async def _call_or_none(self, node: NodeId, name: str, timeout_s: float, args: dict[str, Any]) -> Any:
         try:
@@ -103,13 +107,18 @@ class AdminClient:
         except OperatorError:
             return None
 
-    def exclusive(self, title: str) -> AbstractAsyncContextManager[int]:
+    @asynccontextmanager
+    async def exclusive(self, title: str) -> AsyncIterator[int]:
         """Keep other backups, restores, resets and rollouts out of the bank; they are told ``title``.
 
         Raises:
             BankBusyError: one of those is using the bank.
+            OperatorError: no node answers, and one has another protocol.
         """
-        return self._claim.held(self._operators, f"{title} (process {os.getpid()} on {socket.gethostname()})")
+        title = f"{title} (process {os.getpid()} on {socket.gethostname()})"
+        async with self._claim.held(self._operators, title) as incarnation:
+            self._require_same_protocol(self._operators)
+            yield incarnation
 
     async def statuses(
         self, nodes: Iterable[NodeId] | None = None, timeout_s: float = 1.0

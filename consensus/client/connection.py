@@ -127,7 +127,7 @@ class NodeLink:
         self._name = name
         tls_context = client_context(node.tls) if node.tls else None
         self._connection = Reconnecting(
-            Target(f"node {node.id}", node.host, node.port, tls=tls_context),
+            Target(f"node {node.id}" if node.id else "a node", node.host, node.port, tls=tls_context),
             secret,
             self._send_hello,
             self._on_frame,

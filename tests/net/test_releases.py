@@ -11,6 +11,7 @@ from consensus.net.control import Control
 from consensus.net.reconnect import Target
 from consensus.protocol import topology_file
 from consensus.protocol.messages.control import PROTOCOL_VERSION
+from consensus.supervisor import backup
 from tests.client.fake_node import SECRET, FakeNode, start_fake_bank
 from tests.net.nodes import Owner, listening_node, raw_connection, wait_for_close
 from tests.waiting import until
@@ -66,6 +67,8 @@ async def test_a_client_and_a_command_name_both_releases_if_the_nodes_are_older(
     async with AdminClient(older_bank.topology, SECRET) as admin:
         with pytest.raises(OperatorError, match=both):
             await admin.statuses()
+        with pytest.raises(OperatorError, match=both):
+            await backup.save(admin, tmp_path / "backup.zip", print)
     async with BankClient(older_bank.topology, SECRET) as client:
         await until(lambda: client.failures)
         result = await client.transfer(1, 2, 5, deadline_s=0.1)
