@@ -35,7 +35,7 @@ from bankweb.rest.retry import NO, SAME_KEY
 from bankweb.rest.snippets import payment_snippets
 from bankweb.store import StoreError, read
 from bankweb.tasks import start
-from consensus.client.results import REFUSED
+from consensus.client.results import OTHER_SITE, REFUSED
 from consensus.protocol.faults import LINK_ARGUMENTS
 from consensus.trace.events import TraceError
 
@@ -43,7 +43,7 @@ BULKS_LISTED: Final = 5
 CLIPS_LISTED: Final = 3
 UNFINISHED_LISTED: Final = 1_000
 REPEATED: Final = "You had sent this transfer already, so it was not sent again."
-UNTOLD: Final = "It has no outcome yet. If it commits, Transactions will list it."
+UNTOLD: Final = "Its outcome is not known here yet. The payer's statement shows whether it was paid."
 OPEN: Final = "This transfer may still commit. Send asks again, and does not pay it twice."
 TOO_OLD: Final = "This was sent before, and its outcome is gone. Read the statement: Send now pays anew."
 _LEVELS: Final = {"committed": messages.SUCCESS, "aborted": messages.WARNING}
@@ -125,7 +125,8 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
     try:
         sent, is_repeated = await _pay(request, form)
     except Problem as problem:
-        retry = problem.extra.get("retry") if problem.code == "conflict" else ""
+        is_about_key = problem.code == "conflict" and problem.extra.get("reason") != OTHER_SITE
+        retry = problem.extra.get("retry") if is_about_key else ""
         refused = await _found(request, str(problem.extra.get("id", "")))
         if retry == NO or (refused and refused.outcome == REFUSED):
             form = TransferForm(form.cleaned_data | {"key": TransferForm()["key"].initial})

@@ -80,6 +80,14 @@ async def test_a_conflict_of_keys_is_told_in_plain_words(
     assert (key_in(answer) == FIRST["key"], "data-open" in answer.text) == (keeps_key, keeps_key)
 
 
+async def test_a_site_that_may_not_pay_says_where_to_pay(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def refuse(*_: object) -> None:
+        raise Problem("conflict", "pay at the first site", extra={"retry": "no", "reason": "other_site"})
+
+    monkeypatch.setattr("bankweb.ledger.sending.send_from_form", refuse)
+    assert "pay at the first site" in (await send(site, FIRST)).text
+
+
 async def test_asking_for_an_outcome_pays_nothing_and_tells_only_of_that_transfer(
     site: Site, bank: FakeBank
 ) -> None:
