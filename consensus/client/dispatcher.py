@@ -162,7 +162,6 @@ class Dispatcher:
     # --- transactions -----------------------------------------------------
 
     def session_for(self, prefix: bytes) -> Session:
-        """A session whose id starts with ``prefix``, and that has room for further transactions."""
         session = self.sessions.in_use_for_prefix(prefix)
         return self.new_session_unless_saturated(prefix) if session is None or session.full else session
 

@@ -157,6 +157,10 @@ class Bank(ManualCluster):
 
     # --- looking -------------------------------------------------------------------------
 
+    def leads(self, node: NodeId) -> bool:
+        replica = self.nodes[node].replica
+        return replica is not None and replica.leader is not None
+
     def replicas_of(self, cluster: Cluster) -> dict[NodeId, Replica]:
         """Those that are up."""
         return {node: replica for node in cluster.members if (replica := self.nodes[node].replica)}

@@ -60,7 +60,7 @@ def _account(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | Non
     if account in state.moves.migrating:
         card["tag"] = "frozen"
     for node, fields in moment.events("paxos.applied"):
-        if node in cluster.members and fields["s"] == state.slot and moment.leads(node):
+        if node in cluster.members and fields["s"] == state.slot and moment.bank.leads(node):
             card["isNew"] = account in fields.get("accounts", ())
     remark = _abort(moment, cluster, account) or _deadline(bank, cluster, account)
     return card | {"remark": remark or _older_copies(bank, cluster, account)}

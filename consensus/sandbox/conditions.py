@@ -239,11 +239,6 @@ def _move_is(*stages: migrations.Stage) -> Callable[..., bool]:
     return holds
 
 
-def _leads(at: BankAtBeat, node: NodeId) -> bool:
-    replica = at.bank.nodes[node].replica
-    return replica is not None and replica.leader is not None
-
-
 def _is_broken(at: BankAtBeat) -> bool:
     """A stale read leaves the nodes intact, so the run may go on after it."""
     return at.end == "broken" or any(request.breaks_linearizability for request in at.bank.client.requests)
@@ -270,7 +265,7 @@ _OF_A_BANK: Final = (
     _Kind("account 1's move has flipped", _move_is("flipped", "finished")),
     _Kind("account 1's move has finished", _move_is("finished")),
     _Kind("account 1's move has rolled back", _move_is("rolled back")),
-    _Kind("n1 leads", _leads),
+    _Kind("n1 leads", lambda at, node: at.bank.leads(node)),
     _Kind("n1 is down", lambda at, node: not at.bank.nodes[node].up),
     _event("n1 crashes", lambda at, node: at.bank.crashes[node]),
     _event("n1 writes a checkpoint", lambda at, node: at.bank.checkpoints[node]),

@@ -120,10 +120,6 @@ class Moment:
         """Campaigns can fail for ever, each with a higher ballot. Until this changes, that is no news."""
         return self.cluster(node), self.before.applied[self.cluster(node)]
 
-    def leads(self, node: NodeId) -> bool:
-        replica = self.bank.nodes[node].replica
-        return replica is not None and replica.leader is not None
-
     def request(self, tx: str) -> Request:
         return self.bank.client.requests[parse_tx_id(tx).number - 1]
 

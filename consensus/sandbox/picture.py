@@ -218,7 +218,7 @@ def _deciding_votes(moment: Moment, node: NodeId) -> Mark:
     for _, fields in moment.events("paxos.leader", node):
         if fields.get("quorum"):
             return {"votes": fields["quorum"], "counts": "promised"}
-    if not moment.leads(node):
+    if not moment.bank.leads(node):
         return {}
     for _, fields in moment.events("paxos.chosen", node)[-1:]:
         if acceptors := moment.bank.acceptors.get((node, fields["s"])):

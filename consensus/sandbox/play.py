@@ -370,7 +370,7 @@ class Run:
             fact("arrives", trip.source, other=trip.target, word=MESSAGES[type(trip.message)].noun)
             for trip in self.bank.arrivals
             if trip.id >= self._first_trip and isinstance(trip.message, TxPrepare | TxDecision)
-            if self._moment.has_brought(trip) and self._moment.leads(trip.target)
+            if self._moment.has_brought(trip) and self._moment.bank.leads(trip.target)
             if any(each.node == trip.target for each in news)
         ]
         return list(dict.fromkeys(causes))

@@ -122,7 +122,7 @@ def check_first_transfer(executable, work_dir):
         assert bank.poll() is None, work_dir.with_suffix(".log").read_text()
         assert send_transfer(url_path.read_text())["outcome"] == "committed"
         assert "transfer_many" in manual_page(url_path.read_text(), "reference")
-        for source in ("CHANGELOG", "CONTRIBUTING", "consensus/client/bank.py"):
+        for source in ("CHANGELOG", "CONTRIBUTING", "consensus/client/dispatcher.py"):
             assert manual_page(url_path.read_text(), f"source/{source}")
         assert (
             subprocess.check_output([python, "-c", BALANCE_PROGRAM], cwd=work_dir, env=environment) == b"8\n"

@@ -11,7 +11,7 @@ import pytest
 
 from consensus.client.bank import BankClient
 from consensus.supervisor.launcher import LocalBank
-from consensus.verification.checker.history import AccountState, read, write
+from consensus.verification.checker.history import AccountState, parse, write
 from consensus.verification.checker.judge import judge
 from consensus.verification.nemesis.recorder import Recorder
 from tests.process.load import leader_of
@@ -57,7 +57,7 @@ async def test_history_is_strictly_serializable_while_leaders_are_killed(
             assert await recorder.read([account])
     path = tmp_path / "history"
     write(path, recorder.events)
-    verdict = judge(read(path))
+    verdict = judge(parse(path.read_bytes().splitlines()))
     assert verdict.ok, "\n".join(verdict.text_lines())
     assert verdict.outcomes["ok"] > 300
     # The checker must be able to fail: give the last read a wrong version.
@@ -69,4 +69,4 @@ async def test_history_is_strictly_serializable_while_leaders_are_killed(
     }
     corrupted_events[-1] = msgspec.structs.replace(last_event, accounts=wrong_versions)
     write(path, corrupted_events)
-    assert not judge(read(path)).ok
+    assert not judge(parse(path.read_bytes().splitlines())).ok

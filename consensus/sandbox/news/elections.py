@@ -53,7 +53,7 @@ def campaigns(moment: Moment) -> Iterator[News]:
         facts = [fact("would_vote", *dict(granting), other=reply.ballot.node)]
         yield News(facts, node, ("would", moment.stage(node)), about=paxos.PreVoteReply)
     for node, fields in stands.items():
-        if not moment.leads(node):
+        if not moment.bank.leads(node):
             kind = "stands_stalled" if node in moment.bank.stuck else "stands"
             facts = [fact(kind, node, ballot=Ballot(*fields["b"]))]
             yield News(facts, node, ("stand", node, moment.stage(node)), ("stand",))

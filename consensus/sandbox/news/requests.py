@@ -22,7 +22,7 @@ def confirmations(moment: Moment) -> Iterator[News]:
     for node, _ in moment.sent(paxos.IndexQuery):
         yield News([fact("asks_index", node)], node, ("asks index", node))
     for node, heartbeat in moment.sent(paxos.Heartbeat):
-        if heartbeat.urgent and moment.leads(node) and moment.bank.replica(node).reads.pending:
+        if heartbeat.urgent and moment.bank.leads(node) and moment.bank.replica(node).reads.pending:
             yield News([fact("asks_confirmation", node)], node, ("asks confirmation", node))
     confirming = [
         node

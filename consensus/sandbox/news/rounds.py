@@ -217,7 +217,7 @@ def learning(moment: Moment) -> Iterator[News]:
             fields["s"]: encode_batch(fields["batch"]) for _, fields in moment.events("paxos.applied", node)
         }
         values = {slot: value for slot, value in applied.items() if not is_housekeeping(value)}
-        if not moment.leads(node) or not values:
+        if not moment.bank.leads(node) or not values:
             continue
         named = {slot: value for slot, value in applied.items() if is_worth_naming(value)}
         facts = [

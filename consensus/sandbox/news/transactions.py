@@ -173,7 +173,7 @@ def _is_part(moment: Moment, node: NodeId, fields: Fields) -> bool:
 
 
 def lock_waits(moment: Moment) -> Iterator[News]:
-    for node in {node for node, _ in moment.noted("input") if moment.leads(node)}:
+    for node in {node for node, _ in moment.noted("input") if moment.bank.leads(node)}:
         for wait in waits_in(moment.bank.replica(node)):
             kind, name = (
                 "older_waits" if wait.is_older else "waits_for_lock",
@@ -193,7 +193,7 @@ def votes(moment: Moment) -> Iterator[News]:
     if moment.events("tx.vote") or not moment.received(txn.TxPrepare):
         return
     for node, vote in moment.sent(txn.TxVote):
-        if moment.leads(node):
+        if moment.bank.leads(node):
             # The decision may have come in the same frame as the request, and ended the prepare since.
             locked_before = moment.before.locks[moment.cluster(node)].values()
             prepared = {*moment.bank.replica(node).machine.state.cross.prepared, *locked_before}
@@ -206,7 +206,7 @@ def late_votes(moment: Moment) -> Iterator[News]:
     """A vote can be on its way while the coordinator has already given up."""
     for node, vote in moment.received(txn.TxVote):
         request = moment.bank.client.requests[vote.rows[0].number - 1]
-        if moment.leads(node) and request.outcome is not None and request.outcome.status:
+        if moment.bank.leads(node) and request.outcome is not None and request.outcome.status:
             was_open = moment.was_locked(moment.cluster(node), request)
             late = fact("late_vote", node, txs=(request.letter,), clusters=(vote.participant,))
             yield News([] if was_open else [late], node, ("late", request.letter))
@@ -222,7 +222,7 @@ def reminders(moment: Moment) -> Iterator[News]:
     for kind in (txn.TxPrepare, txn.TxDecision, txn.TxResolve, txn.TxPending):
         to_peers = [flight.message for flight in _between_peers(moment, kind)]
         for node, message in moment.sent(kind):
-            if (moment.leads(node) or kind is txn.TxPending) and message not in to_peers:
+            if (moment.bank.leads(node) or kind is txn.TxPending) and message not in to_peers:
                 facts = [_reminder(moment, node, message, row, is_takeover) for row in message.rows]
                 yield News(_joined(facts), node, (kind, node, _letters(message)))
     yield from _move_reminders(moment, is_takeover)
@@ -231,7 +231,7 @@ def reminders(moment: Moment) -> Iterator[News]:
 def _move_reminders(moment: Moment, is_takeover: bool) -> Iterator[News]:
     for move_kind in (migration.MoveInstall, migration.MoveFlip, migration.MoveRollback):
         for node, message in moment.sent(move_kind):
-            if moment.leads(node):
+            if moment.bank.leads(node):
                 noun = MESSAGES[move_kind].noun
                 kind = "carries_on" if is_takeover else migrations.why_again(moment, node, message)
                 yield News([fact(kind, node, word=noun)], node, ("resends", node, noun))
