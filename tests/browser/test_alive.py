@@ -25,7 +25,7 @@ def test_ambient_traffic_is_labelled_and_has_a_switch(visit: Visit) -> None:
     expect(switch).to_have_attribute("aria-checked", "false")
     switch.click()
     expect(page.locator("[data-ambient]")).to_have_text("10 a second")
-    expect(page.get_by_text("the site's payments of 0")).to_be_in_viewport()
+    expect(page.get_by_text("payments of zero")).to_be_in_viewport()
     open_view(page, "Events")
     page.get_by_role("button", name="Transfers").click()
     expect(page.locator("[data-feed-list] .tag", has_text="ambient").first).to_be_visible()
