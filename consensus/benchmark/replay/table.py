@@ -138,7 +138,11 @@ def find_table(
             return (_BARE,), bare
         return ranked[index] if rank else ((), Table(separator, 0, [], {}))
 
-    separator, offset = find_separator("".join(lines), lambda each: best_with(each)[0], _OTHER_SEPARATORS)
+    def rank_with(separator: str) -> Rank:
+        return best_with(separator)[0] if separator == "," or separator in text else ()
+
+    text = "".join(lines)
+    separator, offset = find_separator(text, rank_with, _OTHER_SEPARATORS)
     if offset:
         lines = ["\n", *lines[1:]]
     rank, table = best_with(separator)
@@ -169,7 +173,8 @@ def _ranked(top: _TopRow, lines: Sequence[str], user_mapping: Mapping[str, str])
             return (_WHOLE,), table
         if _rows_fit(table, lines):
             return (_PARTIAL, len(table.columns)), table
-    return () if _is_mere_comment(table, row, lines) else (_LACKING, len(table.columns), len(row)), table
+    rank = () if _is_mere_comment(table, row, lines) else (_LACKING, len(table.columns), len(row))
+    return rank, table._replace(names=names)  # the refusal quotes the row
 
 
 def _has_header_below(table: Table, lines: Sequence[str]) -> bool:
