@@ -31,6 +31,7 @@ from consensus.cli.bench.harness import Figure, Group, Report, run_program
 from consensus.cli.common.command import UsageError
 from consensus.redistribution.partitioner import hmetis
 from consensus.redistribution.partitioner.compiled import Ids
+from consensus.redistribution.partitioner.hgr import HmetisError
 from consensus.redistribution.partitioner.hypergraph import Hypergraph, costs, imbalances, limits
 from consensus.redistribution.partitioner.planner import Options, Plan, plan
 from consensus.redistribution.partitioner.portfolio import partition
@@ -278,7 +279,7 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     for part in options.only or parts:
         try:
             await report.measure(Group.single(part, part, partial(run_part, part)), options.rounds)
-        except hmetis.HmetisError as error:
+        except HmetisError as error:
             raise UsageError(str(error)) from error
 
 

@@ -33,7 +33,7 @@ def test_only_a_request_and_its_answer_share_a_type():
 def test_every_step_of_a_migration_has_its_captions():
     moves = {words.word for words in vocabulary.ENTRIES.values() if words.traced == "move"}
     assert vocabulary.MOVE_STEPS.keys() == moves - {"finish"}
-    assert set(STEP_NAMES.values()) < vocabulary.MOVE_STEPS_BY_STATE.keys()
+    assert set(STEP_NAMES.values()) < {step.state for step in vocabulary.MOVE_STEPS.values()}
 
 
 def test_the_words_of_released_recordings_stay():

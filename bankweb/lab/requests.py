@@ -16,7 +16,8 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import members
 from bankweb.rest.problems import Problem, brief, invalid
 from consensus.scenarios.checking import misfit
-from consensus.scenarios.scenario import Scenario, scenarios
+from consensus.scenarios.scenario import scenarios
+from consensus.scenarios.steps import Scenario
 from consensus.simulation.scenarios import SCENARIOS
 from consensus.simulation.schedule import KINDS as SCHEDULE_FAULT_KINDS
 from consensus.simulation.schedule import Fault

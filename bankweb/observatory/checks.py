@@ -224,12 +224,12 @@ def differs(row: dict[str, Any], known: dict[str, Any], cluster: ClusterId) -> b
 
     The coordinator's ``number`` is None once all participants have acknowledged its decision. From then on,
     an abort is a contradiction if the committed attempt was prepared in that cluster. An account's former
-    owner knows only the attempt that it has cancelled. Nodes up to release 0.6 do not name the clusters.
+    owner knows only the attempt that it has cancelled.
     """
     if row["commit"] == known["commit"]:
         return False
     if known["number"] is None:
-        return row["commit"] or cluster in known.get("prepared_in", [cluster])
+        return row["commit"] or cluster in known["prepared_in"]
     return row["commit"] or known["number"] == row["number"]
 
 

@@ -20,12 +20,12 @@ from bankweb.orchestration.bank import topology
 from bankweb.redistribution import documents, epochs, records, schemas
 from bankweb.redistribution.account_moves import describe_placement, moves_of, recently_moved_accounts
 from bankweb.redistribution.conditions import how_it_went, why_not_as_predicted
+from bankweb.redistribution.execution import is_outlived
 from bankweb.redistribution.forms import PlanForm, TraceForm, TriggerForm, UploadForm
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.observing import current_load
 from bankweb.redistribution.reasons import explain_move, explain_staying
 from bankweb.redistribution.records import DONE, MOVE, PAUSED, PLANNED, PLANNING, RUNNING
-from bankweb.redistribution.service import is_outlived
 from bankweb.redistribution.service import redistributions as service
 from bankweb.redistribution.traffic import are_ambient, gatherer
 from bankweb.redistribution.trigger import trigger

@@ -38,8 +38,6 @@ from bankweb.runs.jobs import CRASHED, Jobs
 from consensus.redistribution.mover import MoveBatch
 from consensus.redistribution.plans import warm
 
-__all__ = ["Redistributions", "is_outlived", "new_row", "redistributions", "require_feasible"]
-
 _log = logging.getLogger(__name__)
 
 REST_S: Final = 3.0

@@ -7,7 +7,8 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from bankweb.testsets.files import COURSE_FILE, Sizes, read_shipped
-from consensus.course.testset.parser import Command, TestSet, parse
+from consensus.course.testset.commands import Command
+from consensus.course.testset.parser import TestSet, parse
 
 SUBJECTS: Final = {
     1: "Within a cluster",

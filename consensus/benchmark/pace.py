@@ -31,14 +31,6 @@ def arrivals(rate: float, kind: str, seed: str) -> Iterator[Due]:
             at_s += gap_s
 
 
-def read_replay(path: str) -> list[Due]:
-    """The transfers of a file, sorted by time and shifted so that the first is at 0."""
-    # Imported here, since other loads do not need NumPy.
-    from consensus.benchmark.replay.trace import open_transfers
-
-    return list(open_transfers(path).dues())
-
-
 class Pace:
     def __init__(self, source: Iterable[Due]) -> None:
         self._schedule = iter(source)

@@ -14,7 +14,7 @@ from typing import Any
 from consensus import project
 from consensus.cli.common import command, target_bank
 from consensus.supervisor import backup
-from consensus.supervisor.backup import BackupError
+from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import CutError
 from consensus.supervisor.temporary_bank import to_stderr
 

@@ -13,6 +13,7 @@ from consensus.cli.common.command import EXIT_FAILED, EXIT_USAGE, UsageError, pr
 from consensus.redistribution.partitioner import K_MAX, hmetis, mtkahypar_engine
 from consensus.redistribution.partitioner.compiled import Ids
 from consensus.redistribution.partitioner.empty_blocks import empty_blocks, filled
+from consensus.redistribution.partitioner.hgr import HmetisError
 from consensus.redistribution.partitioner.hypergraph import (
     Hypergraph,
     block_weights,
@@ -61,7 +62,7 @@ def main(options: dict[str, Any]) -> int:
         seconds = time.perf_counter() - started_at
         if options["output"] is not None:
             hmetis.write_partition(options["output"], block_by_vertex)
-    except (hmetis.HmetisError, UsageError) as error:
+    except (HmetisError, UsageError) as error:
         return _usage_error(str(error))
     except OSError as error:
         return _usage_error(f"{error.filename}: {error.strerror}")

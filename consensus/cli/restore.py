@@ -13,7 +13,8 @@ from typing import Any, Final
 
 from consensus.cli.common import command, target_bank
 from consensus.supervisor import backup
-from consensus.supervisor.backup import BackupError, UnconfirmedError
+from consensus.supervisor.backup import UnconfirmedError
+from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.temporary_bank import to_stderr
 
 EXIT_UNCONFIRMED: Final = 3

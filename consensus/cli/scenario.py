@@ -39,18 +39,11 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.redistribution.reshard import Reshard, reshard
 from consensus.scenarios.checking import CLUSTERS, NODES_PER_CLUSTER, misfit
+from consensus.scenarios.questions import Answer
 from consensus.scenarios.recording import BankRecording
-from consensus.scenarios.runner import (
-    RESULT_PREFIX,
-    Answer,
-    Done,
-    Guide,
-    NodesSnapshot,
-    Report,
-    WaitingStep,
-    play,
-)
-from consensus.scenarios.scenario import Scenario, ScenarioError, Step, read, scenarios
+from consensus.scenarios.runner import RESULT_PREFIX, Done, Guide, NodesSnapshot, Report, WaitingStep, play
+from consensus.scenarios.scenario import read, scenarios
+from consensus.scenarios.steps import Scenario, ScenarioError, Step
 from consensus.scenarios.target_bank import private_target
 from consensus.supervisor.experiment_lock import claimed
 from consensus.supervisor.folder import DataFolder

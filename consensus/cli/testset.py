@@ -20,7 +20,8 @@ from consensus.cli.shell.local import LocalBackend, local_backend
 from consensus.cli.shell.prompt import run_shell
 from consensus.course.testset.agreement import Verdict, deviations
 from consensus.course.testset.banks import BankSize, bank_for, on_their_banks, remarks_on
-from consensus.course.testset.parser import Command, TestSet, read
+from consensus.course.testset.commands import Command
+from consensus.course.testset.parser import TestSet, read
 from consensus.course.testset.report import SetReport
 from consensus.course.testset.runner import DEADLINE_S, nodes_text
 from consensus.protocol.topology import Topology

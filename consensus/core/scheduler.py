@@ -57,7 +57,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, KeysView, 
 from heapq import merge
 from itertools import chain, count, takewhile
 from operator import attrgetter
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -103,12 +103,6 @@ class Transaction(Request):
 
 class Prepare(Request):
     row: PrepareRow
-
-
-class Turn(NamedTuple):
-    """``start`` is called when the turn has claimed its account, or has waited too long."""
-
-    start: Callable[[], object]
 
 
 class TurnRequest(Request):
@@ -730,11 +724,11 @@ class Scheduler:
     def on_bulk_proposed(self, slot: Slot) -> None:
         self.bulk_slot = slot
 
-    def take_turn(self, name: TxId, account: AccountId, turn: Turn) -> None:
+    def take_turn(self, name: TxId, account: AccountId, start: Callable[[], object]) -> None:
         """``name`` must be no transaction's id. The claim lasts until :meth:`end_turn`."""
-        request = TurnRequest(name, [account], 0, 0, 0, 0, lambda _: turn.start(), lambda *_: turn.start())
+        request = TurnRequest(name, [account], 0, 0, 0, 0, lambda _: start(), lambda *_: start())
         if self._turns.setdefault(name, request) is request and not self._enqueue(request):
-            turn.start()
+            start()
 
     def end_turn(self, name: TxId) -> None:
         if name in self.waiters:

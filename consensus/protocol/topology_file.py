@@ -30,19 +30,7 @@ from consensus.protocol.topology_keys import (
     TopologyError,
 )
 
-__all__ = [
-    "BASE_PORT",
-    "PORT_MAX",
-    "TopologyError",
-    "dump",
-    "generate",
-    "load",
-    "parse",
-    "validate",
-    "warnings",
-    "with_ports",
-    "with_tls",
-]
+__all__ = ["BASE_PORT", "PORT_MAX", "TopologyError", "validate", "warnings"]
 
 
 # --- reading ----------------------------------------------------------------

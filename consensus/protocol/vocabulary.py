@@ -301,7 +301,6 @@ MOVE_STEPS: Final = {
          "Cluster {cluster} drops the batch. It has never been the owner."),
     )
 }  # fmt: skip
-MOVE_STEPS_BY_STATE: Final = {step.state: step for step in MOVE_STEPS.values()}
 
 CAPTIONS: Final = {
     "round_before_vote": "Cluster {cluster} needs a Paxos round before it can vote yes: {proposes}.",

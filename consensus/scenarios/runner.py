@@ -13,12 +13,8 @@ import msgspec
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
-from consensus.client.results import COMMITTED
 from consensus.protocol.types import NodeId
 from consensus.scenarios.actions import (
-    IN_FLIGHT,
-    POLL_S,
-    TRADE_GROUP_SIZE,
     WAIT_S,
     Actions,
     UnexpectedError,
@@ -33,21 +29,6 @@ from consensus.supervisor.audit import audit
 from consensus.supervisor.consistent_cut import CutError
 from consensus.trace.clock import SYSTEM
 
-__all__ = [
-    "COMMITTED",
-    "IN_FLIGHT",
-    "POLL_S",
-    "TRADE_GROUP_SIZE",
-    "WAIT_S",
-    "Answer",
-    "Done",
-    "Guide",
-    "NodesSnapshot",
-    "Report",
-    "UnexpectedError",
-    "WaitingStep",
-    "play",
-]  # fmt: skip
 RESULT_PREFIX: Final = "→ "
 """The prefix of a step's result in a recording.
 

@@ -9,48 +9,10 @@ from typing import Final
 from consensus.files import read_start
 from consensus.scenarios.parser import BYTES_MAX, parse
 from consensus.scenarios.steps import (
-    ACTIONS,
-    FAULTS,
     FIRST_SCENARIO,
-    AccountArgument,
-    Burst,
-    FaultAction,
-    Legs,
-    NewLeader,
-    NodeState,
-    Read,
-    Reshard,
-    Resolve,
     Scenario,
-    ScenarioError,
-    Step,
-    Strict,
-    Trade,
-    Transfer,
 )
 
-__all__ = [
-    "ACTIONS",
-    "FAULTS",
-    "FOLDER",
-    "AccountArgument",
-    "Burst",
-    "FaultAction",
-    "Legs",
-    "NewLeader",
-    "NodeState",
-    "Read",
-    "Reshard",
-    "Resolve",
-    "Scenario",
-    "ScenarioError",
-    "Step",
-    "Strict",
-    "Trade",
-    "Transfer",
-    "read",
-    "scenarios",
-]  # fmt: skip
 FOLDER: Final = Path(__file__).parent / "files"
 LESSON: Final = Path(__file__).parent / "lesson.yaml"
 """An example file that users can copy to write their own scenario (a *lesson*)."""

@@ -35,21 +35,10 @@ from consensus.protocol.messages.control import RESTORES_FROM
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import backup_file
-from consensus.supervisor.backup_file import FORMAT, METADATA_FILE, Backup, BackupError, Contents, Cut
+from consensus.supervisor.backup_file import Backup, BackupError, Contents, Cut
 from consensus.supervisor.consistent_cut import POLL_S, CutError, take_cut
 from consensus.supervisor.folder import write_durably
 from consensus.wording import numbered
-
-__all__ = [
-    "FORMAT",
-    "METADATA_FILE",
-    "Backup",
-    "BackupError",
-    "TornError",
-    "UnconfirmedError",
-    "restore",
-    "save",
-]
 
 CUT_TIMEOUT_S: Final = 30.0
 STORE_TIMEOUT_S: Final = 120.0

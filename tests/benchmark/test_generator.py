@@ -18,7 +18,8 @@ from consensus.benchmark.distribution import DISTRIBUTIONS, picker, shares
 from consensus.benchmark.due import Due
 from consensus.benchmark.generator import Accounts, Generator, LoadError, Mix
 from consensus.benchmark.metrics import Latencies, RunMetrics
-from consensus.benchmark.pace import arrivals, read_replay
+from consensus.benchmark.pace import arrivals
+from consensus.benchmark.replay.trace import open_transfers
 from consensus.client.results import ReadValues, TxResult
 from consensus.protocol.topology_file import generate
 from consensus.protocol.types import TxId
@@ -144,7 +145,7 @@ def test_arrivals_have_the_requested_rate_and_spread(kind: str) -> None:
 def test_replay_is_sorted_by_time(tmp_path: Path) -> None:
     file = tmp_path / "transfers.csv"
     file.write_text("\ufeffTime,from,to,amount,note\n7.5,1,2,3,b\n7.0,4,5,6,a\n")
-    assert read_replay(str(file)) == [Due(0.0, (4, -6, 5, 6)), Due(0.5, (1, -3, 2, 3))]
+    assert list(open_transfers(str(file)).dues()) == [Due(0.0, (4, -6, 5, 6)), Due(0.5, (1, -3, 2, 3))]
 
 
 @pytest.mark.parametrize("separator_line", ["", "sep=;\n"])
@@ -154,10 +155,10 @@ def test_replay_reads_semicolons_and_decimal_commas(
 ) -> None:
     file = tmp_path / "transfers.csv"
     file.write_text(f"{separator_line}time;from;to;amount\n7,5;1;2;3\n7;4;5;6\n", encoding)
-    assert read_replay(str(file)) == [Due(0.0, (4, -6, 5, 6)), Due(0.5, (1, -3, 2, 3))]
+    assert list(open_transfers(str(file)).dues()) == [Due(0.0, (4, -6, 5, 6)), Due(0.5, (1, -3, 2, 3))]
     file.write_text(f"{separator_line}time;from;to;amount\n7,5;1;2;x\n", encoding)
     with pytest.raises(LoadError, match="line 3" if separator_line else "line 2"):
-        read_replay(str(file))
+        list(open_transfers(str(file)).dues())
 
 
 @pytest.mark.parametrize(
@@ -176,12 +177,12 @@ def test_invalid_replay_file_is_refused_with_the_reason(tmp_path: Path, text: st
     file = tmp_path / "transfers.csv"
     file.write_text(text)
     with pytest.raises(LoadError, match=match):
-        read_replay(str(file))
+        list(open_transfers(str(file)).dues())
 
 
 def test_missing_replay_file_is_refused(tmp_path: Path) -> None:
     with pytest.raises(LoadError, match="cannot be read"):
-        read_replay(str(tmp_path / "none.csv"))
+        list(open_transfers(str(tmp_path / "none.csv")).dues())
 
 
 def test_latency_report_has_mean_and_percentiles() -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.pace import read_replay
+from consensus.benchmark.replay.trace import open_transfers
 from consensus.protocol.types import AMOUNT_MAX
 
 
@@ -25,4 +25,4 @@ def test_invalid_row_is_reported_with_its_line_number(tmp_path: Path, row: str, 
     path = tmp_path / "a.csv"
     path.write_text(f"time,from,to,amount\n0,1,2,3\n{row}\n")
     with pytest.raises(LoadError, match=f"line 3: {error_pattern}"):
-        read_replay(str(path))
+        list(open_transfers(str(path)).dues())

@@ -18,11 +18,10 @@ import pytest
 
 from consensus.benchmark import due
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.pace import read_replay
 from consensus.benchmark.replay import transfers
 from consensus.benchmark.replay.length import describe_length
 from consensus.benchmark.replay.table import SAMPLE_LINES
-from consensus.benchmark.replay.trace import ParseOptions, Trace, prepare
+from consensus.benchmark.replay.trace import ParseOptions, Trace, open_transfers, prepare
 from consensus.cli.bench.replay import describe_trace
 
 # A file in the format of PaySim, a public data set of simulated payments.
@@ -181,7 +180,7 @@ def test_a_file_larger_than_memory_is_sorted(tmp_path: Path, monkeypatch: pytest
         "time,from,to,amount\n"
         + "".join(f"{at_s},{at_s + 1},30000,{at_s % 50 + 1}\n" for at_s in shuffled_times)
     )
-    scheduled_transfers = read_replay(str(file))
+    scheduled_transfers = list(open_transfers(str(file)).dues())
     assert [transfer.at_s for transfer in scheduled_transfers] == list(range(20_011))
     # The legs of a transfer are (payer, -amount, payee, amount).
     assert [transfer.legs for transfer in scheduled_transfers[:2]] == [(1, -1, 30_000, 1), (2, -2, 30_000, 2)]

@@ -6,7 +6,7 @@ import pytest
 
 from consensus.core import scheduler as scheduler_module
 from consensus.core.context import FAR_US, Context
-from consensus.core.scheduler import Prepare, Scheduler, Transaction, Turn
+from consensus.core.scheduler import Prepare, Scheduler, Transaction
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Batch, Decide, DecideRow
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
@@ -175,9 +175,7 @@ def test_the_queues_are_bounded_and_nobody_waits_twice(leader, monkeypatch):
 def test_a_turn_goes_first_but_not_while_a_bulk_is_in_flight(leader):
     turns = []
     leader.cross("A", 11), leader.cross("B", 11)
-    leader.scheduler.take_turn(
-        TxId(b"move", -1), 11, Turn(lambda: turns.append(dict(leader.scheduler.claims)))
-    )
+    leader.scheduler.take_turn(TxId(b"move", -1), 11, lambda: turns.append(dict(leader.scheduler.claims)))
     leader.scheduler.on_bulk_proposed(leader.state.slot)
     leader.end("A")
     assert (leader.started, turns) == ("A", [])
@@ -192,9 +190,7 @@ def test_a_turn_goes_first_but_not_while_a_bulk_is_in_flight(leader):
 def test_a_turn_that_times_out_goes_on_without_its_account(leader):
     holders = []
     leader.cross("A", 11)
-    leader.scheduler.take_turn(
-        TxId(b"move", -1), 11, Turn(lambda: holders.append(leader.scheduler.claims[11]))
-    )
+    leader.scheduler.take_turn(TxId(b"move", -1), 11, lambda: holders.append(leader.scheduler.claims[11]))
     leader.wait(100)
     assert holders == [leader.requests["A"]]
 
@@ -209,7 +205,7 @@ def test_a_hand_over_ends_with_the_slot_that_commits_its_holder(handed_in, commi
     scheduler, state = leader.scheduler, leader.state
     apply(leader.machine, cross_prepare_entry(1, pay(11, 1, 1)))
     prepared_in = state.slot
-    scheduler.take_turn(TxId(b"move", -1), 11, Turn(lambda: turns.append(state.slot - prepared_in)))
+    scheduler.take_turn(TxId(b"move", -1), 11, lambda: turns.append(state.slot - prepared_in))
     for later in handed_in:
         scheduler.hand_over(prepared_in + later, [TxId(ALICE, 1)], set())
     for later in (1, 2):
@@ -493,7 +489,7 @@ def test_nobody_gives_way_to_a_stuck_holder_that_has_got_its_vote():
 def test_a_prepare_waits_for_a_turn_and_asks_nobody_about_it(leader):
     """A turn counts as the oldest, but needs no lock in another cluster."""
     turn = TxId(ALICE, ord("T"))
-    leader.scheduler.take_turn(turn, 11, Turn(lambda: None))
+    leader.scheduler.take_turn(turn, 11, lambda: None)
     leader.scheduler.dispatch()
     leader.prepare("A", 11)
     assert (leader.started, leader.aborted, leader.asked) == ("", {}, "")

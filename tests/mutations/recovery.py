@@ -149,7 +149,7 @@ def a_journal_without_a_record_of_its_last_segment_is_old(patch):
 def a_backup_needs_every_source(patch):
     async def request_each(fleet, nodes, cut_number):
         for node in nodes:
-            await backup._request_snapshot(fleet, node, cut_number)
+            await fleet.call(node, "snapshot", number=cut_number)
 
     patch.setattr(backup, "_request_snapshots", request_each)
 

@@ -16,7 +16,7 @@ from consensus.client.errors import OperatorError
 from consensus.client.exclusive import BankBusyError, Claim
 from consensus.core.bank.origin import Origin
 from consensus.supervisor import backup, backup_file, consistent_cut
-from consensus.supervisor.backup import BackupError
+from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from tests.node.cluster import SECRET, Bank, topology
 

@@ -13,6 +13,7 @@ from consensus.node.health_file import readiness
 from consensus.node.runtime import Node
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.supervisor import backup, ports
+from consensus.supervisor.backup_file import BackupError
 from tests.net.nodes import hello_frame, raw_connection, wait_for_close
 from tests.node.cluster import SECRET, Bank, topology
 from tests.node.test_runtime import transfer, wait_for_balances
@@ -179,5 +180,5 @@ async def test_a_backup_of_a_later_level_is_called_newer(bank):
     for each in bank.nodes.values():
         each.node.replica.machine.state.level = FEATURE_LEVEL + 1
     async with AdminClient(bank.topology, SECRET) as admin:
-        with pytest.raises(backup.BackupError, match="newer release"):
+        with pytest.raises(BackupError, match="newer release"):
             await backup.save(admin, bank.data / "later.zip", print)

@@ -28,6 +28,7 @@ from consensus.client.rollout import RolloutError, rollout
 from consensus.protocol import topology_file
 from consensus.redistribution.mover import AccountMove, BankResetError, Mover
 from consensus.supervisor import backup, backup_file
+from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from tests.node import cluster
 from tests.node.cluster import SECRET, Bank
@@ -140,7 +141,7 @@ class World:
             await getattr(self, command)(admin)
         except backup.UnconfirmedError:
             raise
-        except (backup.BackupError, CutError, OperatorError, RolloutError):
+        except (BackupError, CutError, OperatorError, RolloutError):
             return REFUSED
         except ExceptionGroup as group:
             if group.split(BankResetError)[1] is not None:

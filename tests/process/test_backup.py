@@ -10,6 +10,7 @@ import pytest
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
 from consensus.supervisor import backup, backup_file
+from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import take_cut
 from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.temporary_bank import private_bank
@@ -83,7 +84,7 @@ async def test_restore_is_refused_while_a_node_is_down(
             assert (await client.transfer(1, 2, 7)).outcome == "committed"
             await backup.save(admin, backup_path, lambda text: None)
             bank.children[3].kill()
-            with pytest.raises(backup.BackupError, match=r"no reply from node 3;"):
+            with pytest.raises(BackupError, match=r"no reply from node 3;"):
                 await backup.restore(admin, backup_path, lambda text: None)
             _version, balance = (await client.read([1])).values[1]
             assert balance == 93
@@ -96,8 +97,8 @@ async def test_restore_refuses_a_bank_of_another_size_and_a_truncated_file(tmp_p
     async with private_bank(smaller) as bank, AdminClient(smaller, bank.secret) as admin:
         await backup.save(admin, backup_path, lambda text: None)
     async with private_bank(larger) as bank, AdminClient(larger, bank.secret) as admin:
-        with pytest.raises(backup.BackupError, match="--clusters 1 --accounts 10 --balance 100,"):
+        with pytest.raises(BackupError, match="--clusters 1 --accounts 10 --balance 100,"):
             await backup.restore(admin, backup_path, lambda text: None)
         backup_path.write_bytes(backup_path.read_bytes()[:200])
-        with pytest.raises(backup.BackupError, match="not a backup"):
+        with pytest.raises(BackupError, match="not a backup"):
             await backup.restore(admin, backup_path, lambda text: None)

@@ -121,11 +121,11 @@ from consensus.client import bulk_call, connect
 
 announce, count = bulk_call.Call._announce, itertools.count(1)
 
-async def press(call, flights):
+async def press(call, flight):
     if next(count) == 2:
         signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
         await asyncio.Event().wait()
-    return await announce(call, flights)
+    return await announce(call, flight)
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
 bulk_call.BULK_MAX, bulk_call.Call._announce = 10, press

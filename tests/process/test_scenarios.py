@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from consensus.scenarios.runner import Done, Report, play
-from consensus.scenarios.scenario import LESSON, Scenario, read, scenarios
+from consensus.scenarios.scenario import LESSON, read, scenarios
+from consensus.scenarios.steps import Scenario
 from consensus.scenarios.target_bank import private_target
 from tests.process.conftest import NewBank
 

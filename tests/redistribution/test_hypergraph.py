@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from benchmarks import partition as partition_bench
 from consensus.redistribution.partitioner import hmetis
+from consensus.redistribution.partitioner.hgr import HmetisError
 from consensus.redistribution.partitioner.hypergraph import costs, imbalances, limits
 from tests.hypothesis_samples import sampled
 from tests.redistribution.graphs import Net, graph_of, reference_costs, small_cases
@@ -126,7 +127,7 @@ def test_hmetis_round_trip(
 def test_bad_hypergraph_file_is_refused_with_line_number(tmp_path: Path, text: str, message: str) -> None:
     path = tmp_path / "bad.hgr"
     path.write_text(text, encoding="utf-8")
-    with pytest.raises(hmetis.HmetisError, match=f"bad.hgr{message}"):
+    with pytest.raises(HmetisError, match=f"bad.hgr{message}"):
         hmetis.read(path)
 
 
@@ -141,5 +142,5 @@ def test_bad_hypergraph_file_is_refused_with_line_number(tmp_path: Path, text: s
 def test_bad_partition_file_is_refused_with_the_cause(tmp_path: Path, text: str, message: str) -> None:
     path = tmp_path / "bad.part"
     path.write_text(text, encoding="ascii")
-    with pytest.raises(hmetis.HmetisError, match=message):
+    with pytest.raises(HmetisError, match=message):
         hmetis.read_partition(path, 3, 2)

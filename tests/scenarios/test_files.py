@@ -14,7 +14,8 @@ from consensus.cli.common.command import UsageError
 from consensus.cli.scenario import _read_scenario_file
 from consensus.scenarios.actions import Actions
 from consensus.scenarios.parser import parse
-from consensus.scenarios.scenario import ACTIONS, FOLDER, LESSON, ScenarioError, read, scenarios
+from consensus.scenarios.scenario import FOLDER, LESSON, read, scenarios
+from consensus.scenarios.steps import ACTIONS, ScenarioError
 
 HEADER = "title: T\nabout: A\nnext: first-transfer\nsteps:\n"
 

@@ -101,7 +101,7 @@ def test_a_read_of_two_accounts_gets_between_the_convoys_of_distant_clusters():
     assert len(bank.read_results) == 1
 
 
-def test_no_convoy_forms_until_every_node_has_the_level():
+def test_no_convoy_forms_below_its_level():
     bank = bank_with((1, 11), (1, 12), level=CONVOY_LEVEL - 1)
     bank.hop(4)
     assert (statuses(bank), commits_begun(bank), bank.replica(1).machine.state.level) == ([0, 0], 2, 0)

@@ -40,7 +40,9 @@ async def run_twice(check: Any) -> Any:
 async def test_differing_outcomes_are_reported_only_if_they_persist(site: Site, workers: Workers) -> None:
     from bankweb.observatory.checks import Atomic
 
-    set_outcomes(workers, {"number": 3, "commit": False}, {"number": None, "commit": True})
+    set_outcomes(
+        workers, {"number": 3, "commit": False}, {"number": None, "commit": True, "prepared_in": [1, 2, 3]}
+    )
     check = Atomic()
     assert (await check.run_check())["ok"], "a mismatch that was seen only once may be temporary"
     verdict = await check.run_check()
@@ -58,7 +60,9 @@ async def test_matching_or_incomparable_outcomes_are_not_violations(site: Site, 
     assert await run_twice(Atomic()) is None, (
         "the coordinator forgot the transaction once its client had the outcome"
     )
-    set_outcomes(workers, {"number": 3, "commit": True}, {"number": None, "commit": True})
+    set_outcomes(
+        workers, {"number": 3, "commit": True}, {"number": None, "commit": True, "prepared_in": [1, 2, 3]}
+    )
     verdict = await run_twice(Atomic())
     assert verdict["detail"] == "1 transactions had the same outcome in all their clusters"
     set_outcomes(workers, {"number": 3, "commit": False}, {"number": 5, "commit": True})

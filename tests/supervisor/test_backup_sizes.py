@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from consensus.protocol.topology_file import generate
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.supervisor import backup, backup_file
+from consensus.supervisor.backup_file import Backup, BackupError
 
 
 def bank(clusters, added=0, accounts=60, balance=10):
@@ -22,10 +23,10 @@ def bank(clusters, added=0, accounts=60, balance=10):
 
 async def refusal(source, target, monkeypatch):
     ranges = {str(each.id): [each.first_account, each.last_account] for each in source.clusters}
-    metadata = backup.Backup("", 0, source.accounts, source.initial_balance, ranges)
+    metadata = Backup("", 0, source.accounts, source.initial_balance, ranges)
     contents = SimpleNamespace(metadata=metadata, faults=lambda: ["the next check"])
     monkeypatch.setattr(backup_file, "read", lambda _: contents)
-    with pytest.raises(backup.BackupError) as caught:
+    with pytest.raises(BackupError) as caught:
         await backup.restore(SimpleNamespace(topology=target), "backup.zip", print)
     return "" if caught.type is backup.TornError else str(caught.value)
 

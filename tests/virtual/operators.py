@@ -10,6 +10,7 @@ from consensus.client.errors import OperatorError
 from consensus.client.results import UNKNOWN
 from consensus.redistribution.mover import AccountMove, BankResetError, Mover
 from consensus.supervisor import backup, backup_file
+from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.verification.checker.history import AUDIT, BACKUP
 from tests.virtual.bank import until
@@ -41,7 +42,7 @@ class Operators:
     def _may_fail_under_faults(self, name):
         try:
             yield
-        except (backup.BackupError, OperatorError, CutError, TimeoutError, ConnectionError) as error:
+        except (BackupError, OperatorError, CutError, TimeoutError, ConnectionError) as error:
             has_majorities = self._world.plan.faults == ("lag",) and name in ("audit", "backup")
             if not self._world.plan.faults or has_majorities or isinstance(error, backup.TornError):
                 raise

@@ -225,7 +225,7 @@ async def test_a_progress_names_no_id_of_a_session_that_its_cluster_lacks(bank) 
 
 
 @on_virtual_bank(Setup(clusters=2, nodes=1, accounts=20, balance=1_000))
-async def test_bulks_wait_until_every_node_has_announced_its_level(bank) -> None:
+async def test_bulks_run_although_a_node_has_never_been_heard(bank) -> None:
 
     async def runs_as_bulk() -> bool:
         await until(lambda: bank.leader(1))
@@ -242,15 +242,7 @@ async def test_bulks_wait_until_every_node_has_announced_its_level(bank) -> None
     bank.kill(2)
     bank.kill(1)
     bank.start(1)  # it has never heard of the other node
-    assert not await runs_as_bulk()
-    bank.start(2)
-    async with asyncio.timeout(SETTLE_S):
-        while not await runs_as_bulk():
-            pass
-    bank.kill(2)
-    bank.kill(1)
-    bank.start(1)
-    assert await runs_as_bulk(), "the level is in the log"
+    assert await runs_as_bulk()
 
 
 @on_virtual_bank(Setup(clusters=2, nodes=1, accounts=20))

@@ -9,12 +9,13 @@ import pytest
 
 from consensus.client.errors import OperatorError
 from consensus.supervisor import backup
+from consensus.supervisor.backup_file import BackupError
 from tests.sweeps import sweep
 from tests.virtual.bank import Setup, run, until
 from tests.virtual.recoveries import checking_recoveries
 
 ALONE = Setup(clusters=1, nodes=1, accounts=9, balance=10**12, limits={"checkpoint_slots": 5})
-FAILURES = (OperatorError, backup.BackupError, ConnectionError, TimeoutError)
+FAILURES = (OperatorError, BackupError, ConnectionError, TimeoutError)
 
 
 async def pay(bank, saved):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from consensus.storage.errors import FolderOutdated
-from consensus.supervisor.backup import BackupError
+from consensus.supervisor.backup_file import BackupError
 from tests.core.paxos import test_catchup, test_learner
 from tests.core.replica import test_lives, test_primary_order, test_recovery, test_transfer
 from tests.mutations import recovery

@@ -20,7 +20,8 @@ from consensus.cli.shell.backend import Backend, BackendError, Transfer
 from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement_words import describe_gap, remarks
-from consensus.course.testset.parser import LEVELS, TestSet
+from consensus.course.testset.commands import LEVELS
+from consensus.course.testset.parser import TestSet
 from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import SetReport
 from consensus.files import account_ranges

@@ -15,8 +15,9 @@ from consensus.cli.shell.backend import OVERTAKEN, PROGRESS_EVERY_S, RESTORED, B
 from consensus.client.loaded_files import NOT_RUN, checked_rows, digest
 from consensus.client.results import COMMITTED, UNKNOWN, BulkResult
 from consensus.course.testset import plain_list
+from consensus.course.testset.commands import Command
 from consensus.course.testset.errors import FaultError
-from consensus.course.testset.parser import COMMANDS_MAX, Command, TestSet, has_sets, parse, read_data
+from consensus.course.testset.parser import COMMANDS_MAX, TestSet, has_sets, parse, read_data
 from consensus.files.payable import Choice, decide
 from consensus.files.transfer_table import TableError
 from consensus.protocol.types import AccountId

@@ -30,7 +30,8 @@ from consensus.course.judge.protocol import (
     nodes_text,
 )
 from consensus.course.judge.set_run import Attempt, Rules, check, send_transfer, start_bank, transfer_of
-from consensus.course.testset.parser import Command, TestSet
+from consensus.course.testset.commands import Command
+from consensus.course.testset.parser import TestSet
 from consensus.protocol.topology import Topology
 from consensus.verification.checker.history import FOREVER_NS
 from consensus.verification.checker.search import order_exists

@@ -7,7 +7,8 @@ from random import Random
 from typing import Final
 
 from consensus.course.judge.burst import Burst
-from consensus.course.testset.parser import Command, TestSet
+from consensus.course.testset.commands import Command
+from consensus.course.testset.parser import TestSet
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import majority
 

@@ -19,7 +19,8 @@ from consensus.course.judge.remarks import Remarks
 from consensus.course.judge.set_run import ControlRequestError, Rules, SetRun
 from consensus.course.report.filling import summary
 from consensus.course.testset.banks import BankSize, bank_for
-from consensus.course.testset.parser import Command, TestSet
+from consensus.course.testset.commands import Command
+from consensus.course.testset.parser import TestSet
 from consensus.protocol.topology import Topology
 from consensus.protocol.topology_file import generate
 

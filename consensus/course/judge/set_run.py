@@ -46,8 +46,9 @@ from consensus.course.judge.protocol import (
     Views,
 )
 from consensus.course.testset.banks import BankSize
+from consensus.course.testset.commands import Command
 from consensus.course.testset.oracle import Oracle
-from consensus.course.testset.parser import Command, TestSet
+from consensus.course.testset.parser import TestSet
 from consensus.protocol.topology import Topology
 
 RETRY_TIMEOUT_S: Final = 12.0

@@ -7,7 +7,8 @@ from typing import Any
 
 import msgspec
 
-from consensus.course.testset.parser import Command, TestSet
+from consensus.course.testset.commands import Command
+from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import CommandResult
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, NodeId, majority

@@ -7,8 +7,9 @@ from typing import Final, Literal, NamedTuple
 
 import msgspec
 
+from consensus.course.testset.commands import Command
 from consensus.course.testset.oracle import Oracle
-from consensus.course.testset.parser import Command, TestSet
+from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import CommandResult, SetReport
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Topology

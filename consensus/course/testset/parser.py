@@ -22,7 +22,6 @@ import msgspec
 from consensus import project
 from consensus.course.testset import plain_list
 from consensus.course.testset.columns import (
-    COLUMNS,
     HEAD_ROWS,
     Columns,
     byzantine_error,
@@ -35,10 +34,8 @@ from consensus.course.testset.columns import (
     titles_above,
 )
 from consensus.course.testset.commands import (
-    LEVELS,
     Command,
     node_list,
-    parse_command,
     read_commands,
 )
 from consensus.course.testset.csvtext import BYTES_MAX, Table, decode, tidy
@@ -47,8 +44,6 @@ from consensus.files import read_start, transfer_table
 from consensus.files.numbers import whole_number
 from consensus.files.transfer_table import TableError
 from consensus.protocol.types import NodeId
-
-__all__ = ["COLUMNS", "COMMANDS_MAX", "LEVELS", "Command", "TestSet", "parse", "parse_command", "read"]
 
 COMMANDS_MAX: Final = 100_000
 TOO_MANY_MESSAGE: Final = f"more than {COMMANDS_MAX:,} commands; split the file"

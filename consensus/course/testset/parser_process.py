@@ -14,8 +14,9 @@ from typing import Final
 
 import msgspec
 
+from consensus.course.testset.commands import Command
 from consensus.course.testset.errors import FaultError
-from consensus.course.testset.parser import Command, TestSet, parse
+from consensus.course.testset.parser import TestSet, parse
 
 COMMANDS_PER_FRAME: Final = 500
 LENGTH_BYTES: Final = 4

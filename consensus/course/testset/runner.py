@@ -22,7 +22,8 @@ from consensus.client.results import REFUSED, UNKNOWN, ReadValues, TxResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.course.testset import prints
 from consensus.course.testset.banks import live_at_start
-from consensus.course.testset.parser import Command, TestSet
+from consensus.course.testset.commands import Command
+from consensus.course.testset.parser import TestSet
 from consensus.course.testset.report import CommandResult, SetReport, performance
 from consensus.course.testset.settling import SETTLE_TIMEOUT_S, settle
 from consensus.protocol.messages.client import Level

@@ -15,17 +15,10 @@ from consensus.files import read_start
 from consensus.redistribution.partitioner.compiled import Ids
 from consensus.redistribution.partitioner.hgr import (
     TEXT_BYTES_MAX,
-    VERTICES_MAX,
-    WEIGHT_MAX,
-    HmetisError,
     parse,
     parse_partition,
 )
 from consensus.redistribution.partitioner.hypergraph import LOAD, Hypergraph, build
-
-__all__ = [
-    "VERTICES_MAX", "WEIGHT_MAX", "HmetisError", "read", "read_partition", "write", "write_partition",
-]  # fmt: skip
 
 
 def read(path: Path) -> Hypergraph:

@@ -47,14 +47,11 @@ from consensus.redistribution.partitioner.request import (
     NOTHING_TO_GAIN,
     PRICE,
     SETTLED_PCT,
-    TRANSFERS_PER_ACCOUNT_MIN,
     Limit,
     coverage,
 )
 from consensus.redistribution.partitioner.traffic import Sample
 from consensus.redistribution.partitioner.window import Window, cross_shard_pct, hypergraph
-
-__all__ = ["SETTLED_PCT", "TRANSFERS_PER_ACCOUNT_MIN", "Options", "Plan", "plan"]
 
 GAIN_MIN_POINTS: Final = 2.0
 """Percentage points by which a plan must lower the cross-shard share on held-out traffic."""

@@ -25,13 +25,14 @@ from consensus.client.errors import OperatorError
 from consensus.core.migration.source import ACCOUNTS_MAX
 from consensus.protocol.types import AccountId, NodeId
 from consensus.supervisor import backup, backup_file
+from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.supervisor.launcher import LocalBank
 from consensus.verification.checker.backups import TORN
 from consensus.verification.checker.history import AccountState, Event
 from consensus.verification.checker.verdict import Anomaly
 from consensus.verification.nemesis.faults import BACKUP, RESTORE, SITE_KINDS
-from consensus.verification.nemesis.outcome import EVERYWHERE, Outage, Outcome, Period, Probe, RestCounters
+from consensus.verification.nemesis.outcome import EVERYWHERE, Outcome, Period, Probe, RestCounters
 from consensus.verification.nemesis.payers import (
     PAYER_COUNT,
     SHARED_ACCOUNTS,
@@ -42,24 +43,11 @@ from consensus.verification.nemesis.payers import (
 from consensus.verification.nemesis.recorder import Recorder
 from consensus.verification.nemesis.restores import Books, Entry, SavedBackup, in_bulk, over_rest
 from consensus.verification.nemesis.schedule import (
-    LEADER_SHARE,
-    NODE_FAULT_RANGE_S,
-    NODE_PAUSE_RANGE_S,
     Schedule,
 )
 from consensus.verification.nemesis.site import SiteProcess
 
 # The names other than `break_bank` are re-exported from the `outcome` and `schedule` modules.
-__all__ = [
-    "LEADER_SHARE",
-    "NODE_FAULT_RANGE_S",
-    "NODE_PAUSE_RANGE_S",
-    "Outage",
-    "Outcome",
-    "Period",
-    "RestCounters",
-    "break_bank",
-]
 
 READ_SHARE: Final = 0.3
 """Share of the load's operations that are reads."""
@@ -339,7 +327,7 @@ class _Run:
             recorder.events.append(Event(name, "invoke", "backup", name, time.monotonic_ns()))
             try:
                 await backup.save(admin, path, report=lambda text: None)
-            except (backup.BackupError, CutError, OperatorError, TimeoutError, ConnectionError) as error:
+            except (BackupError, CutError, OperatorError, TimeoutError, ConnectionError) as error:
                 reason = TORN if isinstance(error, backup.TornError) else str(error)
                 recorder.events.append(
                     Event(name, "fail", "backup", name, time.monotonic_ns(), reason=reason)

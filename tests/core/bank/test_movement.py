@@ -30,7 +30,7 @@ from consensus.core.bank.migration_rules import (
     BatchProgress,
     BatchStarted,
     accounts_to_send,
-    sessions_to_send,
+    session_chunks,
 )
 from consensus.core.bank.migration_state import PARTS_KEPT, PartAnswer, Phase
 from consensus.core.bank.state import BankState
@@ -92,7 +92,7 @@ def prepare_entry(accounts: Iterable[int], part: int = 0, destination: int = 2) 
 
 
 def install_entry(source: Machine, number: int = 1) -> MoveInstall:
-    chunks = sessions_to_send(source.state, number, CHUNK_BYTES)
+    chunks = list(session_chunks(source.state, number, CHUNK_BYTES, 0))
     accounts = accounts_to_send(source.state, number)
     return MoveInstall(source.own, number, accounts, [session for chunk in chunks for session in chunk])
 
@@ -420,12 +420,14 @@ def test_only_sessions_used_since_the_given_slot_are_sent() -> None:
         apply(source, transact(0, pay(3, 2, 1), session=session))
         apply(source, transact(1, pay(3, 2, 1), session=session, below=1))
     apply(source, prepare_entry([1]))
-    chunks = sessions_to_send(source.state, 1, CHUNK_BYTES)
+    chunks = list(session_chunks(source.state, 1, CHUNK_BYTES, 0))
     assert [sent_session.id for chunk in chunks for sent_session in chunk] == [ALICE, BOB]
     since_slot = source.state.sessions[BOB].used_slot
-    (recent_chunk,) = sessions_to_send(source.state, 1, CHUNK_BYTES, since_slot)
+    (recent_chunk,) = list(session_chunks(source.state, 1, CHUNK_BYTES, since_slot))
     assert [sent_session.id for sent_session in recent_chunk] == [BOB]
-    assert len(sessions_to_send(source.state, 1, 1)) == 2, "with a limit of 1 byte, each session gets a chunk"
+    assert len(list(session_chunks(source.state, 1, 1, 0))) == 2, (
+        "with a limit of 1 byte, each session gets a chunk"
+    )
 
 
 def test_an_outcome_known_at_the_destination_is_never_replaced() -> None:
@@ -442,7 +444,7 @@ def test_outcomes_are_installed_in_chunks_before_the_accounts() -> None:
     for number in range(20):
         run_transaction(source, number, pay(1, 2, 1))
     apply(source, prepare_entry([1]))
-    chunks = sessions_to_send(source.state, 1, bytes_max=300)
+    chunks = list(session_chunks(source.state, 1, bytes_max=300, since=0))
     assert len(chunks) > 3
     apply(destination, MoveReserve(1, 1, 1))
     for chunk in chunks:

@@ -28,7 +28,7 @@ from consensus.core.bank.migration_rules import (
     BatchProgress,
     BatchStarted,
     accounts_to_send,
-    sessions_to_send,
+    session_chunks,
 )
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
@@ -234,7 +234,7 @@ class MovingAccounts(RuleBasedStateMachine):
     def send_batch(self, cluster: ClusterId, number: int) -> None:
         state = self.state(cluster)
         self.slot_when_sent[cluster, number] = state.slot
-        chunks = sessions_to_send(state, number, CHUNK_BYTES, self.sessions_sent_until[cluster]) or [[]]
+        chunks = list(session_chunks(state, number, CHUNK_BYTES, self.sessions_sent_until[cluster])) or [[]]
         self.send_to_destination(cluster, MoveReserve(cluster, number, state.moves.finished_below))
         # A real source sends each chunk only after the previous one is applied. Chunks therefore
         # arrive in order, and this test can join them into one entry.

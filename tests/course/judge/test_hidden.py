@@ -14,7 +14,7 @@ import pytest
 from consensus.course.judge.burst import Burst, BurstLog, TooManyOrdersError
 from consensus.course.judge.hidden import hidden_sets
 from consensus.course.judge.protocol import LATE, BalanceAnswer, Reply, TransferAnswer
-from consensus.course.testset.parser import Command
+from consensus.course.testset.commands import Command
 from consensus.protocol.topology_file import generate
 
 COMMITTED = Reply(TransferAnswer("committed"))

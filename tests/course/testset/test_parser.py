@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from consensus.course.testset.commands import Command
 from consensus.course.testset.csvtext import BYTES_MAX, Table
 from consensus.course.testset.errors import FaultError
-from consensus.course.testset.parser import Command, parse, read
+from consensus.course.testset.parser import parse, read
 from consensus.protocol.messages.client import Level
 
 DATA_DIR = Path(__file__).resolve().parents[2] / "data" / "testsets"
