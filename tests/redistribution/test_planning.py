@@ -20,6 +20,7 @@ import pytest
 from consensus.protocol.topology_file import generate
 from consensus.redistribution import plans
 from consensus.redistribution.partitioner import planning
+from consensus.redistribution.partitioner.plan_document import CURVE_POINTS, PARTNERS_SHOWN
 from consensus.redistribution.partitioner.planner import Options, plan
 from consensus.redistribution.partitioner.request import request_of
 from consensus.redistribution.partitioner.traffic import Sample
@@ -80,8 +81,8 @@ def test_the_default_limits_of_options_can_be_passed_on_in_a_request() -> None:
 
 
 def test_snapshot_is_limited_in_size_and_includes_moved_accounts(monkeypatch: Any) -> None:
-    monkeypatch.setattr(planning, "VERTICES_SHOWN", 20)
-    monkeypatch.setattr(planning, "NETS_SHOWN", 15)
+    monkeypatch.setattr("consensus.redistribution.partitioner.plan_document.VERTICES_SHOWN", 20)
+    monkeypatch.setattr("consensus.redistribution.partitioner.plan_document.NETS_SHOWN", 15)
     sample, current_blocks = scattered_groups()
     events: list[dict[str, Any]] = []
     plan_document = planning.answer(request_of(sample, current_blocks, 3), events.append)
@@ -103,7 +104,7 @@ def test_cost_curve_runs_from_current_to_predicted_figures() -> None:
     # Each row of the curve is (moves done, cost km1, load imbalance, account imbalance).
     curve = plan_document["course"]
     move_counts = [row[0] for row in curve]
-    assert move_counts == sorted(set(move_counts)) and 2 < len(move_counts) <= plan_document.CURVE_POINTS + 1
+    assert move_counts == sorted(set(move_counts)) and 2 < len(move_counts) <= CURVE_POINTS + 1
     for row, move_count, figures_key in (
         (curve[0], 0, "before"),
         (curve[-1], len(plan_document["moves"]), "predicted"),
@@ -140,7 +141,7 @@ def test_partners_of_a_move_reflect_all_earlier_moves() -> None:
         plan_document["moves"], plan_document["partners"], strict=True
     ):
         assert part[account] == source
-        assert 0 < len(partners) <= plan_document.PARTNERS_SHOWN
+        assert 0 < len(partners) <= PARTNERS_SHOWN
         weights = [weight for _, weight, _ in partners]
         assert weights == sorted(weights, reverse=True)
         assert all(part[partner] == block for partner, _, block in partners)
