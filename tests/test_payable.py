@@ -23,6 +23,24 @@ def decision(title, cells, *where, allows_copies=False):
         ("Status", "Completed|Completed", 2),
         ("Zustand", "offen|storniert", 3),
         ("Stage", "pending|failed", 3),
+        *(
+            ("Status", f"open|{mark}", 3)
+            for mark in (
+                *(
+                    "Do not pay",
+                    "Don't pay",
+                    "DON’T PAY",
+                    "Not to be paid",
+                    "must not be paid",
+                    "nicht zahlen",
+                ),
+                *("Duplicate", "Deleted", "Skip", "Disputed", "Withdrawn"),
+            )
+        ),
+        ("Paid on", "|2027-01-04", 3),
+        ("Date Paid", "2027-01-04|", 2),
+        ("cancelled_at", "|2027-01-04 10:00", 3),
+        ("Do not pay", "|x", 3),
         ("Approved", "yes|no", 3),
         ("Approved?", "✓||✓", 3),
         ("is_approved", "TRUE|FALSE", 3),
@@ -58,6 +76,10 @@ def test_a_doubt_names_its_column_and_line_and_each_offer_settles_it(title, cell
         ("memo", "committed|unknown"),
         ("Name", "Paid|Unknown"),
         ("Date", "2027-01-04|2027-01-04"),
+        ("Payment date", "2027-01-04|"),
+        ("Paid on", "|"),
+        ("Paid by", "Ann|"),
+        ("Status", "pay|to pay|ready to send|open pay|payable"),
         ("Reference", "R1|R2||"),
     ],
 )
@@ -67,9 +89,14 @@ def test_an_ordinary_column_raises_no_question(title, cells):
 
 
 def test_the_first_offer_keeps_every_unmarked_row():
-    cells = "new|paid||NEW|void|due"
+    cells = "new|paid||NEW|Do not pay|due"
     first = decision("Status", cells).question.offers[0]
     assert not first.is_risky and decision("Status", cells, *first.choice.where).rows == [0, 2, 3, 5]
+
+
+def test_a_remark_says_which_rows_are_chosen():
+    remarks = decision("Status,Ccy", "new,EUR|,EUR|paid,EUR", "Status=new", "Status=", "Ccy=EUR").remarks
+    assert remarks == ["Left out: 1. A row is paid only if 'Status' is 'new' or empty, and 'Ccy' is 'EUR'."]
 
 
 def test_an_offer_finds_the_second_of_two_columns_with_one_title():

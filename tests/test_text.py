@@ -146,6 +146,14 @@ def test_another_code_page_changes_no_amount(tmp_path: Path, amount: bytes) -> N
             read()
 
 
+@pytest.mark.parametrize("text", ["Von;An;Betrag;Währung\n1;2;5;EUR\n", "from;to;amount;memo\n1;2;x;März\n"])
+def test_the_code_page_is_not_blamed_for_another_fault(text: str) -> None:
+    for read in (lambda data: transfer_table.read(data, 9), parser.parse):
+        with pytest.raises(ValueError, match="line") as refusal:
+            read(text.encode("cp1252"))
+        assert "UTF-8" not in str(refusal.value)
+
+
 def test_a_replay_reads_the_amounts_of_windows(tmp_path: Path) -> None:
     assert replay(tmp_path, "from;to;amount\n1;2;1\xa0200 €\n".encode("cp1252")).first == [(1, 2, 1_200)]
 

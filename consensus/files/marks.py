@@ -26,12 +26,20 @@ _PAID: Final = (
 _STOPPED: Final = (
     "cancell?ed|cancel|void(?:ed)?|fail(?:ed|ure)?|error|aborted|rejected|declined|denied|refused|expired"
     "|revert(?:ed)?|reversed|refunded|returned|blocked|stopped|hold|rjct|canc|storniert|abgelehnt"
-    "|fehlgeschlagen|annulée?|rejetée?|(?:cancel|anul|rechaz)ad[oa]"
+    "|fehlgeschlagen|annulée?|rejetée?|(?:cancel|anul|rechaz|duplic|elimin)ad[oa]|dup(?:e|licated?)?|deleted?"
+    "|removed?|skip(?:ped)?|ignored?|excluded?|omit(?:ted)?|disputed?|withdrawn|revoked|recalled|superseded"
+    "|obsolete|suspended|paused|frozen|held|withh[eo]ld|stop|reject|fraud(?:ulent)?|charge ?back|written off"
+    "|duplikat|doppelt|gelöscht|gesperrt|doublon|supprimée?"
 )
 _NOT_APPROVED: Final = (
     "(?:un|dis|not (?:yet )?)(?:approved|authori[sz]ed)|(?:awaiting|pending|needs|requires|for) approval"
     "|approval (?:pending|required|needed)|draft"
 )
+_FORBIDDEN: Final = re.compile(
+    r"\b(?:not|never|no|don ?t|\w+n t|cannot|nicht|pas) (?:to )?"
+    rf"(?:be (?:{_PAID})|pay(?:able)?|send|process|transfer|release|(?:be|aus)?zahlen|payer|pagar)\b"
+)
+"""Unlike "not paid", which asks for the payment."""
 _NOT_YET: Final = re.compile(rf"\b(?:not|yet|to be|nicht|non|no) (?:{_PAID})\b")
 _MARK: Final = re.compile(rf"\b(?:{_PAID}|{_STOPPED}|{_NOT_APPROVED})\b")
 _NO: Final = re.compile(r"no?|false|falsch|faux|nein|non|0+(?: 0+)?|none|n a|open|pending|unpaid|not .*")
@@ -40,8 +48,8 @@ _TITLE_OF_STATUSES: Final = re.compile(
     r".*(?:status|statut|estado).*|.*(?:state|outcome|result)|zustand|[eé]tat|stato"
 )
 _TITLE_OF_MARKS: Final = re.compile(
-    r"(?:is|already)?(?:paid|cancell?ed|failed|void(?:ed)?|reversed|reverted|refunded|rejected|error)"
-    r"|bezahlt|storniert"
+    r"(?:is|already|date)?(?:paid|cancell?ed|failed|void(?:ed)?|reversed|reverted|refunded|rejected|deleted"
+    r"|disputed|bezahlt|storniert)(?:on|at|date|am)?|(?:is)?(?:error|duplicate)|skip|dono?tpay"
 )
 _TITLE_OF_CONSENT: Final = re.compile(
     r"(?:is|payment|manager)?(?:approved|approval|authori[sz]ed)|(?:tx)?receiptstatus|genehmigt|freigegeben"
@@ -85,7 +93,7 @@ def _says_no(words: str) -> bool:
 
 
 def _is_mark(words: str) -> bool:
-    return _MARK.search(_NOT_YET.sub("", words)) is not None
+    return bool(_FORBIDDEN.search(words) or _MARK.search(_NOT_YET.sub("", words)))
 
 
 def _has_only_statuses(name: str, values: Collection[str]) -> bool:

@@ -96,8 +96,11 @@ def decide(table: TransferTable, choice: Choice, *, has_preview: bool = False) -
     if paid_before:
         remarks.append(f"Left out: {len(paid_before):,} that the file marks as committed or unknown.")
     if unchosen_count := len(table.rows) - len(paid_before) - len(rows):
-        conditions = (" or ".join(quote_cell(each.text(names)) for each in w) for w in wanted.values())
-        remarks.append(f"Left out: {unchosen_count:,} without {' and '.join(conditions)}.")
+        conditions = (
+            f"{quote_cell(names[place].strip())} is {' or '.join(_shown(each.value) for each in either)}"
+            for place, either in wanted.items()
+        )
+        remarks.append(f"Left out: {unchosen_count:,}. A row is paid only if {', and '.join(conditions)}.")
     for place in sorted(columns.keys() - wanted.keys()):
         title, counts = table.header[place].strip(), Counter(columns[place][index] for index in rows)
         if question := _question_on_column(table, place, rows, counts, choice):
@@ -106,6 +109,10 @@ def decide(table: TransferTable, choice: Choice, *, has_preview: bool = False) -
             remarks += filter(None, [further_columns.values_remark(title, counts, "paid")])
     question = None if choice.allows_copies else _question_on_copies(table, columns, rows, choice)
     return Decision(rows, sorted(paid_before), remarks, question)
+
+
+def _shown(value: str) -> str:
+    return quote_cell(value) if value else "empty"
 
 
 def _refuse_hidden_rows(table: TransferTable) -> None:

@@ -101,7 +101,8 @@ def read(data: bytes, rows_max: int, *, allows_letters: bool = False) -> Transfe
         rows = _split_at_spaces(rows, separator)
         return _table_of(rows, separator, remarks, view, rows_max, allows_letters)
     except TableError as error:
-        advice = decoded.advice_on(error.line) if decoded and error.line else ""
+        is_about_cell = error.place is not None and not error.cause.isascii()  # it quotes what is garbled
+        advice = decoded.advice_on(error.line) if decoded and error.line and is_about_cell else ""
         refusal = TableError(error.cause + advice, error.line, error.place)
         refusal.is_of_transfers = _begins_like_transfers(rows)
         raise refusal from error

@@ -98,8 +98,9 @@ def parse(data: bytes) -> list[TestSet]:
     try:
         return _sets_in(data, decoded.text)
     except FaultError as error:
-        advice = decoded.advice_on(error.line)
-        raise FaultError(error.line, error.column, error.cause.removesuffix(advice) + advice) from error
+        if isinstance(error.__cause__, TableError):  # which has the advice, if that applies
+            raise
+        raise FaultError(error.line, error.column, error.cause + decoded.advice_on(error.line)) from error
 
 
 def _sets_in(data: bytes, text: str) -> list[TestSet]:
