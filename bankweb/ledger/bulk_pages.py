@@ -17,7 +17,7 @@ from django.views.decorators.http import require_http_methods, require_POST
 from bankweb import store
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import bulk_files, bulk_previews, bulks, keys
-from bankweb.ledger.bulk_statuses import NOT_RUN, RUNNING, is_outlived
+from bankweb.ledger.bulk_statuses import NOT_RUN, RUNNING
 from bankweb.ledger.forms import BulkForm
 from bankweb.ledger.gateway import incarnation
 from bankweb.ledger.models import Bulk
@@ -178,7 +178,7 @@ async def _result(row: Bulk, result: BulkResult) -> dict[str, Any]:
             statuses, is_running, await bulks.transfers_of(row) if row.size <= CELLS_MAX else None
         ),
         "is_unfinished": bulks.is_unfinished(row),
-        "can_continue": _can_continue(row),
+        "can_continue": bulk_previews.can_continue(row),
         "other_count": len(others),
         "unpaid_count": sum(statuses[index] != UNKNOWN for index in others),
     }
@@ -192,14 +192,10 @@ async def _result(row: Bulk, result: BulkResult) -> dict[str, Any]:
     return context
 
 
-def _can_continue(row: Bulk) -> bool:
-    return bulks.is_unfinished(row) and not is_outlived(row)
-
-
 async def _download(row: Bulk, statuses: list[str], *, is_unpaid_only: bool) -> HttpResponse:
     sheet = await _sheet_of(row, await bulks.transfers_of(row))
     # While the request can continue, it may still pay the rows that have not run.
-    left_out = (*MAY_BE_PAID, NOT_RUN) if _can_continue(row) else MAY_BE_PAID
+    left_out = (*MAY_BE_PAID, NOT_RUN) if bulk_previews.can_continue(row) else MAY_BE_PAID
     indexes = [index for index, status in enumerate(statuses) if not (is_unpaid_only and status in left_out)]
     text = await asyncio.to_thread(as_csv, sheet, statuses, indexes)
     name = row.name.rpartition(".")[0] or row.name or row.id

@@ -12,7 +12,16 @@ from drf_spectacular.utils import OpenApiParameter
 from msgspec.structs import replace
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import bulk_files, bulk_loads, bulk_statuses, bulks, keys, requests, schemas
+from bankweb.ledger import (
+    bulk_files,
+    bulk_loads,
+    bulk_previews,
+    bulk_statuses,
+    bulks,
+    keys,
+    requests,
+    schemas,
+)
 from bankweb.ledger.bulk_statuses import COMPLETE, DROPPED
 from bankweb.ledger.bulks import Transfers
 from bankweb.ledger.models import UNFINISHED, Bulk
@@ -157,6 +166,13 @@ class LoadedFile(BankView):
     async def get(self, request: HttpRequest, digest: str) -> schemas.LoadedFile:
         """The shell's `load` asks this before it pays. It counts the requests of all users."""
         return await bulk_loads.record_of(digest, read_query(request, SIZE)["size"])
+
+    @documented("Find other requests with transfers of a file", body=schemas.Bulk, errors=(503,))
+    async def post(self, request: HttpRequest, digest: str) -> schemas.Overlaps:
+        """This changes nothing. A transfer is listed with the newest request that has an equal one."""
+        read_query(request)
+        transfers, _ = await asyncio.to_thread(from_json, read_bytes(request))
+        return schemas.Overlaps(await bulk_previews.overlaps(digest, transfers))
 
 
 async def look_up(bulk_id: str) -> schemas.BulkResult:

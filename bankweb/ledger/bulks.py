@@ -364,7 +364,18 @@ async def newest(which: Q, limit: int) -> list[Bulk]:
 
 async def transfers_of(row: Bulk) -> Transfers:
     stored = await store.read(BulkTransfers.objects.values_list("columns", flat=True).filter(bulk=row.id).get)
-    return msgspec.msgpack.decode(zlib.decompress(stored), type=Transfers)
+    return _unpacked(stored)
+
+
+async def transfers_by_id(rows: Sequence[Bulk]) -> dict[str, Transfers]:
+    """Those that have expired meanwhile are missing."""
+    wanted = BulkTransfers.objects.filter(bulk__in=[row.id for row in rows]).values_list("bulk", "columns")
+    stored: list[tuple[str, bytes]] = await store.read(list, wanted)
+    return await asyncio.to_thread(lambda: {bulk_id: _unpacked(columns) for bulk_id, columns in stored})
+
+
+def _unpacked(columns: bytes) -> Transfers:
+    return msgspec.msgpack.decode(zlib.decompress(columns), type=Transfers)
 
 
 async def file_of(row: Bulk) -> bytes | None:

@@ -112,6 +112,17 @@ class LoadedFile(Body):
     is_running: bool
 
 
+class Overlap(Body):
+    name: Annotated[str, about("The name of its file; empty for a REST call.")]
+    paid: Annotated[list[int], about("Indexes of the transfers that it has, or may have, paid.")]
+    waiting: Annotated[list[int], about("Indexes of those that it has yet to finish.")]
+    url: str
+
+
+class Overlaps(Body):
+    results: list[Overlap]
+
+
 class Bulk(RequestBody):
     """Transfers as three columns of equal length. An account that does not exist aborts its transfer."""
 

@@ -3,6 +3,8 @@
 A file is known by its transfers, so its name, its other columns and its line ends do not count. Its parts
 are numbered, and a number can be taken only once. A load reads all parts, and then takes the next numbers.
 So of two loads that have read the same, only one pays.
+
+Any other request can only be compared: a row that equals one of its transfers may be that payment, or not.
 """
 
 from __future__ import annotations
@@ -34,6 +36,38 @@ class Part(NamedTuple):
     renews: Sequence[int] = ()
     is_again: bool = False
     statuses: Sequence[str] = ()
+
+
+class Overlap(NamedTuple):
+    """Indexes of the given transfers that equal one of another request.
+
+    ``paid`` ones have or may have run there. ``waiting`` ones are for *Send the rest* on the page ``url``.
+    """
+
+    name: str
+    paid: Sequence[int]
+    waiting: Sequence[int] = ()
+    url: str = ""
+
+
+class Comparison:
+    """Finds transfers in other requests. The work for one request grows with its size alone."""
+
+    def __init__(self, columns: Iterable[Sequence[int]]) -> None:
+        self._indexes: dict[tuple[int, ...], list[int]] = {}
+        for index, transfer in enumerate(zip(*columns, strict=True)):
+            self._indexes.setdefault(transfer, []).append(index)
+        self._found: set[tuple[tuple[int, ...], tuple[str, ...]]] = set()
+
+    def meets(self, other: Iterable[Sequence[int]]) -> bool:
+        return not self._indexes.keys().isdisjoint(zip(*other, strict=True))
+
+    def take(self, other: Iterable[Sequence[int]], statuses: list[str], wanted: tuple[str, ...]) -> list[int]:
+        """Those that ``other`` has with one of the ``wanted`` statuses, unless an earlier call found them."""
+        rows = zip(zip(*other, strict=True), statuses, strict=True)
+        found = {(transfer, wanted) for transfer, status in rows if status in wanted} - self._found
+        self._found |= found
+        return sorted(index for transfer, _ in found for index in self._indexes.get(transfer, ()))
 
 
 def digest(columns: Iterable[Iterable[int]]) -> str:

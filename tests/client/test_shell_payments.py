@@ -35,7 +35,10 @@ def record_with(transfer_many):
     async def look_up(file, size):
         return ["not_run"] * size
 
-    record = SimpleNamespace(open=look_up, look_up=look_up, pay=lambda columns, *_: transfer_many(*columns))
+    async def overlaps(columns):
+        return []
+
+    record = SimpleNamespace(open=look_up, overlaps=overlaps, pay=lambda columns, *_: transfer_many(*columns))
     return lambda name: nullcontext(record)
 
 

@@ -34,9 +34,11 @@ class Operator(Session):
     async def _ask(self, method, path, body=None, headers=None, *, timeout_s):
         if path.startswith("accounts/"):
             raise UnreachableError("no balances")
-        ask = self.site.get(f"/api/{path}") if body is None else self.site.post(URL, body, headers=headers)
-        answer = await ask
-        if body and self.on_payment:
+        url = f"/api/{path}"
+        answer = await (
+            self.site.get(url) if body is None else self.site.post(url, body, headers=headers or {})
+        )
+        if url == URL and self.on_payment:
             await self.on_payment()
         return Answer(answer.status, json.loads(answer.body))
 

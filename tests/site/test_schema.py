@@ -159,6 +159,9 @@ async def test_every_changing_route_answers_as_declared(bank, world, document, c
     await site.post(f"/api/verdicts/{verdict.json['id']}/next/", {"step": 1})
     monkeypatch.setattr("bankweb.orchestration.growth.add_for", AsyncMock(return_value=2))
     await site.post("/api/clusters/")
+    await site.post(
+        f"/api/transactions/loaded/{'0' * 64}/", {"senders": [1], "receivers": [2], "amounts": [1]}
+    )
     answered = {(method, path) for method, path, status in checked if status in (200, 201)}
     assert [each for each in operations(document) if each[0] != "GET" and each not in answered] == []
 

@@ -39,6 +39,19 @@ async def test_a_paid_file_is_refused_until_again_or_a_reset(bank, tmp_path):
     assert "1: 6 " in await type_in_new_shell(bank, tmp_path, "flush", load, "balance 1")
 
 
+@on_virtual_bank(SMALL)
+async def test_rows_that_another_file_has_paid_are_refused_until_allowed_or_a_reset(bank, tmp_path):
+    await type_in_new_shell(bank, tmp_path, load_of(tmp_path, "1,31,4\n2,32,99\n"))
+    load = load_of(tmp_path, "2,32,9\n1,31,4\n")
+    output = " ".join((await type_in_new_shell(bank, tmp_path, load, fails=True)).split())
+    assert "of line 2 were paid" in output and "'pay.csv'" in output
+    assert "1: 2 " in await type_in_new_shell(bank, tmp_path, f"{load} --allow-repeats", "balance 1")
+    assert "1 insufficient" in await type_in_new_shell(bank, tmp_path, load_of(tmp_path, "2,32,99\n"))
+    assert "1: 6 " in await type_in_new_shell(
+        bank, tmp_path, "flush", load_of(tmp_path, "1,31,4\n"), "balance 1"
+    )
+
+
 @pytest.mark.parametrize("saves", range(1, 6))
 @on_virtual_bank(SMALL)
 async def test_a_load_that_ends_at_any_save_is_completed_by_the_next(bank, tmp_path, monkeypatch, saves):

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from consensus.client.loaded_files import Columns, Part
+from consensus.client.loaded_files import Columns, Overlap, Part
 from consensus.client.results import BulkResult, TxResult
 from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement import Statement
@@ -23,8 +23,8 @@ RESTORED: Final = "restored"
 """The reason in a bulk's result if a reset or a restore may have undone the bulks before it."""
 OVERTAKEN: Final = "overtaken"
 """The reason in a bulk's result if another load of the same file has got ahead."""
-Request = Callable[[str, str], Awaitable[dict[str, Any]]]
-"""Takes a method, and a path of the REST API."""
+Request = Callable[..., Awaitable[dict[str, Any]]]
+"""Takes a method, a path of the REST API, and perhaps a body."""
 
 
 class BackendError(Exception):
@@ -100,11 +100,11 @@ class LogEntry(msgspec.Struct, frozen=True):
 class FileRecord(Protocol):
     """A bank's record of the files that it has paid (:mod:`consensus.client.loaded_files`)."""
 
-    async def look_up(self, file: str, size: int) -> list[str]:
-        """The status of each row of the file with this digest."""
-
     async def open(self, file: str, size: int) -> list[str]:
-        """Like :meth:`look_up`, for the file that :meth:`pay` continues."""
+        """The status of each row of the file with this digest, which the other methods are then about."""
+
+    async def overlaps(self, columns: Columns) -> list[Overlap]:
+        """The requests that share some of these transfers, but for the payments that :meth:`open` told."""
 
     async def pay(self, columns: Columns, part: Part) -> BulkResult:
         """Record the next part, and pay it as a bulk."""

@@ -72,7 +72,8 @@ COMMANDS: Final[dict[str, Command]] = {
     ),
     "load": Command(
         "FILE [OPTION…]",
-        "pay a list of transfers once (--where COLUMN=VALUE, --allow-copies, --again), or read test sets",
+        "pay a list of transfers once (--where COLUMN=VALUE, --allow-copies, --allow-repeats, --again), "
+        "or read test sets",
     ),
     "next": Command("", "reset the bank and run the next set of the file"),
     "skip": Command("", "leave the next set out"),
@@ -353,7 +354,14 @@ class Shell:
         if isinstance(content, payments.Payments):
             self._print_notes(content.remarks)
             tell = partial(self._console.print, markup=False)
-            await loading.load(self._backend, content, path.name, tell, is_again=options.again)
+            await loading.load(
+                self._backend,
+                content,
+                path.name,
+                tell,
+                is_again=options.again,
+                allows_repeats=options.allow_repeats,
+            )
         else:
             self._print_notes(remark for test_set in content for remark in test_set.remarks)
             self.load_sets(content)

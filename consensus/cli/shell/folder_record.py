@@ -16,9 +16,10 @@ import msgspec
 
 from consensus.cli.shell.backend import BackendError
 from consensus.client.bank import BankClient
-from consensus.client.loaded_files import Columns, Part, statuses_of
+from consensus.client.loaded_files import Columns, Comparison, Overlap, Part, statuses_of
 from consensus.client.results import BulkResult
 from consensus.client.seen_versions import SeenVersions
+from consensus.files.marks import MAY_BE_PAID
 
 FILE_NAME: Final = "loads.sqlite3"
 FORMAT: Final = 1
@@ -27,7 +28,9 @@ PARTS_MAX: Final = 100_000
 """Beyond either bound, the files that were loaded longest ago are forgotten, each as a whole."""
 
 _SCHEMA: Final = f"""
-CREATE TABLE IF NOT EXISTS part (id INTEGER PRIMARY KEY, file TEXT, rows BLOB, progress BLOB);
+CREATE TABLE IF NOT EXISTS part (
+    id INTEGER PRIMARY KEY, file TEXT, name TEXT, rows BLOB, transfers BLOB, progress BLOB
+);
 CREATE INDEX IF NOT EXISTS part_by_file ON part (file);
 PRAGMA user_version = {FORMAT};
 """
@@ -42,26 +45,41 @@ DELETE FROM part WHERE file != ? AND file IN (
 
 
 class FolderRecord:
-    def __init__(self, database: sqlite3.Connection, client: BankClient, seen: SeenVersions) -> None:
+    def __init__(
+        self, database: sqlite3.Connection, client: BankClient, seen: SeenVersions, name: str
+    ) -> None:
         self._database, self._client, self._seen = database, client, seen
-        self._file = ""
+        self._file, self._name = "", name.encode(errors="replace").decode()
 
     async def open(self, file: str, size: int) -> list[str]:
         self._file = file
         self._database.execute(_TRIM, (file, FILES_MAX, PARTS_MAX))
-        return await self.look_up(file, size)
-
-    async def look_up(self, file: str, size: int) -> list[str]:
-        stored = self._database.execute(
-            "SELECT id, rows, progress FROM part WHERE file = ? ORDER BY id", [file]
-        )
-        parts = []
-        for part_id, encoded_rows, progress in stored.fetchall():
-            result = await self._client.resolve_many(progress)
-            if result.progress != progress:  # the bank does not keep the outcomes of a killed load for ever
-                self._save(part_id, result.progress)
-            parts.append(msgspec.msgpack.decode(encoded_rows, type=Part)._replace(statuses=result.statuses))
+        stored = self._database.execute("SELECT id, rows FROM part WHERE file = ? ORDER BY id", [file])
+        parts = [
+            msgspec.msgpack.decode(rows, type=Part)._replace(statuses=await self._statuses(part_id))
+            for part_id, rows in stored.fetchall()
+        ]
         return statuses_of(size, parts)
+
+    async def overlaps(self, columns: Columns) -> list[Overlap]:
+        comparison = Comparison(columns)
+        others = self._database.execute(
+            "SELECT id, name, transfers FROM part WHERE file != ? ORDER BY id DESC", [self._file]
+        )
+        shared = [each for each in others if comparison.meets(msgspec.msgpack.decode(each[2]))]
+        found = []
+        for part_id, name, transfers in shared:
+            statuses = await self._statuses(part_id)
+            if paid := comparison.take(msgspec.msgpack.decode(transfers), statuses, MAY_BE_PAID):
+                found.append(Overlap(name, paid))
+        return found
+
+    async def _statuses(self, part_id: int) -> list[str]:
+        [progress] = self._database.execute("SELECT progress FROM part WHERE id = ?", [part_id]).fetchone()
+        result = await self._client.resolve_many(progress)
+        if result.progress != progress:  # the bank does not keep the outcomes of a killed load for ever
+            self._save(part_id, result.progress)
+        return result.statuses
 
     async def pay(self, columns: Columns, part: Part) -> BulkResult:
         part_id: int | None = None
@@ -69,8 +87,9 @@ class FolderRecord:
         def save(progress: bytes) -> None:
             nonlocal part_id
             if part_id is None:
-                values = (self._file, msgspec.msgpack.encode(part), progress)
-                part_id = self._database.execute("INSERT INTO part VALUES (NULL, ?, ?, ?)", values).lastrowid
+                values = (self._file, self._name, *map(msgspec.msgpack.encode, (part, columns)), progress)
+                insert = "INSERT INTO part VALUES (NULL, ?, ?, ?, ?, ?)"
+                part_id = self._database.execute(insert, values).lastrowid
             else:
                 self._save(part_id, progress)
 

@@ -6,44 +6,75 @@ from collections.abc import Callable
 
 from consensus.cli.shell import payments
 from consensus.cli.shell.backend import Backend, BackendError, FileRecord
-from consensus.cli.shell.payments import Payments, lines_text
-from consensus.client.loaded_files import NOT_RUN, Part, digest
+from consensus.cli.shell.payments import PART_ROWS_MAX, Payments, lines_text
+from consensus.client.loaded_files import NOT_RUN, Overlap, Part
 from consensus.client.results import COMMITTED, UNKNOWN, BulkResult
+from consensus.files.rows import joined, quote_cell
 
 Tell = Callable[[str], None]
 
 
-async def load(backend: Backend, listed: Payments, name: str, tell: Tell, *, is_again: bool) -> None:
+async def load(
+    backend: Backend, listed: Payments, name: str, tell: Tell, *, is_again: bool, allows_repeats: bool
+) -> None:
     """Raises BackendError unless each row has committed or aborted."""
     async with backend.file_record(name) as record:
         before = await record.open(listed.file, listed.file_size)
         before = [NOT_RUN if is_again else before[row] for row in listed.rows]
-        rest = listed.only([index for index, status in enumerate(before) if status == NOT_RUN])
-        paid, unknown = (
-            [line for line, status in zip(listed.lines, before, strict=True) if status == wanted]
-            for wanted in (COMMITTED, UNKNOWN)
+        rest, paid, unknown = (
+            listed.only([index for index, status in enumerate(before) if status == wanted])
+            for wanted in (NOT_RUN, COMMITTED, UNKNOWN)
         )
-        doubt = f"an earlier request may have paid {lines_text(unknown)}, or may still; the statements tell"
+        doubt = _on_waiting(await _overlaps(record, unknown)) or (
+            f"an earlier request may have paid {lines_text(unknown.lines)}, or may still; the statements tell"
+        )
         if not rest.lines:
-            cause = doubt if unknown else "this bank has already paid the transfers of this file"
-            raise BackendError(f"{cause}. Nothing was paid now; --again pays it anew")
-        if not is_again:
-            await _refuse_if_paid_apart(record, listed, rest)
-        if paid:
-            tell(f"left out, because this bank has paid them before: {lines_text(paid)}")
+            cause = doubt if unknown.lines else "this bank has already paid the transfers of this file"
+            raise BackendError(f"{cause}. Nothing was paid now; --again pays all of them anew")
+        if not is_again and not allows_repeats:
+            _refuse_repeats(await _overlaps(record, rest))
+        if paid.lines:
+            tell(f"left out, because this bank has paid them before: {lines_text(paid.lines)}")
         await _pay(backend, record, rest, tell, is_again=is_again)
-        if unknown:
+        if unknown.lines:
             raise BackendError(f"{doubt}. That was left out")
 
 
-async def _refuse_if_paid_apart(record: FileRecord, listed: Payments, rest: Payments) -> None:
-    """The chosen rows, or the rest of a file, may have been saved as a file of their own, or uploaded."""
-    for own_digest, some in {digest(each[:3]): each for each in (listed, rest)}.items():
-        if own_digest != listed.file and set(await record.look_up(own_digest, len(some.lines))) != {NOT_RUN}:
-            raise BackendError(
-                f"the transfers of {lines_text(some.lines)} were sent before, as a file of their own. "
-                "Nothing was paid now; load that file for its rest, or pay this whole one anew with --again"
-            )
+async def _overlaps(record: FileRecord, listed: Payments) -> list[Overlap]:
+    """With lines in place of indexes."""
+    found = []
+    for start in range(0, len(listed.lines), PART_ROWS_MAX):
+        some = listed.only(range(len(listed.lines))[start : start + PART_ROWS_MAX])
+        for each in await record.overlaps((some.senders, some.receivers, some.amounts)):
+            paid, waiting = ([some.lines[index] for index in part] for part in (each.paid, each.waiting))
+            found.append(each._replace(paid=paid, waiting=waiting))
+    return found
+
+
+def _on_waiting(overlaps: list[Overlap]) -> str:
+    if not (lines := [line for each in overlaps for line in each.waiting]):
+        return ""
+    pages = joined(list(dict.fromkeys(each.url for each in overlaps if each.waiting)))
+    return (
+        f"an unfinished request has transfers like those of {lines_text(lines)}; "
+        f'finish it with "Send the rest" on the site\'s page {pages}'
+    )
+
+
+def _refuse_repeats(overlaps: list[Overlap]) -> None:
+    """Nothing tells whether a row is the payment that another request has made, or a further one."""
+    causes = []
+    if lines := [line for each in overlaps for line in each.paid]:
+        names = (quote_cell(each.name) if each.name else "a REST request" for each in overlaps if each.paid)
+        causes.append(
+            f"transfers with the sender, receiver and amount of {lines_text(lines)} were paid before, or may "
+            f"have been, by {joined(list(dict.fromkeys(names)))}"
+        )
+    if causes := [*causes, *filter(None, [_on_waiting(overlaps)])]:
+        raise BackendError(
+            f"{'; and '.join(causes)}. Nothing was paid now. Leave those lines out, or, if they are further "
+            "payments, add --allow-repeats"
+        )
 
 
 async def _pay(backend: Backend, record: FileRecord, rest: Payments, tell: Tell, *, is_again: bool) -> None:

@@ -86,7 +86,7 @@ class LocalBackend:
             newest = max((status["incarnation"] for status in statuses.values()), default=0)
             if not newest or not await self._client.wait_for_incarnation(newest):
                 raise BackendError("the bank does not answer; nothing was paid")
-            yield FolderRecord(database, self._client, self._seen_versions)
+            yield FolderRecord(database, self._client, self._seen_versions, name)
 
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0

@@ -68,6 +68,7 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("file", metavar="FILE")
     parser.add_argument("--where", action="append", default=[], metavar="COLUMN=VALUE")
     parser.add_argument("--allow-copies", action="store_true")
+    parser.add_argument("--allow-repeats", action="store_true")
     parser.add_argument("--again", action="store_true")
     return parser.parse_args(arguments)
 

@@ -9,7 +9,7 @@ import time
 from typing import Any, Final
 
 from consensus.cli.shell.backend import OVERTAKEN, RESTORED, Request
-from consensus.client.loaded_files import NOT_RUN, Columns, Part
+from consensus.client.loaded_files import NOT_RUN, Columns, Overlap, Part
 from consensus.client.rest import (
     BULK_TIMEOUT_S,
     STILL_SENDING,
@@ -36,8 +36,10 @@ class SiteRecord:
         self._next |= {"file": file, "number": body["next_number"], "incarnation": body["incarnation"]}
         return list(body["statuses"])
 
-    async def look_up(self, file: str, size: int) -> list[str]:
-        return list((await self._read(file, size))["statuses"])
+    async def overlaps(self, columns: Columns) -> list[Overlap]:
+        body = dict(zip(("senders", "receivers", "amounts"), columns, strict=True))
+        answer = await self._request("POST", f"transactions/loaded/{self._next['file']}/", body)
+        return [Overlap(**each) for each in answer["results"]]
 
     async def _read(self, file: str, size: int) -> dict[str, Any]:
         """Waits for a part that is running, as that of a killed shell is."""
