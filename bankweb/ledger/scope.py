@@ -9,6 +9,8 @@ from __future__ import annotations
 import hashlib
 import secrets
 
+from django.db import connection
+
 from bankweb.ledger.models import Database
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
@@ -55,9 +57,14 @@ async def refuse_if_foreign(owner: str, key: str) -> None:
 async def refusal_of_new_keys() -> Problem | None:
     """None if this site has the database of the bank's first site."""
     is_first = connections().is_first_site
-    if is_first or (is_first is None and len(topology().sites) < 2):
+    if is_first or (is_first is None and not topology().sites):
         return None
-    if _first_site() and await read(Database.objects.filter(first_site=_first_site()).exists):
+    may_be_shared = connection.vendor != "sqlite"  # a file with the first site's mark is a copy
+    if (
+        may_be_shared
+        and _first_site()
+        and await read(Database.objects.filter(first_site=_first_site()).exists)
+    ):
         return None
     if is_first is None:
         detail = "no node has reported to this site yet; nothing was done, send it again"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+from types import SimpleNamespace
 
 import pytest
 from channels.testing import HttpCommunicator
@@ -253,7 +254,10 @@ def two_sites(site, monkeypatch):
 
 
 @every_route
-async def test_a_further_site_takes_new_keys_only_in_the_database_of_the_first(site, bank, two_sites, route):
+async def test_a_further_site_takes_new_keys_only_in_the_database_of_the_first(
+    site, bank, two_sites, route, monkeypatch
+):
+    monkeypatch.setattr(scope, "connection", SimpleNamespace(vendor="postgresql"))
     assert told(await pay(site, route)) == (503, "unavailable", "same_key")
     connections().is_first_site = False
     assert told(await pay(site, route)) == (409, "other_site", "no") and not bank.submitted
@@ -264,6 +268,23 @@ async def test_a_further_site_takes_new_keys_only_in_the_database_of_the_first(s
     await Database.objects.aupdate(first_site="https://former:8000")
     assert [(await pay(site, route, key)).status for key in ("k", "new")] == [200, 409]
     assert bank.balances[2] == 13
+
+
+@pytest.mark.parametrize(("is_first", "status"), [(False, 409), (None, 503)])
+async def test_a_copy_of_the_first_sites_file_is_not_a_shared_database(
+    site, bank, two_sites, is_first, status
+):
+    connections().is_first_site = True
+    await scope.identify_database()
+    connections().is_first_site = is_first
+    assert ((await pay(site, "")).status, bank.submitted) == (status, [])
+
+
+async def test_a_site_that_the_topology_does_not_list_takes_no_new_key(site, bank, monkeypatch):
+    from msgspec.structs import replace
+
+    monkeypatch.setattr(scope, "topology", lambda: replace(topology(), sites=("https://first:8000",)))
+    assert ((await pay(site, "")).status, bank.submitted) == (503, [])
 
 
 # --- one function tells an outcome -------------------------------------------------------------------
