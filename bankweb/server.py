@@ -36,6 +36,7 @@ from twisted.internet.error import CannotListenError
 from twisted.web import http
 
 from bankweb.identity import sign_in, tokens
+from bankweb.identity.request_keys import SIMILAR_NAME
 from bankweb.rest.body_limit import ANONYMOUS_BYTES_MAX, CUT_HEADER, bytes_max, is_upload
 from bankweb.site_address import Address, first_local, listen_address
 from bankweb.sockets import TRANSPORT_KEY, Outflow
@@ -311,6 +312,9 @@ class Server(server.Server):
     def create_application(self, protocol: Any, scope: dict[str, Any]) -> Any:
         if scope["type"] == "websocket":
             scope[TRANSPORT_KEY] = protocol.transport
+        else:  # Daphne drops a header with an underscore. A caller must learn that it protects nothing.
+            names = [name.lower() for name, _ in protocol.requestHeaders.getAllRawHeaders() if b"_" in name]
+            scope["headers"] += [(name, b"") for name in names if SIMILAR_NAME in name]
         return super().create_application(protocol, scope)
 
     async def handle_reply(self, protocol: Any, message: dict[str, Any]) -> None:

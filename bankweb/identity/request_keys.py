@@ -13,6 +13,7 @@ from bankweb.identity import action_log
 from bankweb.rest.problems import brief, invalid
 
 HEADER: Final = "Idempotency-Key"
+SIMILAR_NAME: Final = b"idempoten"
 KEY_BYTES_MAX: Final = 200
 _STRING: Final = r'"(?:[^"\\]|\\["\\])*"'
 _QUOTED: Final = re.compile(rf'({_STRING})(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:{_STRING}|[^ ",;]+))?)*')
@@ -21,7 +22,7 @@ _QUOTED: Final = re.compile(rf'({_STRING})(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:{_STRI
 
 def header_of(request: ASGIRequest) -> str | None:
     """Django would join a doubled header into another key, and a similar header would protect nothing."""
-    similar = [(name, value) for name, value in request.scope["headers"] if b"idempoten" in name]
+    similar = [(name, value) for name, value in request.scope["headers"] if SIMILAR_NAME in name]
     values: list[bytes] = [value for name, value in similar if name == b"idempotency-key"]
     if len(values) > 1:
         raise invalid(HEADER, f"was sent {len(values)} times; send it once")
