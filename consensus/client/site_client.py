@@ -304,6 +304,10 @@ class SiteClient(BankClient):
                     cause = OTHER_BANK if is_other_bank else OTHER_SCOPE
                     parts = await self._look_up_elsewhere(progress, len(columns[0]), cause)
                     break
+                is_unscoped = number == 0 and was_sent and not scope_in(key)
+                if is_unscoped and (doubt := await self._doubt_about_owner(key, until_s)):
+                    parts.append(_Part(bytes([IN_DOUBT]) * len(part_columns[0]), *doubt))
+                    continue
                 progress = progress._replace(bank=progress.bank or bank)
                 if not was_sent:
                     progress = progress._replace(requests=number + 1)
@@ -348,6 +352,14 @@ class SiteClient(BankClient):
         bank: str | None = answer.body["results"][0]["bank"]
         return _Part(b"", "no_answer", "no node has reported to the site") if bank is None else bank
 
+    async def _doubt_about_owner(self, key: str, until_s: float) -> tuple[str, str] | None:
+        """A progress of release 0.10 or earlier names no scope. It is this user's if its first key is."""
+        until_s = min(until_s, self.now() + BULK_TIMEOUT_S)
+        answer = await self._get(until_s, f"transactions/by-key/?{urlencode({'kind': 'bulk', 'key': key})}")
+        if isinstance(answer, Answer) and answer.body.get("code") == "not_found":
+            return OTHER_SCOPE, "the site has no such call of this user, so nothing ran now"
+        return None if is_result(answer) else _failure(answer)
+
     async def _look_up_elsewhere(self, progress: _BulkProgress, size: int, cause: str) -> list[_Part]:
         """A foreign progress must not run, so the site is only asked whether it knows the requests' ids."""
         parts, detail = [], f"the call began {_ELSEWHERE[cause]}, so nothing ran now"
@@ -386,7 +398,8 @@ class SiteClient(BankClient):
         headers = {"Idempotency-Key": str(tx_id)}
         replies = await self._api.repeat(ends_payment, until_s, "POST", "transactions/", body, headers)
         answer = replies[-1]
-        if is_result(answer):
+        # With ``same_key``, even an abort is not final: the site cannot rule out a restore.
+        if is_result(answer) and (ends_payment(answer) or answer.body["outcome"] != ABORTED):
             self._resendable.pop(tx_id, None)  # the site has its key, so a resolve need only look it up
             return from_json(answer.body, legs)
         (reason, detail), outcome = _failure(answer), UNKNOWN

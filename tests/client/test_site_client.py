@@ -46,6 +46,7 @@ CLUSTER = {
     "id": 1, "first_account": 1, "last_account": 60, "nodes": [{"id": 1, "host": "127.0.0.1", "port": 7101}],
     "bank": "a",
 }  # fmt: skip
+FORMER_KEY = "/api/transactions/by-key/?kind=bulk&key=k-0"
 REFUSAL = {"code": "refused", "reason": "no_majority", "retry": "same_key"}
 
 
@@ -448,7 +449,7 @@ async def test_a_progress_is_sent_only_to_its_own_bank_and_scope(site, now, know
 async def test_only_a_progress_of_an_earlier_release_has_a_limit_of_age(site, monkeypatch):
     columns = ([1], [2], [3])
     former = msgspec.msgpack.encode(("k", time.time(), zlib.crc32(msgspec.msgpack.encode(columns)), 1))
-    site.answers["/api/transactions/bulk/"] = bulk_answer("complete", "committed")
+    site.answers["/api/transactions/bulk/"] = site.answers[FORMER_KEY] = bulk_answer("complete", "committed")
     async with connect(f"{site.url}/?token=tok") as bank:
         assert (await bank.transfer_many(*columns, resume=former)).committed == 1
         assert keys_sent(site) == ["k-0"]
@@ -457,6 +458,32 @@ async def test_only_a_progress_of_an_earlier_release_has_a_limit_of_age(site, mo
         assert (await bank.transfer_many(*columns, resume=present)).committed == 1
         with pytest.raises(ValueError, match="too old"):
             await bank.transfer_many(*columns, resume=former)
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "reason"), [(404, "not_found", "other_scope"), (503, "unavailable", "unavailable")]
+)
+async def test_a_progress_without_a_scope_runs_only_where_its_first_key_is_known(site, status, code, reason):
+    columns = ([1], [2], [3])
+    former = msgspec.msgpack.encode(("k", time.time(), zlib.crc32(msgspec.msgpack.encode(columns)), 1))
+    site.answers["/api/transactions/bulk/"] = bulk_answer("complete", "committed")
+    site.answers[FORMER_KEY] = (status, {"code": code})
+    async with connect(f"{site.url}/?token=tok") as bank:
+        with pytest.raises(IncompleteError) as raised:
+            await bank.transfer_many(*columns, resume=former, deadline_s=0.3)
+    result = raised.value.result
+    assert (result.reason, result.statuses, keys_sent(site)) == (reason, ["unknown"], [])
+
+
+async def test_an_abort_that_the_site_says_to_ask_about_again_is_not_final(site: FakeSite) -> None:
+    """The site has heard from no node, so a restore may have made it a commit."""
+    abort = {"outcome": "aborted", "reason": "lock_timeout", "retry": "same_key"}
+    site.answers["/api/transactions/"] = (200, COMMITTED_RESPONSE | abort)
+    async with connect(site.url) as bank:
+        with pytest.raises(OutcomeUnknownError) as raised:
+            await bank.transfer(1, 2, amount=2)
+        site.answers["/api/transactions/"] = (200, COMMITTED_RESPONSE)
+        assert (await bank.resolve(raised.value.result.id)).outcome == "committed"
 
 
 async def test_a_reference_is_sent_with_every_try(site: FakeSite) -> None:
