@@ -111,3 +111,23 @@ async def test_the_snippets_of_a_payment_share_a_key(site: Site, bank: FakeBank)
     for key in (in_curl, in_python, in_shell):
         await site.post("/api/transactions/", order, headers={"Idempotency-Key": key})
     assert bank.balances[2] == 12
+
+
+async def test_a_further_site_says_where_to_pay_and_keeps_the_key(site: Site, bank: FakeBank) -> None:
+    from bankweb.orchestration.node_connections import connections
+
+    connections().is_first_site = False
+    answer = await send(site, FIRST)
+    assert "first site" in answer.text and "sent before" not in answer.text
+    assert (key_in(answer), bank.submitted) == (FIRST["key"], [])
+
+
+async def test_a_page_without_scripts_does_not_call_a_paid_transfer_not_sent(
+    site: Site, bank: FakeBank
+) -> None:
+    from tests.site.test_spent_keys import let_days_pass
+
+    await send(site, FIRST)
+    await let_days_pass(site)
+    answer = await site.form("/transactions/", **FIRST)
+    assert "sent before" in answer.text and "Not sent" not in answer.text and bank.balances[2] == 13
