@@ -58,7 +58,8 @@ async def record_of(digest: str, size: int) -> schemas.LoadedFile:
     rows = list(heapq.merge(whole[::-1], numbered, key=attrgetter("created")))
     next_number = await read(_first_unspent, digest, _number_of(numbered[-1]) + 1 if numbered else 0)
     parts = [await _part_of(await bulks.find(row.id)) for row in rows]
-    statuses = statuses_of(size, parts, has_gaps=len(numbered) < next_number)
+    has_whole_expired = bool(await read(spent_keys.among, [spent_keys.of_bulk(LOADS, digest)]))
+    statuses = statuses_of(size, parts, has_gaps=has_whole_expired or len(numbered) < next_number)
     return schemas.LoadedFile(statuses, next_number, as_of, any(row.ended is None for row in rows))
 
 

@@ -39,14 +39,14 @@ from bankweb.ledger.bulk_statuses import (
     progress_of,
     saved_codes,
 )
-from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, gateway, identity
+from bankweb.ledger.gateway import gateway, identity
 from bankweb.ledger.keys import Key
 from bankweb.ledger.models import UNFINISHED, Bulk, BulkChanges, BulkPart, BulkTransfers
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
 from consensus.client.bulks import bank_of, decode_progress
-from consensus.client.results import FENCED, IN_DOUBT, OUT_OF_REACH, BulkResult
+from consensus.client.results import FENCED, IN_DOUBT, OUT_OF_REACH, SESSION_EXPIRED, BulkResult
 
 UPLOAD_DAYS: Final = 90
 """How long an upload is stored, so that the same file is recognized."""
@@ -282,7 +282,7 @@ def _settle_later(row: Bulk) -> None:
 
 def _is_worth_asking(row: Bulk) -> bool:
     """A row keeps the reason of a fence, although it can be continued and then have other flights."""
-    is_lost = row.reason in OUTCOME_DELETED_REASONS and row.detail != FENCED
+    is_lost = row.reason == SESSION_EXPIRED and row.detail != FENCED
     return not is_lost and IN_DOUBT in saved_codes(row) and not is_outlived(row)
 
 
@@ -304,7 +304,7 @@ async def _settle(row: Bulk) -> None:
             client = await gateway().client()
             result = await client.resolve_many(progress_of(row) or b"")
             await _save(row, result.progress)
-            is_lost = result.reason in OUTCOME_DELETED_REASONS
+            is_lost = result.reason == SESSION_EXPIRED
             reason, detail = (result.reason, result.detail) if is_lost else (row.reason, row.detail)
             await _end(row, result, reason or "", detail)
             if is_lost or result.reason in OUT_OF_REACH:
@@ -435,8 +435,11 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | None]:
 
 
 def _spend(expired: QuerySet[Bulk]) -> None:
-    if rows := list(expired.select_for_update().only("owner", "key", "is_draft")):
-        spent_keys.add(spent_keys.of_bulk(row.owner, row.key) for row in rows if not row.is_draft)
+    """A request also leaves the hash of its transfers, so that ``load`` does not take them for unpaid."""
+    if rows := list(expired.select_for_update().only("owner", "key", "is_draft", "body_hash")):
+        sent = [row for row in rows if not row.is_draft and not row.key.startswith(_FORGOTTEN)]
+        files = [(bulk_statuses.LOADS, row.body_hash) for row in sent if row.owner != bulk_statuses.LOADS]
+        spent_keys.add(spent_keys.of_bulk(*key) for key in files + [(row.owner, row.key) for row in sent])
         Bulk.objects.filter(pk__in=[row.pk for row in rows]).only("pk").delete()
 
 

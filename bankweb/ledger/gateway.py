@@ -49,7 +49,6 @@ transaction's deadline starts when it is sent, so a slow machine would miss the 
 sent together.
 """
 YIELD_EVERY: Final = 250
-OUTCOME_DELETED_REASONS: Final = ("session_expired", "session_unknown")
 _HISTORY_CODES: Final = {"busy": "overloaded", "reset": "conflict", "unbalanced": "conflict"}
 _NO_ID: Final = TxId(b"", 0)
 

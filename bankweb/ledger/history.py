@@ -11,7 +11,7 @@ from django.urls import reverse
 
 from bankweb.ledger import account_order, keys, outcomes, records, references, stored, undone
 from bankweb.ledger.account_order import Entry, Gap
-from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, incarnation
+from bankweb.ledger.gateway import incarnation
 from bankweb.ledger.models import Kept, RecordRow
 from bankweb.ledger.outcomes import Told
 from bankweb.ledger.records import Record, TimedRecord, decode_result
@@ -21,7 +21,7 @@ from bankweb.ledger.unstored import unstored
 from bankweb.rest.fields import INT64_MAX
 from bankweb.rest.retry import NO, Retry
 from bankweb.store import read
-from consensus.client.results import ABORTED, COMMITTED, REFUSED, UNKNOWN
+from consensus.client.results import ABORTED, COMMITTED, REFUSED, SESSION_EXPIRED, UNKNOWN
 from consensus.protocol.types import parse_tx_id
 from consensus.trace.words import in_words
 
@@ -298,6 +298,6 @@ def _outcome_sentence(result: StoredResult, transfer: Transfer | None, *, is_und
         return f"{subject} is aborted: {in_words(reason)}{balance_note}{positions_text}."
     if result.outcome == REFUSED:
         return f"{subject} was refused: {in_words(reason)}. Nothing was done."
-    if reason in OUTCOME_DELETED_REASONS:
+    if reason == SESSION_EXPIRED:
         return f"{subject} got no answer in time, and the bank no longer has its outcome: see the accounts."
     return f"{subject} got no answer in time; it may still commit. Open its page to resolve it."

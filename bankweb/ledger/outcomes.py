@@ -9,7 +9,7 @@ from typing import NamedTuple
 from msgspec.structs import asdict, replace
 
 from bankweb.ledger import keys, stored, undone
-from bankweb.ledger.gateway import OUTCOME_DELETED_REASONS, incarnation, mapped
+from bankweb.ledger.gateway import incarnation, mapped
 from bankweb.ledger.records import (
     UNKNOWN_OUTCOME_JSON,
     BatchEnded,
@@ -24,6 +24,7 @@ from bankweb.ledger.unstored import unstored
 from bankweb.rest import retry
 from bankweb.rest.problems import Problem
 from bankweb.rest.retry import NEW_KEY, NO, SAME_KEY, Retry
+from consensus.client.results import SESSION_EXPIRED
 from consensus.protocol.types import TxId
 
 
@@ -121,7 +122,7 @@ async def resolve(
         records = records.copy()
         for index, result in zip(asked, results, strict=True):
             records[index] = records[index].resolved(result)
-        if any(result.reason in OUTCOME_DELETED_REASONS for result in results):
+        if any(result.reason == SESSION_EXPIRED for result in results):
             records = await stored.with_later_outcomes(records)  # the bank deletes what a site has stored
     learned = [records[index] for index in asked]
     if claim is None:

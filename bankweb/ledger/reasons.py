@@ -28,7 +28,6 @@ OF_OPEN_OUTCOMES: Final = {
     "unsupported": "a node has found the request malformed",
     "wrong_secret": "the nodes refuse the site's secret",
     "session_expired": "the bank has forgotten the site's session, and with it any outcome",
-    "session_unknown": "the same, from a node of an earlier release",
     "never_arrived": "the bank has not run it, but cannot rule out a late try",
     "too_far_ahead": "the bank can neither tell its outcome nor abort it",
     "restored": "the bank was reset or restored since, and does not tell whether it has the transaction",

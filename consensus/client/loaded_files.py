@@ -88,8 +88,7 @@ def checked_rows(columns: Iterable[Sequence[int]], rows: Sequence[int], lines: S
 def statuses_of(size: int, parts: Sequence[Part], *, has_gaps: bool = False) -> list[str]:
     """For each row: committed, unknown, or not run, which includes aborted and undone.
 
-    ``parts`` are in the order sent. With ``has_gaps``, older ones have expired. Those may have paid any row,
-    unless the bank has nothing left even of the later ones.
+    ``parts`` are in the order sent. With ``has_gaps``, older ones have expired, which may have paid any row.
     """
     settled: dict[int, str] = {}
     paid: dict[int, str] = {}
@@ -103,5 +102,5 @@ def statuses_of(size: int, parts: Sequence[Part], *, has_gaps: bool = False) -> 
         if part.renews and has_paid_again:  # one that has failed, or was undone, renews nothing
             settled = {row: paid.get(row, NOT_RUN) for row in part.renews} | settled
             has_paid_again = False
-    others = UNKNOWN if has_gaps and (paid or settled or not parts) else NOT_RUN
+    others = UNKNOWN if has_gaps else NOT_RUN
     return [settled.get(row) or paid.get(row, others) for row in range(size)]

@@ -187,3 +187,28 @@ async def test_rows_of_parts_that_have_expired_are_unknown(operator, site, bank,
     assert f"may have paid {lines}" in await operator.load(fails=True)
     await operator.load("--again")
     assert times_paid(bank) == [2, 2, 2]
+
+
+async def let_expire(site, **which):
+    from bankweb.ledger.models import Bulk
+
+    await Bulk.objects.filter(**which).aupdate(updated=F("updated") - datetime.timedelta(days=91))
+    await send(site, b"7,8,1\n", key="prunes")
+    assert not await Bulk.objects.filter(**which).exclude(key="prunes").aexists()
+
+
+async def test_a_later_part_that_paid_nothing_does_not_make_an_expired_one_unpaid(operator, site, bank):
+    text = "from,to,amount\n1,2,1\n3,4,99\n"
+    await operator.load(text=text)
+    assert "1 insufficient_funds" in await operator.load(text=text)
+    await let_expire(site, key__endswith="-0")
+    output = await operator.load(text=text, fails=True)
+    assert "may have paid lines 2–3" in output and bank.balances[2] == 11
+
+
+async def test_a_file_that_an_expired_request_has_paid_is_not_paid_again(operator, site, bank):
+    await send(site, CHAIN.encode())
+    await let_expire(site)
+    assert "may have paid lines 2–4" in await operator.load(fails=True) and times_paid(bank) == [1, 1, 1]
+    await operator.load("--again")
+    assert times_paid(bank) == [2, 2, 2]

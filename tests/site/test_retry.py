@@ -68,7 +68,7 @@ async def test_an_answer_and_its_lookup(site, bank, verdict, headers, status, ad
     assert (await site.get(f"{URL}{answer.json['id']}/")).json["retry"] == of_lookup
 
 
-@pytest.mark.parametrize("reason", ["session_expired", "session_unknown", "never_arrived", "too_far_ahead"])
+@pytest.mark.parametrize("reason", ["session_expired", "never_arrived", "too_far_ahead"])
 async def test_an_outcome_that_can_never_be_learned_ends_the_loop(site, bank, reason):
     bank.verdicts = ["unknown"]
     await site.post(URL, TRANSFER, headers=KEY)
