@@ -203,7 +203,7 @@ def test_node_connects_to_the_sites_from_both_option_and_topology(config: Path) 
             server.settimeout(30)
             connection, _ = server.accept()
             with connection:
-                assert connection.recv(17) == b"GET /ws/worker/ H"
+                assert connection.recv(17) in (b"GET /ws/worker/ H", b"GET /ws/worker/?f")
         wait_for_exit(process, signal.SIGKILL)
 
 
