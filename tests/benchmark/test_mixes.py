@@ -245,7 +245,7 @@ async def test_balance_is_read_when_a_customers_accounts_are_in_two_clusters(ban
 
     def init_with_moves(self: Directory, topology: Any) -> None:
         original_init(self, topology)
-        self.learn(tuple(moves))
+        self.update_all(tuple(moves))
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Directory, "__init__", init_with_moves)

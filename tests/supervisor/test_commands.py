@@ -10,6 +10,7 @@ import os
 import socket
 import subprocess
 import sys
+from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 from typing import NamedTuple
 
@@ -34,7 +35,8 @@ def run_command(*arguments: str) -> CommandResult:
     """Run a command in this process, because a new process would spend most of its time on imports."""
     out, err = io.StringIO(), io.StringIO()
     try:
-        call_command(*arguments, stdout=out, stderr=err, no_color=True)
+        with redirect_stdout(out), redirect_stderr(err):
+            call_command(*arguments, no_color=True)
     except SystemExit as system_exit:
         return CommandResult(int(system_exit.code or 0), out.getvalue(), err.getvalue())
     return CommandResult(0, out.getvalue(), err.getvalue())
