@@ -80,7 +80,8 @@ def losing_answers(visitor: Visitor) -> Iterator[Visitor]:
                 site.request(self.command, self.path, body, dict(self.headers))
                 answer = site.getresponse()
                 data = answer.read()
-            if self.command == "GET" or self.path == "/transactions/bulk/":  # which only makes a preview
+            only_previews = self.path == "/transactions/bulk/" or "/loaded/" in self.path
+            if self.command == "GET" or only_previews:
                 self.answer(answer.status, answer.getheaders(), data)
             elif (request := (self.path, body)) in seen:
                 self.answer(503, [], b'{"reason": "unavailable", "detail": "nothing was done"}')
