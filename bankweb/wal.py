@@ -18,25 +18,27 @@ ROWS_MAX: Final = 100
 """A few hundred pages. SQLite's default of 1,000 pages has delayed a request by 200 ms."""
 PAUSE_MAX_S: Final = 10.0
 """For large rows, and for what other connections write."""
+PAGES_MAX: Final = 1_000
+"""A longer WAL is checkpointed after each commit, since it can begin anew only in a pause between reads."""
 
 
 class Checkpoints:
     """For the connection that writes most. Asking the file for its size would slow each commit."""
 
     def __init__(self) -> None:
-        self._rows_then = 0
+        self._rows_then = self._pages = 0
         self._then_s = time.monotonic()
 
     def make_if_due(self, database: sqlite3.Connection, path: Path | str) -> None:
         """``database`` is a connection to ``path``, outside a transaction."""
         rows = abs(database.total_changes - self._rows_then)  # a new connection counts from 0
-        if rows >= ROWS_MAX or time.monotonic() - self._then_s >= PAUSE_MAX_S:
+        if rows >= ROWS_MAX or self._pages > PAGES_MAX or time.monotonic() - self._then_s >= PAUSE_MAX_S:
             self._rows_then, self._then_s = database.total_changes, time.monotonic()
-            checkpoint(database, Path(path))
+            self._pages = checkpoint(database, Path(path)) or self._pages
 
 
-def checkpoint(database: sqlite3.Connection, path: Path) -> None:
-    """Does nothing while another connection writes."""
+def checkpoint(database: sqlite3.Connection, path: Path) -> int:
+    """Returns the pages in the WAL. While another connection writes, does nothing and returns 0."""
     # A connection cannot checkpoint inside its own transaction. The mode FULL would take the lock by itself,
     # but goes on without it if it is busy.
     with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=rw", timeout=0, uri=True)) as lock:
@@ -44,6 +46,7 @@ def checkpoint(database: sqlite3.Connection, path: Path) -> None:
             lock.execute("BEGIN IMMEDIATE")
         except sqlite3.OperationalError as error:
             if error.sqlite_errorname.startswith("SQLITE_BUSY"):
-                return
+                return 0
             raise
-        database.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+        [(_, pages, _)] = database.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+        return int(pages)

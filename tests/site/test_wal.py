@@ -88,3 +88,22 @@ def test_no_checkpoint_begins_while_another_connection_writes(tmp_path: Path) ->
         other.rollback()
         wal.checkpoint(database, path)
         assert size_of(path) > 100_000
+
+
+def test_short_pauses_between_long_reads_keep_the_wal_short(tmp_path: Path) -> None:
+    path, checkpoints = tmp_path / "site.sqlite3", wal.Checkpoints()
+    with (
+        closing(sqlite3.connect(path, isolation_level=None)) as database,
+        closing(sqlite3.connect(path, isolation_level=None)) as reader,
+    ):
+        database.executescript(
+            "PRAGMA journal_mode=WAL; PRAGMA wal_autocheckpoint=0; PRAGMA synchronous=OFF; CREATE TABLE t(x)"
+        )
+        for row in range(8 * wal.ROWS_MAX):
+            if row % 20 == 10:
+                reader.execute("BEGIN").execute("SELECT count(*) FROM t").fetchall()
+            elif row % 20 == 7:
+                reader.rollback()
+            database.execute("INSERT INTO t VALUES (zeroblob(20000))")
+            checkpoints.make_if_due(database, path)
+        assert size_of(Path(f"{path}-wal")) < 2 * wal.PAGES_MAX * 4_096  # of 23 MB that were written
