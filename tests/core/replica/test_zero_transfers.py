@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from consensus.core.bank.machine import Machine
+from consensus.protocol.messages.bulk import SubmitBulk
 from consensus.protocol.messages.client import Refusal, Status
 from consensus.protocol.messages.entries import (
     ZERO_LEVEL,
@@ -71,6 +72,12 @@ def test_an_amount_in_the_wrong_kind_of_session_is_invalid(
     leader.submit(Item(0, pay(1, receiver, amount)), session=session)
     assert statuses(leader.take_outcomes()) == {0: Status.INVALID}
     assert accounts_of(leader.replica.machine) == {(100, 0)}
+
+
+def test_a_bulk_does_not_pay_in_their_session(leader: LeaderHarness) -> None:
+    leader.request(SubmitBulk(SITE, 0, 0, 1, 0, [1, 2], bytes([0, 0, 1, 0]), [5]))
+    assert accounts_of(leader.replica.machine) == {(100, 0)}
+    assert leader.take_refusals() == {0: Refusal.UNSUPPORTED}
 
 
 def test_a_stored_prepare_with_amounts_of_zero_still_locks() -> None:
