@@ -37,16 +37,16 @@ class EntryWords(NamedTuple):
     is_incidental: bool = False
 
 
-TRANSFER: Final = EntryWords("transfer", "transfer", "money moves between accounts of this cluster")
+TRANSFER: Final = EntryWords("transfer", "transfer", "a payment between accounts of this cluster")
 LOCK: Final = EntryWords(
     "prepare",
     "prepare",
-    "two-phase commit locks the accounts, and keeps an undo record",
+    "two-phase commit locks any account that is to change, and keeps an undo record",
     label="prepare record",
 )
 DECISION: Final = EntryWords("decision", "decision", "two-phase commit ends")
 """Each row of a decision is a :data:`COMMIT` or an :data:`ABORT`; see :func:`word_of_decision`."""
-COMMIT: Final = EntryWords("commit", "decision", "the transaction takes effect, and its locks are released")
+COMMIT: Final = EntryWords("commit", "decision", "the transaction takes effect, and any locks are released")
 ABORT: Final = EntryWords("abort", "abort", "the transaction ends without effect")
 NO_OP: Final = EntryWords(
     "no-op", "no-op", "it fills a gap, so that the later slots can be applied", is_housekeeping=True
@@ -207,7 +207,7 @@ MESSAGES: Final[dict[type[Message], MessageWords]] = {
         finer="read.index", is_reply=True),
     txn.TxPrepare: MessageWords(
         "tx.prepare", "can commit?", "request for a vote",
-        "Two-phase commit: lock your account, and say whether you can commit."),
+        "Two-phase commit: lock any account that is to change, and say whether you can commit."),
     txn.TxVote: MessageWords(
         "tx.vote", "vote", "vote",
         "Two-phase commit: a yes is a pledge to commit if told to.", verdicts=("vote: yes", "vote: no")),

@@ -3,10 +3,10 @@
 /** By an entry's word in the trace: what its cell reads, and what it does. */
 export const ENTRIES = {
   "session": {"label": "session", "meaning": "a client's session opens or ends; it lets the cluster run each request only once"},
-  "transfer": {"label": "transfer", "meaning": "money moves between accounts of this cluster"},
+  "transfer": {"label": "transfer", "meaning": "a payment between accounts of this cluster"},
   "abort": {"label": "abort", "meaning": "the transaction ends without effect"},
   "NEW-VIEW": {"label": "NEW-VIEW", "meaning": "a new leader's first entry of its own"},
-  "prepare": {"label": "prepare record", "meaning": "two-phase commit locks the accounts, and keeps an undo record"},
+  "prepare": {"label": "prepare record", "meaning": "two-phase commit locks any account that is to change, and keeps an undo record"},
   "decision": {"label": "decision", "meaning": "two-phase commit ends"},
   "finish": {"label": "end", "meaning": "the end record: a finished two-phase commit or migration is forgotten"},
   "audit": {"label": "audit", "meaning": "the sum of all balances is taken"},
@@ -17,7 +17,7 @@ export const ENTRIES = {
   "activate": {"label": "activate", "meaning": "the destination serves the accounts from now on"},
   "rollback": {"label": "rollback", "meaning": "the source keeps the accounts"},
   "drop": {"label": "drop", "meaning": "the destination forgets its copy"},
-  "commit": {"label": "commit", "meaning": "the transaction takes effect, and its locks are released"},
+  "commit": {"label": "commit", "meaning": "the transaction takes effect, and any locks are released"},
   "no-op": {"label": "no-op", "meaning": "it fills a gap, so that the later slots can be applied"},
 };
 /** The entries that recede. */
@@ -43,7 +43,7 @@ export const MESSAGES = {
   "learner.reply": {"label": "My promise", "meaning": "What this node has promised, for a node that has lost its disk.", "isReply": true},
   "read.query": {"label": "Read index?", "meaning": "A follower asks which slot it must have applied before it answers a read."},
   "read.index": {"label": "Read index", "meaning": "The slot that the follower must have applied. A majority has confirmed the leader first.", "isReply": true},
-  "tx.prepare": {"label": "can commit?", "meaning": "Two-phase commit: lock your account, and say whether you can commit."},
+  "tx.prepare": {"label": "can commit?", "meaning": "Two-phase commit: lock any account that is to change, and say whether you can commit."},
   "tx.vote": {"label": "vote", "meaning": "Two-phase commit: a yes is a pledge to commit if told to.", "verdicts": ["vote: yes", "vote: no"]},
   "tx.decision": {"label": "decision", "meaning": "Two-phase commit: the coordinator's decision, which can no longer change.", "verdicts": ["commit!", "abort!"]},
   "tx.ack": {"label": "ack", "meaning": "Two-phase commit: the participant has logged the decision."},

@@ -21,8 +21,8 @@ const TICK_PX = 90;
 const TICKS_MAX = 8;
 export const GLYPHS = { submit: "?", lock: "P", vote: "V", decide: "D", apply: "■", reply: "!" };
 const GLYPH_LEGEND = {
-  submit: "asked", lock: "prepared: the account is locked, and the change can be undone", vote: "votes yes",
-  decide: "decided", apply: "applied to the balances", reply: "answered",
+  submit: "asked", lock: "prepared: any account that changes is locked, and the change can be undone",
+  vote: "votes yes", decide: "decided", apply: "applied to the balances", reply: "answered",
 };
 
 const LATE_VOTE_NOTE = "Another cluster has already refused. Both were asked at the same time, "
