@@ -475,7 +475,7 @@ class FakeWorker:
             page = [row for row in rows or [] if row[0] > after][:limit]
             has_more = rows and page and page[-1] != rows[-1]
             next_after = page[-1][0] if has_more else None
-            return {"incarnation": 1, "accounts": page, "next": next_after, "arriving": []}
+            return {"incarnation": 1, "accounts": page, "next": next_after, "arriving": [], "repeated": []}
 
         self.answers |= {"cut": cut, "audit": audit, "cut_accounts": cut_accounts}
 
