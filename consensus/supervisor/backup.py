@@ -28,22 +28,10 @@ from consensus.protocol import topology_hosts
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import backup_file
-from consensus.supervisor.backup_file import FORMAT, METADATA_FILE, Backup, BackupError, Contents, Cut
+from consensus.supervisor.backup_file import Backup, BackupError, Contents, Cut
 from consensus.supervisor.consistent_cut import POLL_S, CutError, take_cut
 from consensus.supervisor.folder import write_durably
 from consensus.wording import numbered
-
-__all__ = [
-    "FORMAT",
-    "METADATA_FILE",
-    "Backup",
-    "BackupError",
-    "TornError",
-    "UnconfirmedError",
-    "read_metadata",
-    "restore",
-    "save",
-]
 
 CUT_TIMEOUT_S: Final = 30.0
 STORE_TIMEOUT_S: Final = 120.0
@@ -195,10 +183,6 @@ async def _download_state(fleet: AdminClient, node: NodeId, cut_number: int) -> 
             raise BackupError(f"node {node} no longer has the state for this backup; repeat the command")
         else:
             await asyncio.sleep(POLL_S)  # this node has not applied the cut yet
-
-
-def read_metadata(path: Path) -> Backup:
-    return backup_file.read(path).metadata
 
 
 async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool = False) -> Backup:

@@ -9,7 +9,8 @@ import pytest
 
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
-from consensus.supervisor import backup
+from consensus.supervisor import backup, backup_file
+from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import take_cut
 from consensus.supervisor.launcher import LocalBank
 from consensus.supervisor.temporary_bank import private_bank
@@ -54,7 +55,7 @@ async def test_backup_under_load_restores_a_consistent_state(bank: LocalBank, tm
                 stop_load.set()
             assert (await client.transfer(2, 1, 50)).outcome == "committed"
         assert (metadata.total, metadata.accounts) == (TOTAL_MONEY, 60)
-        assert backup.read_metadata(backup_path) == metadata
+        assert backup_file.read(backup_path).metadata == metadata
 
         await backup.restore(admin, backup_path, progress_messages.append)
         cut = await take_cut(topology, admin.ask_one, lambda cluster: cluster.members, accounts=True)
@@ -94,8 +95,8 @@ async def test_restore_refuses_a_bank_of_another_size_and_a_truncated_file(tmp_p
     async with private_bank(smaller) as bank, AdminClient(smaller, bank.secret) as admin:
         await backup.save(admin, backup_path, lambda text: None)
     async with private_bank(larger) as bank, AdminClient(larger, bank.secret) as admin:
-        with pytest.raises(backup.BackupError, match="--clusters 1 --accounts 10 --balance 100,"):
+        with pytest.raises(BackupError, match="--clusters 1 --accounts 10 --balance 100,"):
             await backup.restore(admin, backup_path, lambda text: None)
         backup_path.write_bytes(backup_path.read_bytes()[:200])
-        with pytest.raises(backup.BackupError, match="not a backup"):
+        with pytest.raises(BackupError, match="not a backup"):
             await backup.restore(admin, backup_path, lambda text: None)

@@ -91,7 +91,9 @@ def test_installed_package_runs_a_bank_in_an_empty_folder(tmp_path, source):
     if source == "wheel":
         uv("build", "--wheel", "--out-dir", str(tmp_path), str(ROOT))
         (package,) = tmp_path.glob("*.whl")
-        assert "consensus/py.typed" in zipfile.ZipFile(package).namelist()
+        names = zipfile.ZipFile(package).namelist()
+        assert {"consensus/py.typed", "consensus/sandbox/stories.yaml"} <= set(names)
+        assert not [name for name in names if name.startswith(("benchmarks/", "playground/", "tests/"))]
         assert package.stat().st_size < 10_000_000
     uv("venv", "--python", sys.executable, "env", cwd=tmp_path)
     uv("pip", "install", "--python", str(executable.with_name("python")), str(package))
@@ -120,7 +122,7 @@ def check_first_transfer(executable, work_dir):
         assert bank.poll() is None, work_dir.with_suffix(".log").read_text()
         assert send_transfer(url_path.read_text())["outcome"] == "committed"
         assert "transfer_many" in manual_page(url_path.read_text(), "reference")
-        for source in ("CHANGELOG", "CONTRIBUTING", "consensus/client/bank.py"):
+        for source in ("CHANGELOG", "CONTRIBUTING", "consensus/client/dispatcher.py"):
             assert manual_page(url_path.read_text(), f"source/{source}")
         assert (
             subprocess.check_output([python, "-c", BALANCE_PROGRAM], cwd=work_dir, env=environment) == b"8\n"

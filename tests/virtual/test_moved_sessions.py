@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from consensus.core.bank.migration_rules import sessions_to_send
+from consensus.core.bank.migration_rules import session_chunks
 from consensus.core.bank.sessions import unpack
 from consensus.core.step_io import Move, Requests
 from consensus.protocol.messages.client import Open
@@ -96,7 +96,7 @@ async def test_in_a_bank_of_one_cluster_it_aborts_and_the_abort_will_follow_any_
         assert (await successor.resolve(tx, cluster=1)).outcome == "aborted"
     machine = copy_of(bank.nodes[1].replica.machine)
     apply(machine, MovePrepare(b"p" * 16, 0, 2, (7,)))
-    (chunk,) = sessions_to_send(machine.state, 1, 10**6)
+    (chunk,) = session_chunks(machine.state, 1, 10**6, 0)
     assert [list(unpack(each.outcomes)) for each in chunk if each.id == tx.session] == [[tx.number]]
 
 

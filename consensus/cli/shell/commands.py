@@ -20,7 +20,8 @@ from consensus.cli.shell.backend import Backend, BackendError, Transfer
 from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement_words import describe_gap, remarks
-from consensus.course.testset.parser import LEVELS, TestSet
+from consensus.course.testset.commands import LEVELS
+from consensus.course.testset.parser import TestSet
 from consensus.course.testset.prints import balances_text
 from consensus.course.testset.report import SetReport
 from consensus.files import account_ranges
@@ -71,7 +72,8 @@ COMMANDS: Final[dict[str, Command]] = {
     ),
     "load": Command(
         "FILE [OPTION…]",
-        "pay a list of transfers once (--where COLUMN=VALUE, --allow-copies, --again), or read test sets",
+        "pay a list of transfers once (--where COLUMN=VALUE, --allow-copies, --allow-repeats, --again), "
+        "or read test sets",
     ),
     "next": Command("", "reset the bank and run the next set of the file"),
     "skip": Command("", "leave the next set out"),
@@ -352,7 +354,14 @@ class Shell:
         if isinstance(content, payments.Payments):
             self._print_notes(content.remarks)
             tell = partial(self._console.print, markup=False)
-            await loading.load(self._backend, content, path.name, tell, is_again=options.again)
+            await loading.load(
+                self._backend,
+                content,
+                path.name,
+                tell,
+                is_again=options.again,
+                allows_repeats=options.allow_repeats,
+            )
         else:
             self._print_notes(remark for test_set in content for remark in test_set.remarks)
             self.load_sets(content)

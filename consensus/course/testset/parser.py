@@ -22,7 +22,6 @@ import msgspec
 from consensus import project
 from consensus.course.testset import plain_list
 from consensus.course.testset.columns import (
-    COLUMNS,
     HEAD_ROWS,
     Columns,
     byzantine_error,
@@ -35,10 +34,8 @@ from consensus.course.testset.columns import (
     titles_above,
 )
 from consensus.course.testset.commands import (
-    LEVELS,
     Command,
     node_list,
-    parse_command,
     read_commands,
 )
 from consensus.course.testset.csvtext import BYTES_MAX, Table, decode, tidy
@@ -47,8 +44,6 @@ from consensus.files import read_start, transfer_table
 from consensus.files.numbers import whole_number
 from consensus.files.transfer_table import TableError
 from consensus.protocol.types import NodeId
-
-__all__ = ["COLUMNS", "COMMANDS_MAX", "LEVELS", "Command", "TestSet", "parse", "parse_command", "read"]
 
 COMMANDS_MAX: Final = 100_000
 TOO_MANY_MESSAGE: Final = f"more than {COMMANDS_MAX:,} commands; split the file"
@@ -103,8 +98,9 @@ def parse(data: bytes) -> list[TestSet]:
     try:
         return _sets_in(data, decoded.text)
     except FaultError as error:
-        advice = decoded.advice_on(error.line)
-        raise FaultError(error.line, error.column, error.cause.removesuffix(advice) + advice) from error
+        if isinstance(error.__cause__, TableError):  # which has the advice, if that applies
+            raise
+        raise FaultError(error.line, error.column, error.cause + decoded.advice_on(error.line)) from error
 
 
 def _sets_in(data: bytes, text: str) -> list[TestSet]:
