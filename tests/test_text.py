@@ -16,6 +16,7 @@ import pytest
 
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay import trace
+from consensus.course.mark import gradebook
 from consensus.course.mark.export import Choices, read_export
 from consensus.course.testset import parser
 from consensus.files import NoTextError, transfer_table
@@ -128,9 +129,46 @@ def test_another_code_page_merges_no_names(tmp_path: Path, encoding: str, names:
     assert replay(tmp_path, f"payer,payee\n{names}\n".encode(encoding)).accounts == 2
 
 
-def test_another_code_page_merges_no_students() -> None:
-    rows = "".join(f"{student},http://a/lab/step/#moves=a\n" for student in ("Ať", "AŤ"))
-    assert len(read_export(f"id,link\n{rows}".encode("cp1250"), Choices()).submissions) == 2
+@pytest.mark.parametrize("cell", ["7\xa0", "\xa07.0", "–", "\xa0"])
+def test_a_replay_from_windows_keeps_its_accounts(tmp_path: Path, cell: str) -> None:
+    text = f"from,to,amount\n5,7,1\n{cell},5,2\n"
+    assert replay(tmp_path, text.encode("cp1252")).first == replay(tmp_path, text.encode()).first
+
+
+@pytest.mark.parametrize(("encoding", "name"), [("cp1252", "Tom\xa0"), ("cp850", "Tomá")])
+def test_a_replay_does_not_guess_between_a_space_and_a_letter(
+    tmp_path: Path, encoding: str, name: str
+) -> None:
+    with pytest.raises(LoadError, match=r"line 3.*save the file as UTF-8"):
+        replay(tmp_path, f"from,to,amount\nTom,Ann,1\n{name},Ann,2\n".encode(encoding))
+
+
+LINK = "http://a/lab/step/#moves=a"
+NAMES_IN_CODE_PAGES = [
+    ("cp1250", "Ať", "AŤ"),
+    ("gbk", "刘洋", "刘延"),
+    ("cp866", "Петров", "Петрова"),
+    ("cp1251", "Тарасі", "Тарас3"),
+]
+
+
+@pytest.mark.parametrize(("encoding", "one", "other"), NAMES_IN_CODE_PAGES)
+def test_another_code_page_merges_no_students(encoding: str, one: str, other: str) -> None:
+    export = read_export(f"id,link\n{one},{LINK}\n{other},{LINK}\n".encode(encoding), Choices())
+    assert len(export.submissions) == 2
+
+
+@pytest.mark.parametrize(("encoding", "one", "other"), NAMES_IN_CODE_PAGES)
+def test_another_code_page_gives_no_student_the_row_of_another(encoding: str, one: str, other: str) -> None:
+    export = read_export(f"name,link\n{one},{LINK}\n".encode(encoding), Choices())
+    book = gradebook.read(f"name,grade\n{other},\n{one},\n".encode(encoding), export=export)
+    assert [person.words == export.submissions[0].person.words for person in book.listed] == [False, True]
+
+
+def test_a_name_from_windows_is_the_same_in_capitals() -> None:
+    export = read_export(f"name,link\nRené Étienne Müller,{LINK}\n".encode(), Choices())
+    book = gradebook.read("name,grade\nRENÉ\xa0ÉTIENNE MÜLLER,\n".encode("cp1252"), export=export)
+    assert book.listed[0].words == export.submissions[0].person.words
 
 
 @pytest.mark.parametrize("amount", ["5ł".encode("cp1250"), "5 €".encode() + b"\xff"])

@@ -23,6 +23,7 @@ from consensus.benchmark.replay.cells import (
     IntArray,
     Words,
     packed,
+    undecoded_error,
 )
 from consensus.files.rows import DIVIDER, RowError, quote_cell
 from consensus.protocol.topology_keys import ACCOUNTS_MAX
@@ -30,6 +31,8 @@ from consensus.protocol.topology_keys import ACCOUNTS_MAX
 MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", "nil", "inf"))
 _SPREADSHEET_ERROR: Final = re.compile(r"#[A-Z/0]+[!?]?")
 """Matches errors such as #N/A, which a spreadsheet shows for a value that it cannot compute."""
+_NO_WORD: Final = re.compile("[0-9. \\xa0]*|[ \\xa0]*[-–][ \\xa0]*")
+"""A number or a dash. Even in a code page, a no-break space beside it is taken for one, as in a payment."""
 _ZERO_FRACTION: Final = re.compile(r"(\d+)\.0+")
 _SCIENTIFIC: Final = re.compile(r"(\d)(?:[.,](\d+))?[eE]\+(\d\d)")
 TRUNCATED_FROM_POWER: Final = 11
@@ -116,8 +119,11 @@ def _hash_name(name: str) -> int:
 
 def canonical_name(cell: str, has_code_page: bool) -> str:
     """Undo the changes that spreadsheets make to an account's name. Returns "" if the cell has no name."""
-    if has_code_page and not cell.isascii():
-        return cell  # what looks like a space or a superscript may be a letter, which tells two names apart
+    if has_code_page and not cell.isascii() and not _NO_WORD.fullmatch(cell):
+        # What looks like a space or a superscript may be a letter, which tells two names apart.
+        if cell.strip("\xa0") != cell and re.search("[A-Za-z]", cell):
+            raise undecoded_error(cell)  # Tom and a no-break space in Windows-1252, but Tomá in DOS
+        return cell
     name = cell.strip()
     if not name.isascii():
         name = unicodedata.normalize("NFKC", name)

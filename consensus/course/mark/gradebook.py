@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from consensus.course.mark import headings as meaning
 from consensus.course.mark.export import Export
-from consensus.course.mark.people import Person, PersonColumns, person_columns
+from consensus.course.mark.people import Person, PersonColumns, folded, person_columns
 from consensus.course.mark.results import Entered, Marks, Unmatched
 from consensus.course.mark.table import Row, Table, check_size, one_line, read_table
 from consensus.files.text import decode, decode_file
@@ -209,8 +209,8 @@ class _Register:
 
 
 def _plain(identifier: str) -> str:
-    numbered = _NUMBERED.fullmatch(identifier.casefold())
-    return numbered[1] if numbered else identifier.casefold()
+    numbered = _NUMBERED.fullmatch(folded(identifier))
+    return numbered[1] if numbered else folded(identifier)
 
 
 def _counterparts(values: set[str], indexes: list[_Index]) -> list[_Index]:

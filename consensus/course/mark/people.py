@@ -13,8 +13,16 @@ from consensus.course.mark.table import MAIL, Row, Table, one_line
 
 _NOBODY: Final = ("", "-", "n/a", "anonymous")
 _TIME: Final = re.compile(r"\d:\d\d")
+_GARBLED: Final = re.compile(rf"[\x80-\xff{bytes(range(0x80, 0xA0)).decode('cp1252', 'ignore')}]{{4}}")
+"""No Western name has four such characters in a row. They are the bytes of another code page, in which
+what looks like a capital, a superscript or a space is a letter of its own."""
 _TITLE_WORDS_MAX: Final = 3
 """As in "Your last name". A longer heading may be a question."""
+
+
+def folded(text: str) -> str:
+    """The form in which names and identifiers are compared."""
+    return text if _GARBLED.search(text) else unicodedata.normalize("NFKC", text).casefold()
 
 
 class Person(NamedTuple):
@@ -30,7 +38,7 @@ class Person(NamedTuple):
     @property
     def words(self) -> tuple[str, ...]:
         """The name's, so that it is the same with the family name first or last."""
-        return tuple(sorted(unicodedata.normalize("NFKC", self.name).casefold().replace(",", " ").split()))
+        return tuple(sorted(folded(self.name).replace(",", " ").split()))
 
     def __str__(self) -> str:
         return (
@@ -93,7 +101,8 @@ def _has_mail(table: Table, column: int) -> bool:
 
 
 def _value(row: Row, column: int) -> str:
-    value = one_line(row.cells[column])
+    cell = row.cells[column]
+    value = one_line(cell.replace("\xa0", r"\xa0") if _GARBLED.search(cell.strip()) else cell)
     return "" if value.lower() in _NOBODY else value
 
 
@@ -114,7 +123,7 @@ def students_in(rows: list[Row], columns: PersonColumns, trusts_ids: bool) -> li
     students: dict[object, tuple[Person, list[Row]]] = {}
     for row in rows:
         person = columns.person_in(row)
-        key = (tuple(map(str.casefold, person.ids)), () if trusts_ids else person.words)
+        key = (tuple(map(folded, person.ids)), () if trusts_ids else person.words)
         students.setdefault(key if any(person.ids) else row.number, (person, []))[1].append(row)
     return list(students.values())
 
@@ -127,7 +136,7 @@ def doubts_about(students: list[tuple[Person, list[Row]]]) -> list[str]:
         for place, value in enumerate(person.ids):
             if value:
                 what = f"have “{value}”, but differ in a name or another identifier"
-                sharing.setdefault((place, value.casefold()), (what, []))[1].append(rows[0].number)
+                sharing.setdefault((place, folded(value)), (what, []))[1].append(rows[0].number)
         if person.words in unidentified:
             what = f"have the name “{person.name}”, and no identifier says whether that is one student"
             sharing.setdefault(person.words, (what, []))[1].append(rows[0].number)
