@@ -42,7 +42,6 @@ GOOD_TRANSFERS_PER_ACCOUNT: Final = 3.25
 """With two, the least that the partitioner accepts, 13 % still cross clusters, in place of 7 %."""
 STRAGGLERS_S: Final = 0.5
 """The nodes may answer a load's last transfers so long after its end."""
-HALF_LIFE_S: Final = HALF_LIVES_S[0]
 FRESH_S: Final = 0.5
 """By default, collected traffic is reused for this long."""
 ASK_DEADLINE_S: Final = 2.0

@@ -11,7 +11,7 @@ from hashlib import blake2b
 from heapq import heappop, heappush
 from itertools import count
 from struct import Struct
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from consensus.core.step_io import (
     Cut,
@@ -32,7 +32,6 @@ from consensus.protocol.topology import Cluster
 from consensus.protocol.types import SESSIONS_MAX, NodeId
 from consensus.simulation.client import SimClient
 from consensus.simulation.config import Config
-from consensus.simulation.crash_points import Moment
 from consensus.simulation.disk import Disk
 from consensus.simulation.faults import Injector
 from consensus.simulation.invariants import Checker
@@ -56,6 +55,20 @@ _STEP_HASH_FORMAT: Final = Struct("<qii")
 _HASH_BUFFER_BYTES: Final = 1 << 16
 _ALL_SENDERS: Final = 0
 _WAKE: Final = Wake()
+
+
+class Moment(NamedTuple):
+    """An instant at which the simulator calls its hook.
+
+    ``act`` is "send", "receive" or "persist", and ``phase`` "before", "after" or (for "persist") "during".
+    ``about`` is the message or the list of records, and ``other`` the peer.
+    """
+
+    act: str
+    phase: str
+    node: NodeId
+    about: Any
+    other: NodeId = 0
 
 
 class World:

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from consensus.core import context
 from consensus.core.bank.accounts import Accounts
 from consensus.core.bank.origin import Origin
 from consensus.core.bank.sessions import Session
@@ -27,13 +28,13 @@ from consensus.core.replica.reads import Reads
 from consensus.protocol.codec import CHUNK_BYTES, decode_batch
 from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.paxos import Chosen, IndexReply, SlotValue
+from consensus.protocol.quorums import Quorums
 from consensus.protocol.types import BALLOT_NONE, Ballot
 from consensus.sandbox.boards.unsafe import (
     accepted_is_chosen,
     accepted_only_in_memory,
     commit_by_slot_alone,
     lowest_ballot_wins,
-    minority_decides,
     promise_only_in_memory,
     values_of_the_quorum_ignored,
 )
@@ -53,6 +54,11 @@ Mutation = Callable[[Patch], None]
 HUGE_SLOT = 1 << 60
 FAR_FUTURE_US = 1 << 60
 ENDLESS_LEASE_US = 1 << 61
+
+
+def minority_decides(patch: Patch) -> None:
+    """Defect 4: half of the members, rounded down, count as a majority."""
+    patch.setattr(context, "quorums_of", lambda members: Quorums(*[max(1, members // 2)] * 2))
 
 
 def own_vote_only_in_memory(patch: Patch) -> None:

@@ -20,15 +20,35 @@ from consensus.core.proposal_queue import ProposalQueue
 from consensus.core.twophase.coordinator import Coordinator, OpenTx
 from consensus.core.twophase.participant import Participant
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Audit, PartDecide, PartPrepare
-from consensus.protocol.messages.txn import DecisionRow, TxDecision, TxResolve, TxRow
-from consensus.protocol.types import TxId
+from consensus.protocol.messages.txn import DecisionRow, PrepareRow, TxDecision, TxResolve, TxRow, VoteRow
+from consensus.protocol.types import BALLOT_NONE, TxId
 from consensus.sandbox.boards.unsafe import (
     decision_leaves_before_it_is_chosen,
     participant_ends_it_by_the_clock,
-    yes_without_an_entry,
 )
 from tests.mutations.cluster import Mutation, Patch
+
+
+def yes_without_an_entry(patch: Patch) -> None:
+    """Defect 23: a participant's leader votes yes for a transaction that is not in its log."""
+
+    def vote_yes_without_logging(self: Participant, coordinator: int, tx: TxId, row: PrepareRow) -> None:
+        vote = VoteRow(
+            row.session,
+            row.number,
+            row.attempt_slot,
+            status=Status.COMMITTED,  # a yes vote
+            # These three fields normally identify the log entry, but here there is none.
+            slot=0,
+            index=0,
+            ballot=BALLOT_NONE,
+            legs=row.legs,
+        )
+        self._votes.setdefault(coordinator, []).append(vote)
+
+    patch.setattr(Participant, "_on_new_attempt", vote_yes_without_logging)
 
 
 def new_leader_takes_nothing_up(patch: Patch) -> None:

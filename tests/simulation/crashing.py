@@ -14,9 +14,9 @@ from consensus.protocol.types import NodeId
 from consensus.simulation.client import SimClient, Transaction
 from consensus.simulation.client_requests import Habits
 from consensus.simulation.config import Config, topology_of
-from consensus.simulation.crash_points import CrashPoints, Point
 from consensus.simulation.run import settle, unrest_reason
 from consensus.simulation.world import World
+from tests.simulation.crash_points import CrashPoints, Point
 
 ACCOUNTS_PER_CLUSTER = 4
 BALANCE = 100

@@ -18,7 +18,7 @@ from typing import NamedTuple
 import pytest
 
 from consensus.protocol.messages.client import Status
-from consensus.simulation.crash_points import Point
+from tests.simulation.crash_points import Point
 from tests.simulation.crashing import BALANCE, RESTART_TIMES, Crash, CrashRun, PlannedTransaction
 
 pytestmark = pytest.mark.long

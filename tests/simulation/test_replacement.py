@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from consensus.simulation.crash_points import Moment
 from consensus.simulation.invariants import Violation
 from consensus.simulation.run import settle
+from consensus.simulation.world import Moment
 from tests.mutations import cluster as mutations
 from tests.simulation.replacing import ReplacingWorld
 

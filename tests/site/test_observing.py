@@ -111,7 +111,7 @@ async def test_window_excludes_transactions_from_before_a_load(site: Site) -> No
 
 
 async def test_light_traffic_gets_a_window_with_a_longer_half_life(site: Site) -> None:
-    from bankweb.redistribution.traffic import HALF_LIFE_S, Gatherer, loads, now_ms
+    from bankweb.redistribution.traffic import HALF_LIVES_S, Gatherer, loads, now_ms
 
     loads.cache_clear()
     local_gatherer = Gatherer()
@@ -121,9 +121,11 @@ async def test_light_traffic_gets_a_window_with_a_longer_half_life(site: Site) -
     for node, ago_s in enumerate(range(0, 1_500, 20)):
         report = traffic_report(pairs[4 * node : 4 * node + 4], at_ms - 1_000 * ago_s)
         local_gatherer.traffic.add(node, report)
-    assert not coverage_of(local_gatherer.traffic.window(at_ms, HALF_LIFE_S)).is_enough
+    assert not coverage_of(local_gatherer.traffic.window(at_ms, HALF_LIVES_S[0])).is_enough
     assert coverage_of(await local_gatherer.window()).is_enough
-    assert (await local_gatherer.stats()).half_life_s > HALF_LIFE_S, "the stats report the half-life in use"
+    assert (await local_gatherer.stats()).half_life_s > HALF_LIVES_S[0], (
+        "the stats report the half-life in use"
+    )
 
 
 class FakeTraffic:

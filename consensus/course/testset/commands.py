@@ -204,13 +204,6 @@ def read_commands(cell: Cell) -> list[Command]:
     return commands
 
 
-def parse_command(cell: Cell) -> Command:
-    commands = _parse_item(cell)
-    if len(commands) != 1:
-        raise cell_error(cell, f"{cell.text!r:.40} is more than one command")
-    return commands[0]
-
-
 def _parse_item(cell: Cell) -> list[Command]:
     """Parse one item of a list of commands. ``F(n1, n2)`` yields a command for each node."""
     text, line, column = cell

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Protocol
 
-from consensus.core import context
 from consensus.core.bank.migration_rules import (
     BatchProgress,
     MigrationRules,
@@ -28,13 +27,12 @@ from consensus.core.paxos.paxos import Paxos
 from consensus.core.replica.reads import Reads, evaluate
 from consensus.core.twophase.coordinator import Coordinator
 from consensus.core.twophase.participant import Participant
-from consensus.protocol.messages.client import Level, Status
+from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.entries import DecideRow, MoveActivate
 from consensus.protocol.messages.migration import MoveReply, Step
 from consensus.protocol.messages.paxos import Accepted, Promise, SlotValue
-from consensus.protocol.messages.txn import DecisionRow, PrepareRow, VoteRow
-from consensus.protocol.quorums import Quorums
-from consensus.protocol.types import BALLOT_NONE, Ballot, TxId
+from consensus.protocol.messages.txn import DecisionRow
+from consensus.protocol.types import Ballot, TxId
 
 
 class Patch(Protocol):
@@ -60,11 +58,6 @@ def promise_only_in_memory(patch: Patch) -> None:
 def accepted_only_in_memory(patch: Patch) -> None:
     """Defect 1: the acceptance is sent before it is on disk."""
     _send_without_sync(patch, Accepted)
-
-
-def minority_decides(patch: Patch) -> None:
-    """Defect 4: half of the members, rounded down, count as a majority."""
-    patch.setattr(context, "quorums_of", lambda members: Quorums(*[max(1, members // 2)] * 2))
 
 
 def values_of_the_quorum_ignored(patch: Patch) -> None:
@@ -178,26 +171,6 @@ def decision_leaves_before_it_is_chosen(patch: Patch) -> None:
         original_propose(self, tx, row)
 
     patch.setattr(Coordinator, "_propose", send_and_propose)
-
-
-def yes_without_an_entry(patch: Patch) -> None:
-    """Defect 23: a participant's leader votes yes for a transaction that is not in its log."""
-
-    def vote_yes_without_logging(self: Participant, coordinator: int, tx: TxId, row: PrepareRow) -> None:
-        vote = VoteRow(
-            row.session,
-            row.number,
-            row.attempt_slot,
-            status=Status.COMMITTED,  # a yes vote
-            # These three fields normally identify the log entry, but here there is none.
-            slot=0,
-            index=0,
-            ballot=BALLOT_NONE,
-            legs=row.legs,
-        )
-        self._votes.setdefault(coordinator, []).append(vote)
-
-    patch.setattr(Participant, "_on_new_attempt", vote_yes_without_logging)
 
 
 def participant_ends_it_by_the_clock(patch: Patch) -> None:

@@ -26,8 +26,6 @@ ACKNOWLEDGED: Final = "committed"
 """The ``reason`` of an ``info`` event if the bank acknowledged a commit but reported no account versions."""
 FOREVER_NS: Final = 2**62
 """End time of an operation without a known outcome."""
-UNVERSIONED: Final = -1
-"""Stands in for the version if an answer has none. Only the tests' search for an order accepts it."""
 _DELTA_MAX: Final = 2**62
 _DESCRIBED_ACCOUNTS_MAX: Final = 8
 

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from consensus.verification.checker.history import TRANSFER, UNVERSIONED, History, Operation
+from consensus.verification.checker.history import TRANSFER, History, Operation
 from consensus.verification.checker.search import order_exists
 
+UNVERSIONED: Final = -1
+"""Stands in for the version if an answer has none."""
 OPERATIONS_MAX: Final = 40
 """Maximum length of a history, since the search takes exponential time.
 

@@ -22,7 +22,6 @@ from hypothesis import strategies as st
 from consensus.cli import check_history as check_history_command
 from consensus.verification.checker import version_order
 from consensus.verification.checker.history import (
-    UNVERSIONED,
     AccountState,
     Event,
     HistoryError,
@@ -32,7 +31,7 @@ from consensus.verification.checker.history import (
 )
 from consensus.verification.checker.judge import judge
 from tests.verification.checker.histories import genesis, random_correct_history, successful_op, to_history
-from tests.verification.checker.linearizability import linearizable
+from tests.verification.checker.linearizability import UNVERSIONED, linearizable
 
 TRANSFER_LEGS = [(0, -5), (1, 5)]
 COMMITTED_TRANSFER = successful_op("t1", 10, 20, TRANSFER_LEGS, {0: (1, 95), 1: (1, 105)})

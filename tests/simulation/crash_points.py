@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.base import Message
@@ -20,24 +20,11 @@ from consensus.protocol.messages.paxos import Accept, Accepted
 from consensus.protocol.messages.records import AcceptedValue, Record
 from consensus.protocol.messages.txn import TxAck, TxDecision, TxPending, TxPrepare, TxResolve, TxVote
 from consensus.protocol.types import NodeId, Slot
+from consensus.simulation.world import Moment
 
 BETWEEN_CLUSTERS = (TxPrepare, TxVote, TxDecision, TxAck, TxResolve, TxPending)
 ENTRY_NAMES = {CrossPrepare: "P", PartPrepare: "P", Decide: "CA", PartDecide: "CA", Finish: "F"}
 """Labels of log entries: P is prepare, CA is commit or abort, and F is finish."""
-
-
-class Moment(NamedTuple):
-    """An instant at which the simulator calls its hook.
-
-    ``act`` is "send", "receive" or "persist", and ``phase`` "before", "after" or (for "persist") "during".
-    ``about`` is the message or the list of records, and ``other`` the peer.
-    """
-
-    act: str
-    phase: str
-    node: NodeId
-    about: Any
-    other: NodeId = 0
 
 
 class Point(NamedTuple):
