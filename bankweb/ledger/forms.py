@@ -84,8 +84,7 @@ class FilterForm(forms.Form):
     outcome = forms.ChoiceField(
         choices=[
             ("", "any outcome"),
-            ("committed", "committed or undone"),  # as in REST, it filters by the outcome that was answered
-            *((outcome, outcome) for outcome in ("aborted", "unknown", "refused")),
+            *((outcome, outcome) for outcome in ("committed", "aborted", "unknown", "refused")),
         ],
         required=False,
     )

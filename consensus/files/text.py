@@ -133,4 +133,10 @@ def json_lines(source: Path | IO[bytes], chars_max: int, bytes_max: float = math
     with open_text(source, bytes_max) as file:
         if is_guess(file.encoding):
             raise NoTextError(f"is not UTF-8 text; {SAVE_AS_UTF8}")
-        yield from whole_lines(file, chars_max)
+        number = 1
+        try:
+            for line in whole_lines(file, chars_max):
+                yield line
+                number += 1
+        except NoTextError as error:
+            raise NoTextError(f"{error} (line {number})") from error

@@ -121,10 +121,11 @@ async def test_every_page_says_that_a_reset_has_undone_a_transfer(
     tx = await send_transfer(site, 1, 2, 3)
     monkeypatch.setattr("bankweb.ledger.clips.newest", lambda: [tx])
     restore_to(bank, nodes, (1, 0, 0))
-    for path in (f"/?tx={tx}", "/recordings/", "/transactions/?outcome=committed"):
+    for path in (f"/?tx={tx}", "/recordings/", "/transactions/"):
         page = (await site.get(path)).text
         assert "undone</span>" in page and "committed</span>" not in page, path
-    assert "selected>committed or undone<" in page and "undone by a reset or a restore" in page
+    assert "undone by a reset or a restore" in page
+    assert tx not in (await site.get("/transactions/?outcome=committed")).text
 
 
 async def test_gaps_and_bulks_are_rows_that_add_up(site: Site, nodes: Workers, bank: FakeBank) -> None:

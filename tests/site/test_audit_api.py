@@ -30,7 +30,7 @@ async def test_money_in_flight_counts_once(site: Site, workers: Workers) -> None
         [account, 5 if account == 3 else 10, int(account == 3), 0, ""] for account in range(1, 31)
     ]
     for node in (1, 2, 3):
-        workers[node].set_audit_replies(295, cluster_1_rows, committed=[TX])
+        workers[node].set_audit_replies(295, cluster_1_rows, committed=[TX], participants=[[2]])
     cluster_2_rows = [[account, 15 if account == 33 else 10, 0, 0, ""] for account in range(31, 61)]
     cluster_2_rows[2][3:] = [5, TX]  # the delta and tx of account 33
     for node in (4, 5, 6):

@@ -55,5 +55,5 @@ def test_full_lock_queues_leave_nobody_without_an_answer(monkeypatch):
     assert node.take_refusals() == {1: Refusal.OVERLOADED}
     node.receive_from(4, TxPrepare(2, 1, [PrepareRow(BOB, 0, 5, 1, (1, 1))]))
     assert [vote.status for vote in node.sent[-1].message.rows] == [Status.LOCK_TIMEOUT]
-    node.replica.scheduler.take_turn((BOB, -1), 1, scheduler.Turn(lambda: turns.append(1)))
+    node.replica.scheduler.take_turn((BOB, -1), 1, lambda: turns.append(1))
     assert turns == [1]

@@ -1,9 +1,0 @@
-"""Registers the app with Django."""
-
-from __future__ import annotations
-
-from django.apps import AppConfig
-
-
-class LedgerConfig(AppConfig):
-    name = "bankweb.ledger"
