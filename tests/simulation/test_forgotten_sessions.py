@@ -284,8 +284,9 @@ def test_nothing_pays_twice_up_to_the_edge_of_the_assumption(seed_count):
 
 @pytest.mark.long
 def test_a_late_request_pays_twice_beyond_it():
+    """About one seed in 200 does, since a retry that has strayed is fenced."""
     with pytest.raises(AssertionError, match="paid twice"):
-        play(range(100), keeps_assumption=False)
+        play(range(350, 1_000), keeps_assumption=False)
 
 
 @pytest.mark.long
