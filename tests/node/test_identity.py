@@ -91,7 +91,7 @@ async def test_a_node_on_the_volume_of_another_bank_is_not_ready_and_names_both(
         shutil.move(other.data / "node-3", bank.data)
         bank.start(3)
         await bank.wait_status(lambda statuses: all(name in readiness(statuses[3]) for name in names))
-        await until(lambda: names[1] in client.link(3).failure)
+        await until(lambda: names[1] in client.dispatcher.link(3).failure)
         assert (await client.transfer(1, 2, 1, deadline_s=15)).outcome == "committed"
     async with AdminClient(bank.topology, SECRET) as admin:
         with pytest.raises(OperatorError, match="nodes of the banks"):
