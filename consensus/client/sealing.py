@@ -76,7 +76,8 @@ class Sealing:
                     f"node {node} runs in a bank of {answer.clusters} clusters, and this topology has "
                     f"{len(self._topology.clusters)}; use the bank's present topology file"
                 )
-            self._lives |= {each: life for each, life in answer.lives.items() if life > self._life_of(each)}
+            for lives in (answer.lives.items(), *(seal.lives for seal in answer.seals)):
+                self._lives |= {each: life for each, life in lives if life > self._life_of(each)}
         for node in [node for node in answers if answers[node].lives.get(node, 0) < self._life_of(node)]:
             self._reasons[node] = "it was replaced"
             del answers[node]
@@ -131,7 +132,8 @@ class Sealing:
         clusters = joining or self._topology.clusters
         self.require_quorums(answers, clusters)
         asked = [node for cluster in clusters for node in cluster.members if node in answers]
-        seal = Seal(number, self.id, self._title, has_upload, bool(joining), tuple(self._lives.items()))
+        lives, ids = tuple(self._lives.items()), tuple(cluster.id for cluster in clusters)
+        seal = Seal(number, self.id, self._title, has_upload, bool(joining), lives, ids)
         document = msgspec.to_builtins(seal)
         tickets = {node: {"seal": document, "ticket": answers[node].ticket} for node in asked}
         self.nodes = list(await self._send("seal", WRITE_TIMEOUT_S, tickets))
@@ -180,7 +182,13 @@ class Sealing:
         """
         seen = {seal for answer in (await self.ask()).values() for seal in answer.seals}
         answers, clusters = await self.ask(), self._topology.clusters
-        void = [seal for seal in seen if any(seals.is_void(seal, each.members, answers) for each in clusters)]
+        void = [
+            seal
+            for seal in seen
+            if any(
+                each.id in seal.clusters and seals.is_void(seal, each.members, answers) for each in clusters
+            )
+        ]
         for seal in void:
             await self._withdraw(seal.id, answers)
         if void or not seen or (last := max(seen)).title != self._title:

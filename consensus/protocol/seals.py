@@ -11,7 +11,7 @@ from typing import Literal
 
 import msgspec
 
-from consensus.protocol.types import NodeId, majority
+from consensus.protocol.types import ClusterId, NodeId, majority
 
 
 class Seal(msgspec.Struct, frozen=True, order=True):
@@ -27,6 +27,8 @@ class Seal(msgspec.Struct, frozen=True, order=True):
     """Whether it forms an added cluster, which takes the number that the bank already has."""
     lives: tuple[tuple[NodeId, int], ...] = ()
     """The highest life of each replaced node that the command has heard of."""
+    clusters: tuple[ClusterId, ...] = ()
+    """Those that the command must stop. With an old topology file, it does not know of an added one."""
 
 
 class Standing(msgspec.Struct, frozen=True, order=True):
@@ -78,7 +80,8 @@ def role_in(own: Standing, number: int, id: str, is_from_member: bool) -> Litera
 def is_void(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
     """Whether this cluster shows that the seal's command has begun no node, and never will.
 
-    The nodes must have been asked after the seal was seen. That has ended the command's tickets.
+    It must be one of the seal's clusters, and its nodes must have been asked after the seal was seen. That
+    has ended the command's tickets.
     """
     answers = (standings[node] for node in members if node in standings)
     unsealed = [each.votes and each.incarnation < seal.number and not each.seal(seal.id) for each in answers]

@@ -488,8 +488,9 @@ async def test_site_finishes_its_interrupted_reset_only_if_that_has_stopped_ever
     from bankweb.orchestration.node_connections import connections
 
     monkeypatch.setattr(actions, "SETTLE_PAUSE_S", 0.01)
+    seal = {"number": 2, "id": "a", "title": actions.RESET_TITLE, "clusters": [1, 2]}
     for node in sealed:
-        workers[node].seals.seal({"number": 2, "id": "a", "title": actions.RESET_TITLE}, "t")
+        workers[node].seals.seal(seal, "t")
     status = workers[1].status
     connections().nodes[1].status = status
     assert "A reset from the site has stopped" in (await site.get("/")).text

@@ -1,10 +1,12 @@
 """A reset, a restore or ``init`` happens everywhere or nowhere (docs/protocol/incarnations.md)."""
 
 import asyncio
+import logging
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from unittest import mock
 
+import msgspec
 import pytest
 
 from consensus.client import formation
@@ -314,3 +316,43 @@ async def test_a_reset_refuses_a_topology_that_lacks_a_cluster(bank):
         await add_nodes(bank, 1)
         with pytest.raises(OperatorError, match="a bank of 2 clusters"):
             await admin.reset()
+
+
+@on_virtual_bank(THREE)
+async def test_a_cluster_that_a_command_has_not_known_does_not_void_its_seal(bank, monkeypatch):
+    """Between ``init`` and ``rollout``, a restore runs with the former topology file."""
+    expected = [lambda record: "is not a peer" not in record.getMessage()]
+    monkeypatch.setattr(logging.getLogger("consensus.net.wire"), "filters", expected)
+    former = bank.topology
+    bank.topology = grown = with_new_cluster(former, ["127.0.0.1"])
+    bank.start(4)
+    await asyncio.sleep(0.5)
+    assert await formation.form(grown, bank.secret)
+    bank.topology = former
+    await begin_a_restore_only_at_node_3(bank)
+    async with AdminClient(grown, bank.secret) as admin:
+        await Sealing(grown, admin.call, "A reset").settle()
+    assert not await pays(bank), "the former incarnation acknowledges a transfer"
+
+
+@on_virtual_bank(THREE)
+async def test_a_replaced_node_makes_no_quorum_with_one_that_knows_its_successor_only_from_a_seal(bank):
+    former, (cluster,) = bank.topology, bank.topology.clusters
+    nodes = (*cluster.nodes[:2], msgspec.structs.replace(cluster.nodes[2], life=1))
+    await until(lambda: all(node.label.bank for node in bank.nodes.values()), every_s=0.01)
+    part(bank, [1], [2, 3], 20)
+    bank.kill(3)
+    bank.folder_of(3).rename(bank.folder / "replaced")
+    bank.topology = msgspec.structs.replace(former, clusters=(msgspec.structs.replace(cluster, nodes=nodes),))
+    bank.start(3)
+    await asyncio.sleep(1)
+    async with bank.admin() as admin:
+        with losing("begin", [1]):
+            await reset_with(admin, [1, 2, 3])
+    bank.kill(2), bank.kill(3), bank.wipe(3)
+    (bank.folder / "replaced").rename(bank.folder_of(3))
+    bank.topology = former
+    bank.start(3)
+    await asyncio.sleep(0.5)
+    with pytest.raises(NoQuorumError, match="nodes 2 and 3 cannot take part"):
+        await reset(bank)
