@@ -7,12 +7,13 @@ console, or sends a request to another origin.
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Generator, Iterator
 from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from playwright.sync_api import Browser, BrowserContext, Error, Page, expect
+from playwright.sync_api import Browser, BrowserContext, Error, Locator, Page, expect
 
 from tests.browser.bank import ROOT, chromium, running_bank, write_long_timeout_config
 from tests.browser.controls import ControlTracker
@@ -20,6 +21,7 @@ from tests.programs import NO_BROWSER, find_browser, require_nodejs, skip_or_fai
 
 AXE_PATH = ROOT / "node_modules" / "axe-core" / "axe.min.js"
 WAIT_MS = 15_000
+DOUBLE_CLICK_MS = 550
 expect.set_options(timeout=WAIT_MS)
 CONTROL_TRACKER = ControlTracker()
 HAS_FAILED_KEY = pytest.StashKey[bool]()
@@ -50,6 +52,22 @@ def pytest_runtest_makereport(
 def _require_browser() -> None:
     if find_browser() is None:
         skip_or_fail(NO_BROWSER)
+
+
+@pytest.fixture(autouse=True)
+def _deliberate_clicks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A test presses a form's button again faster than a person, which a page takes for a double click."""
+    click, clicked_at_s = Locator.click, {}
+
+    def click_deliberately(button: Locator, **options: object) -> None:
+        name = repr(button).partition("selector=")[2]
+        early_ms = DOUBLE_CLICK_MS - 1e3 * (time.monotonic() - clicked_at_s.get(name, 0.0))
+        if early_ms > 0 and button.evaluate("(e) => Boolean(e.form?.elements.csrfmiddlewaretoken)"):
+            button.page.wait_for_timeout(early_ms)
+        click(button, **options)
+        clicked_at_s[name] = time.monotonic()
+
+    monkeypatch.setattr(Locator, "click", click_deliberately)
 
 
 @pytest.fixture(scope="session")

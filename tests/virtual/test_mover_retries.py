@@ -68,7 +68,7 @@ def test_a_plan_ends_with_the_incarnation_in_which_it_began():
     with pytest.raises(ExceptionGroup) as caught:
         run.batches()
     assert caught.group_contains(BankResetError)
-    assert run.asked == [(1, None), (1, 4), (1, 4)] and len(run.mover.moved) == 32
+    assert run.asked == [(1, 0), (1, 4), (1, 4)] and len(run.mover.moved) == 32
 
 
 def test_a_resumed_plan_moves_each_account_once_and_measures_its_baseline_anew():
