@@ -20,6 +20,7 @@ from consensus.protocol.messages.client import (
     Replies,
     ResolveRequest,
     Status,
+    Submit,
 )
 from consensus.protocol.messages.entries import (
     Condition,
@@ -174,6 +175,12 @@ def test_malformed_transaction_aborts_without_blocking_others(item: Item) -> Non
     assert not node.replica.queue.pending
     node.submit(item)
     assert node.take_outcomes() == {0: outcomes[0]}
+
+
+def test_malformed_transaction_that_has_strayed_aborts_too() -> None:
+    node = LeaderHarness()
+    node.request(Submit(ALICE, 0, [Item(0, (1, 5, 2))], strayed=(0,)))
+    assert statuses(node.take_outcomes()) == {0: Status.INVALID}
 
 
 def test_settled_below_too_large_to_store_is_refused() -> None:
