@@ -340,8 +340,8 @@ class BankClient:
             cluster: the cluster to ask first. Used only if the client has no record of the transaction and
                 ``payer`` does not identify a cluster.
             payer: the account of the first debited leg. It is needed only for another client's
-                transaction. Without it, the abort holds only in the cluster that was asked. The transaction
-                can commit elsewhere if the account has moved away, or does so later.
+                transaction. Without it, a bank of several clusters aborts nothing: if the cluster that was
+                asked has no outcome, the result is ``unknown``.
             deadline_s: seconds to wait; None for the topology's default deadline.
 
         Raises:
