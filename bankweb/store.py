@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from typing import Any, Final, TypeVar
 
-from django.db import Error, InterfaceError, OperationalError, connection, transaction
+from django.db import Error, InterfaceError, OperationalError, connection, connections, transaction
 from django.db.models import QuerySet
 
 from bankweb import wal
@@ -109,7 +109,7 @@ class Writer:
         self._thread.join(timeout=10)
 
     def _run(self) -> None:
-        checkpoints = wal.Checkpoints()
+        checkpoints, database = wal.Checkpoints(), connections["default"]
         while True:
             with self._queue_changed:
                 self._queue_changed.wait_for(lambda: self._waiting or self._closed, wal.PAUSE_MAX_S)
@@ -118,7 +118,7 @@ class Writer:
                     break
             if group:
                 self._commit(group)
-            _checkpoint(checkpoints)
+            _checkpoint(checkpoints, database)
         connection.close()
 
     def _commit(self, group: list[_Write]) -> None:
@@ -146,8 +146,7 @@ class Writer:
                 loop.call_soon_threadsafe(_resolve_futures, write_results)
 
 
-def _checkpoint(checkpoints: wal.Checkpoints) -> None:
-    database: Any = connection
+def _checkpoint(checkpoints: wal.Checkpoints, database: Any) -> None:
     if database.vendor == "sqlite" and database.connection is not None and not database.is_in_memory_db():
         try:
             checkpoints.make_if_due(database.connection, database.settings_dict["NAME"])
@@ -164,7 +163,7 @@ def reconnect_if_stale() -> None:
         OperationalError: the file is missing. This function does not create a new file, which would have no
             tables. The site creates one when it next starts.
     """
-    database: Any = connection
+    database: Any = connections["default"]  # the proxy ``connection`` would look it up for each attribute
     if database.vendor != "sqlite":
         # Django makes this call between requests. After it, the next query checks the connection first.
         database.close_if_unusable_or_obsolete()

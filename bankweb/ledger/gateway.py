@@ -271,10 +271,12 @@ class Gateway:
 
 async def mapped(function: Callable[..., T], *columns: Sequence[Any]) -> list[T]:
     """Like ``map``, but lets other tasks run in between, which the 10,000 items of a batch would stall."""
-    results = list(map(function, *(column[:YIELD_EVERY] for column in columns)))
-    for start in range(YIELD_EVERY, len(columns[0]), YIELD_EVERY):
-        await asyncio.sleep(0)
+    if len(columns[0]) <= YIELD_EVERY:
+        return list(map(function, *columns))
+    results: list[T] = []
+    for start in range(0, len(columns[0]), YIELD_EVERY):
         results += map(function, *(column[start : start + YIELD_EVERY] for column in columns))
+        await asyncio.sleep(0)
     return results
 
 

@@ -297,7 +297,7 @@ def claim(attempts: list[Claiming]) -> list[StoredClaim | None]:
             f"SELECT id, actor, key, body_hash, tx_ids FROM ledger_claim WHERE {which}", [*actors, *keys]
         )
         id_by_content = {held[1:]: held[0] for held in cursor.fetchall()}
-    spent = spent_keys.among(row[:2] for row in rows)
+        spent = spent_keys.among_with(cursor, (row[:2] for row in rows))
     claims: list[StoredClaim | None] = []
     for attempt, row in zip(attempts, rows, strict=True):
         if row[:2] in spent:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
-from typing import Final
+from typing import Any, Final
 
 from django.conf import settings
 from django.db import connection
@@ -40,11 +40,15 @@ def add(keys: Iterable[OwnedKey]) -> None:
 
 def among(keys: Iterable[OwnedKey]) -> set[OwnedKey]:
     """Call it after looking for a key's row, which another site may be replacing by its hash."""
-    by_hash = {_hash_of(key): key for key in keys}
     with connection.cursor() as cursor:
-        places = ", ".join(["%s"] * len(by_hash))
-        cursor.execute(f"SELECT hash FROM ledger_spentkey WHERE hash IN ({places})", list(by_hash))
-        return {by_hash[bytes(found)] for (found,) in cursor.fetchall()}
+        return among_with(cursor, keys)
+
+
+def among_with(cursor: Any, keys: Iterable[OwnedKey]) -> set[OwnedKey]:
+    by_hash = {_hash_of(key): key for key in keys}
+    places = ", ".join(["%s"] * len(by_hash))
+    cursor.execute(f"SELECT hash FROM ledger_spentkey WHERE hash IN ({places})", list(by_hash))
+    return {by_hash[bytes(found)] for (found,) in cursor.fetchall()}
 
 
 def problem() -> Problem:
