@@ -41,6 +41,7 @@ from tests.sweeps import sweep
 
 ROOT = Path(__file__).parents[2]
 PATH = "course/week-3/"
+pytestmark = pytest.mark.timeout(300)  # any test may be the first, which builds the playground
 ENGINE_MS = 90_000
 FIRST_STORY_BYTES_MAX = 400_000
 HOSTILE = '</script><img src="http://localhost:9/x" onerror="alert(1)">'
@@ -93,7 +94,6 @@ def page(browser, served):
         server.shutdown()
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("stride", sweep([1, 10], [10], pytest.mark.controls))
 def test_the_browsers_engine_and_planner_answer_exactly_as_native_python(page, stride):
     requests = [{"bank": story.bank, "moves": story.moves, "variant": story.variant} for story in stories()]
@@ -126,7 +126,6 @@ def test_the_browsers_engine_and_planner_answer_exactly_as_native_python(page, s
     assert sum(len(json.loads(answer)["beats"]) for answer in answers) > 1_000 / stride
 
 
-@pytest.mark.timeout(300)
 def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     requested, problems = [], []
     page.context.on("request", lambda request: requested.append(request.url))
@@ -202,7 +201,6 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     assert problems == []
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.controls
 def test_numpy_loads_only_for_a_graph_of_ones_own_and_again_after_a_failure(page):
     requested = []
@@ -238,7 +236,6 @@ def test_the_engine_does_not_load_before_the_story(page):
     assert not page.locator("[data-loading]").get_attribute("data-loading")
 
 
-@pytest.mark.timeout(300)
 def test_the_manual_has_a_search_diagrams_sources_and_the_reference(page):
     requested = []
     page.context.on("request", lambda request: requested.append(request.url))
@@ -283,7 +280,6 @@ def mark_on_the_page(page, exercise, file):
 
 
 @pytest.mark.controls
-@pytest.mark.timeout(300)
 def test_the_manuals_homework_is_solved_on_a_phone_and_marked(page, tmp_path, axe):
     page.set_viewport_size({"width": 390, "height": 664})
     page.goto(".")
@@ -315,7 +311,6 @@ def test_the_manuals_homework_is_solved_on_a_phone_and_marked(page, tmp_path, ax
 
 
 @pytest.mark.controls
-@pytest.mark.timeout(300)
 def test_the_page_and_the_command_give_the_same_table_and_nothing_is_sent(page, tmp_path):
     file, requested = tmp_path / "a.csv", []
     page.goto(".")
@@ -340,7 +335,6 @@ def test_the_page_and_the_command_give_the_same_table_and_nothing_is_sent(page, 
 
 
 @pytest.mark.controls
-@pytest.mark.timeout(300)
 def test_the_page_and_the_command_fill_in_the_same_gradebook_for_a_sheet(page, tmp_path, axe):
     file, book = tmp_path / "a.zip", tmp_path / "book.xls"
     answers = {"one_71_link.html": RIGHT, "one_71_text.html": OTHER, "two_72_link.html": WRONG}
@@ -366,7 +360,6 @@ def test_the_page_and_the_command_fill_in_the_same_gradebook_for_a_sheet(page, t
         assert download.value.path().read_bytes() == (tmp_path / name).read_bytes()
 
 
-@pytest.mark.timeout(300)
 def test_the_page_marks_a_sheet_on_termination_migration_and_fm_like_the_command(page, tmp_path):
     table = marked_by_the_command(tmp_path)
     page.goto("mark/")
@@ -396,7 +389,6 @@ def as_an_earlier_build(page, prefix):
     page.route("**/lab/step/", earlier, times=1)
 
 
-@pytest.mark.timeout(300)
 def test_a_move_in_a_tab_of_an_earlier_build_loads_the_new_one_at_the_same_beat(page):
     held = []
     as_an_earlier_build(page, "engine-")
