@@ -59,7 +59,7 @@ def _deliberate_clicks(monkeypatch: pytest.MonkeyPatch) -> None:
     """A test presses a form's button again faster than a person, which a page takes for a double click."""
     click, clicked_at_s = Locator.click, {}
 
-    def click_deliberately(button: Locator, **options: object) -> None:
+    def click_deliberately(button: Locator, /, **options: object) -> None:
         name = repr(button).partition("selector=")[2]
         early_ms = DOUBLE_CLICK_MS - 1e3 * (time.monotonic() - clicked_at_s.get(name, 0.0))
         if early_ms > 0 and button.evaluate("(e) => Boolean(e.form?.elements.csrfmiddlewaretoken)"):
