@@ -433,7 +433,7 @@ PARAMETERS: Final = (
         "ours",
         "Placement",
         "what places the accounts between epochs",
-        choices=("ours", "hash", "ranges", "metis", "mtkahypar"),
+        choices=("ours", "hash", "ring", "ranges", "metis", "mtkahypar"),
         group=EPOCHS,
     ),
     Parameter(
@@ -443,7 +443,7 @@ PARAMETERS: Final = (
         "New accounts open",
         "beside their first partner, anywhere (by hash, or by rank), or by number, as in a bank of that size",
         choices=("beside", "anywhere", "by-number"),
-        zero_means="beside, except under hash and ranges",
+        zero_means="beside, except under hash, ring and ranges",
         group=EPOCHS,
     ),
     Parameter(

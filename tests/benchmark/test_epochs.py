@@ -307,6 +307,11 @@ def test_vary_takes_placements_and_clusters(bench):
     assert len(across) == 4 and across["hash", 2] < 55 < 70 < across["hash", 4]
 
 
+def test_the_ring_scatters_names_and_moves_none(bench):
+    summary = bench("--dry-run", "--placement", "ring", "--clusters", 4)["summary"]
+    assert 70 < summary["cross_shard_pct"] < 80 and summary["moves"] == 0
+
+
 def test_the_table_of_a_folder_names_what_it_skipped(trace, tmp_path, capsys):
     (tmp_path / "trace.csv").write_bytes(trace.read_bytes())
     (tmp_path / "notes.txt").write_text("nothing to replay\n")

@@ -16,7 +16,7 @@ COMMAND: Final = "command:"
 PYTHON: Final = "python:"
 USERS: Final = (COMMAND, PYTHON)
 """The prefixes of the placements that run the user's code, which only the command line accepts."""
-FIXED: Final = ("hash", "ranges")
+FIXED: Final = ("hash", "ring", "ranges")
 """The placements that never move an account."""
 BY_NUMBER: Final = "by-number"
 """The rule for newcomers that takes each name for an account's number, and opens it in its initial range."""

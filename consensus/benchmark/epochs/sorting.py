@@ -5,13 +5,13 @@ An epoch is *opened*, which places its newcomers, and judged as it is. Only then
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, Final
 
 import numpy as np
 
+from consensus import placements
 from consensus.benchmark.epochs import partitioners
 from consensus.benchmark.epochs.options import BY_NUMBER, FIXED, USERS, EpochOptions
 from consensus.benchmark.epochs.rows import Rows
@@ -82,7 +82,9 @@ class Sorting:
             "transfers": sample.count,
             "newcomers": int(opened.sum()),
             "unseen_pct": round(100 * float(is_new[sample.accounts].reshape(-1, 2).any(axis=1).mean()), 2),
-            **shares(cross_pct / 100, np.bincount(self.owners[sample.accounts], minlength=k).tolist()),
+            **placements.shares(
+                cross_pct / 100, np.bincount(self.owners[sample.accounts], minlength=k).tolist()
+            ),
             "least_imbalance_pct": round(100 * max(k * hub_share - 1, 0.0), 2),
             "predicted_pct": predicted and predicted.cross_shard_pct,
             "predicted_low_pct": predicted and predicted.low_pct,
@@ -109,18 +111,14 @@ class Sorting:
     @cached_property
     def _homes(self) -> Ids:
         """The block of each name without the rule for newcomers."""
-        k, names = self._terms.k, self._names
+        k, seed, names = self._terms.k, self._terms.seed, self._names
         if self._options.newcomers == BY_NUMBER:  # in a new bank, the spare accounts are the initial ranges
             return self._range_ends.searchsorted(list(map(int, names))).astype(np.int32)
         if self._options.placement == "ranges":
-            are_numbers = all(map(str.isdecimal, names))
-            order = sorted(range(len(names)), key=lambda at: (are_numbers and len(names[at]), names[at]))
-            return (np.argsort(order) * k // len(names)).astype(np.int32)
-        salt = self._terms.seed.to_bytes(4)
-        digests = b"".join(
-            hashlib.blake2b(name.encode(), digest_size=4, salt=salt).digest() for name in names
-        )
-        return (np.frombuffer(digests, "<u4") % k).astype(np.int32)
+            return np.array(placements.by_ranges(names, k), dtype=np.int32)
+        if self._options.placement == "ring":
+            return np.array(placements.by_ring(names, placements.ring_of(k, seed), seed), dtype=np.int32)
+        return np.array(placements.by_hash(names, k, seed), dtype=np.int32)
 
     def _partitioned(self, past: Sequence[Sample], owners: Ids, *, is_trial: bool = True) -> Ids:
         """What another partitioner makes of ``past``, within the budget of moves."""
@@ -152,9 +150,3 @@ class Sorting:
         target = owners.copy()
         target[active[moving]] = part[moving]
         return target
-
-
-def shares(cross_share: float, accesses: Sequence[int]) -> dict[str, float]:
-    """An epoch's two figures of placement, from the ``accesses`` to each cluster."""
-    imbalance = max(accesses) * len(accesses) / max(sum(accesses), 1) - 1
-    return {"cross_shard_pct": round(100 * cross_share, 2), "load_imbalance_pct": round(100 * imbalance, 2)}

@@ -1,0 +1,59 @@
+"""The placements that compute an account's cluster by a rule, and the figures that judge any placement.
+
+``bench --epochs`` and the chapter of Learn on sharding both use them. Clusters are numbered from 0.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from bisect import bisect_left
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+HASHES: Final = 2**32
+POINTS_PER_CLUSTER: Final = 256
+"""With few points on the ring, some clusters would get much longer arcs than others."""
+
+
+class RingPoint(NamedTuple):
+    position: int
+    cluster: int
+
+
+def hash_of(name: str, seed: int) -> int:
+    """A number below ``HASHES``."""
+    digest = hashlib.blake2b(name.encode(), digest_size=4, salt=seed.to_bytes(4)).digest()
+    return int.from_bytes(digest, "little")
+
+
+def by_ranges(names: Sequence[str], clusters: int) -> list[int]:
+    """The sorted names are cut into equal ranges."""
+    are_numbers = all(map(str.isdecimal, names))
+    order = sorted(names, key=lambda name: (are_numbers and len(name), name))
+    ranks = {name: rank for rank, name in enumerate(order)}
+    return [ranks[name] * clusters // len(names) for name in names]
+
+
+def by_hash(names: Sequence[str], clusters: int, seed: int) -> list[int]:
+    return [hash_of(name, seed) % clusters for name in names]
+
+
+def ring_of(clusters: int, seed: int, points: int = POINTS_PER_CLUSTER) -> list[RingPoint]:
+    """A cluster's points do not depend on the other clusters, so a new one takes accounts only for itself."""
+    return sorted(
+        RingPoint(hash_of(f"cluster {cluster} point {point}", seed), cluster)
+        for cluster in range(clusters)
+        for point in range(points)
+    )
+
+
+def by_ring(names: Sequence[str], ring: Sequence[RingPoint], seed: int) -> list[int]:
+    """Consistent hashing: a name belongs to the first point at or after its hash, going round."""
+    positions = [point.position for point in ring]
+    return [ring[bisect_left(positions, hash_of(name, seed)) % len(ring)].cluster for name in names]
+
+
+def shares(cross_share: float, accesses: Sequence[int]) -> dict[str, float]:
+    """The share across and the imbalance, from the ``accesses`` to each cluster."""
+    imbalance = max(accesses) * len(accesses) / max(sum(accesses), 1) - 1
+    return {"cross_shard_pct": round(100 * cross_share, 2), "load_imbalance_pct": round(100 * imbalance, 2)}
