@@ -9,6 +9,7 @@ from django.db.models import Q
 
 UNFINISHED: Final = Q(is_draft=False, is_dropped=False) & (Q(ended__isnull=True) | ~Q(reason=""))
 """Selects the bulk requests that are running or have work left."""
+UNCOMMITTED: Final = ~Q(outcome="committed")
 
 
 def _bank_field() -> models.TextField:
@@ -66,7 +67,24 @@ class Referenced(RecordRow):
         indexes = (
             models.Index(fields=("reference", "id"), name="referenced_reference"),
             models.Index(fields=("id",), condition=Q(outcome="unknown"), name="referenced_unknown"),
+            models.Index(fields=("reference", "id"), condition=UNCOMMITTED, name="referenced_uncommitted"),
         )
+
+
+class ReferencedLeg(models.Model):
+    """Finds the transactions of one account among all that share a reference."""
+
+    reference = models.CharField(max_length=140)
+    account = models.BigIntegerField()
+    referenced = models.ForeignKey(Referenced, models.DO_NOTHING, db_constraint=False)
+
+    class Meta:
+        constraints = (
+            models.UniqueConstraint(fields=("reference", "account", "referenced"), name="leg_reference"),
+        )
+
+    def __str__(self) -> str:
+        return f"{self.account} in {self.referenced_id}"
 
 
 class KeptLeg(models.Model):

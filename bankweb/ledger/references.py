@@ -16,11 +16,12 @@ from django.conf import settings
 from django.db import connection
 from django.utils import timezone
 
-from bankweb.ledger.models import BulkPart, Referenced
+from bankweb.ledger.models import UNCOMMITTED, BulkPart, Referenced, ReferencedLeg
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN
 
 IDS_PER_QUERY_MAX: Final = 500
 """Maximum number of ids in one query, since databases limit the number of parameters."""
+_MAY_BE_COMMITTED: Final = (COMMITTED, UNKNOWN, ABORTED)
 
 # Raw SQL: these statements run for every transaction, and the ORM would take longer than the query itself.
 _INSERT: Final = """
@@ -29,6 +30,17 @@ _INSERT: Final = """
     VALUES (%s, %s, %s, %s, %s, %s, %s, %s, %s, %s, 'unknown')
     ON CONFLICT (tx) DO NOTHING
 """
+_INSERT_LEGS: Final = """
+    INSERT INTO ledger_referencedleg (reference, account, referenced_id)
+    SELECT reference, {}, announced.id FROM ledger_referenced announced, {}
+    WHERE announced.id > %s
+    ON CONFLICT DO NOTHING
+"""
+_ACCOUNT_AND_LEGS: Final = {
+    "sqlite": ("json_extract(value, '$[0]')", "json_each(legs)"),
+    "postgresql": ("(value ->> 0)::bigint", "json_array_elements(legs::json)"),
+}
+_LAST_ID: Final = "SELECT coalesce(max(id), 0) FROM ledger_referenced"
 _CONCLUDE: Final = """
     UPDATE ledger_referenced SET outcome = %s, body = %s, incarnation = %s, bank = %s
     WHERE tx = %s AND outcome = 'unknown'
@@ -61,10 +73,14 @@ def insert(announced: Sequence[tuple[Announcement, int, str]]) -> None:
         return
     now = connection.ops.adapt_datetimefield_value(timezone.now())
     with connection.cursor() as cursor:
+        cursor.execute(_LAST_ID)
+        last_before = cursor.fetchone()
         cursor.executemany(_INSERT, [(*each, ran_in or None, bank, now) for each, ran_in, bank in announced])
-        cursor.execute("SELECT max(id) FROM ledger_referenced")
+        cursor.execute(_INSERT_LEGS.format(*_ACCOUNT_AND_LEGS[connection.vendor]), last_before)
+        cursor.execute(_LAST_ID)
         if (last_surplus := cursor.fetchone()[0] - settings.KEPT_REFERENCES_MAX) > 0:
             cursor.execute("DELETE FROM ledger_referenced WHERE id <= %s", (last_surplus,))
+            cursor.execute("DELETE FROM ledger_referencedleg WHERE referenced_id <= %s", (last_surplus,))
 
 
 def conclude(answers: Sequence[tuple[str, bytes, int | None, str, str]]) -> None:
@@ -75,6 +91,7 @@ def conclude(answers: Sequence[tuple[str, bytes, int | None, str, str]]) -> None
 
 
 def withdraw(txs: Sequence[str]) -> None:
+    """Their legs then lead nowhere, since no id is used again, and are deleted with the old rows."""
     for start in range(0, len(txs), IDS_PER_QUERY_MAX):
         Referenced.objects.filter(tx__in=txs[start : start + IDS_PER_QUERY_MAX], outcome=UNKNOWN).delete()
 
@@ -85,12 +102,16 @@ def find(tx: str) -> Referenced | None:
 
 def page(reference: str, outcome: str, account: int, before_pk: int, limit: int) -> list[Referenced]:
     """With ``outcome``, it also has those that may have it by now, after a pending write or a restore."""
-    rows = Referenced.objects.filter(reference=reference, pk__lt=before_pk)
-    if outcome:
-        rows = rows.filter(outcome__in=(outcome, UNKNOWN, ABORTED if outcome == COMMITTED else outcome))
+    rows = Referenced.objects.filter(reference=reference, pk__lt=before_pk).order_by("-pk")
+    if outcome and outcome != COMMITTED:  # these are few, and have an index of their own
+        rows = rows.filter(UNCOMMITTED, outcome__in=(outcome, UNKNOWN))
+        return list((rows.filter(legs__contains=f"[{account},") if account else rows)[:limit])
     if account:
-        rows = rows.filter(legs__contains=f"[{account},")
-    return list(rows.order_by("-pk")[:limit])
+        legs = ReferencedLeg.objects.filter(reference=reference, account=account, referenced__lt=before_pk)
+        if outcome:
+            legs = legs.filter(referenced__outcome__in=_MAY_BE_COMMITTED)
+        return [leg.referenced for leg in legs.select_related("referenced").order_by("-referenced")[:limit]]
+    return list((rows.filter(outcome__in=_MAY_BE_COMMITTED) if outcome else rows)[:limit])
 
 
 def unresolved(limit: int) -> list[Referenced]:

@@ -11,10 +11,11 @@ from urllib.parse import quote
 
 import pytest
 from django.conf import settings
-from django.db import OperationalError
+from django.db import OperationalError, connection
 
-from bankweb.ledger import keys, resolver, sending
-from bankweb.ledger.models import Batch, Kept, Referenced
+from bankweb.ledger import keys, references, resolver, sending
+from bankweb.ledger.models import Batch, Kept, Referenced, ReferencedLeg
+from bankweb.store import read
 from consensus.protocol.types import KEPT_PREFIX
 from tests.site.fakes import Site, restore_to, until
 from tests.site.restart import drain_store, kill_site
@@ -81,6 +82,29 @@ async def test_only_the_newest_references_are_kept(site, settings):
     await site.post(f"{URL}batch/", [{**TRANSFER, "reference": f"r{n}"} for n in range(4)])
     await site.post(URL, ORDER)
     assert [row.reference async for row in Referenced.objects.order_by("pk")] == ["r2", "r3", "order 17"]
+    assert await ReferencedLeg.objects.acount() == 6
+
+
+@pytest.mark.parametrize(
+    ("outcome", "account"), [("", 11), ("committed", 11), ("aborted", 0), ("aborted", 1), ("", 1), ("", 0)]
+)
+async def test_a_search_costs_the_same_however_many_share_the_reference(site, outcome, account):
+    def steps_of_the_database():
+        steps = []
+        connection.ensure_connection()
+        connection.connection.set_progress_handler(lambda: steps.append(1), 1)
+        try:
+            assert len(references.page("order 17", outcome, account, 2**62, 1)) == 1
+        finally:
+            connection.connection.set_progress_handler(None, 1)
+        return len(steps)
+
+    await site.post(f"{URL}batch/", [{**ORDER, "sender": 11}, {**ORDER, "amount": 99}])
+    await drain_store()
+    among_few = await read(steps_of_the_database)
+    await site.post(f"{URL}batch/", [ORDER, {**ORDER, "sender": 2, "receiver": 1}] * 100)
+    await drain_store()
+    assert await read(steps_of_the_database) < 2 * among_few
 
 
 @pytest.mark.parametrize("headers", [KEY, {}], ids=["key", "no key"])

@@ -46,6 +46,24 @@ def test_transactions_of_an_older_database_are_found_by_account_after_migration(
     assert tx_ids_by_account == {21: ["1", "0"], 7: ["0"], 700: ["1"], 2: ["2"], 1: []}
 
 
+def test_references_of_an_older_database_are_found_by_account_after_migration(transactional_db: None) -> None:
+    from django.db.migrations.executor import MigrationExecutor
+
+    from bankweb.ledger import references
+    from bankweb.ledger.models import Referenced
+
+    MigrationExecutor(connection).migrate([("ledger", "0013_spent_keys")])
+    try:
+        now = datetime.datetime.now(datetime.UTC)
+        for tx, legs in {"a": "[[7,-1],[21,1]]", "b": "[[21,-2],[70,1],[3,1]]"}.items():
+            Referenced.objects.create(tx=tx, reference="rent", body=b"{}", legs=legs, created=now)
+    finally:
+        executor = MigrationExecutor(connection)
+        executor.migrate(executor.loader.graph.leaf_nodes())
+    found = {each: [row.tx for row in references.page("rent", "", each, 2**62, 9)] for each in (21, 7, 3, 1)}
+    assert found == {21: ["b", "a"], 7: ["a"], 3: ["b"], 1: []}
+
+
 async def test_pruning_transactions_also_deletes_their_legs(site: Site, settings: Any) -> None:
     from bankweb.ledger.models import KeptLeg
 

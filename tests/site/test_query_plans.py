@@ -28,6 +28,7 @@ GROWING = {
     "ledger_kept": {"id": "-i", "tx": "'old-' || i"},
     "ledger_keptleg": {"account": "100 + i", "kept_id": "-i"},
     "ledger_referenced": {"id": "-i", "tx": "'old-' || i", "reference": "'old-' || i"},
+    "ledger_referencedleg": {"account": "100 + i", "referenced_id": "-i"},
     "ledger_bulkpart": {"tx": "'old-' || i", "bulk_id": "'old-' || i"},
     "ledger_claim": {"key": "'old-' || i", "batch_id": "NULL"},
     "ledger_batch": {"id": "-i"},
