@@ -60,7 +60,7 @@ def test_a_slide_keeps_the_choices_and_a_saved_page_asks(visit: Visit, tmp_path:
     page = opened(visit, "#story=one-round&at=1")
     page.get_by_role("button", name="Save as slides").click()
     expect(page.locator(".slide-choices text")).to_have_text([*FIRST.choices, *SECOND.choices])
-    page.get_by_role("checkbox", name="Beat 1", exact=True).uncheck()
+    page.get_by_role("checkbox", name="Beat 0", exact=True).uncheck()
     with page.expect_download() as download:
         page.get_by_role("button", name="Web page").click()
     download.value.save_as(tmp_path / "saved.html")

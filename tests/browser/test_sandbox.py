@@ -352,20 +352,20 @@ def test_chosen_beats_become_a_vector_pdf_pictures_and_a_page_for_any_frame(
     page = opened(visit, "#story=across-clusters&at=6")
     page.get_by_role("button", name="Save as slides").click()
     page.get_by_role("checkbox", name="All").uncheck()
-    for beat in (2, 7, 10):
+    for beat in (1, 6, 9):
         page.get_by_role("checkbox", name=f"Beat {beat}", exact=True).check()
     pdf = page.pdf(prefer_css_page_size=True)
     assert (len(re.findall(rb"/Type /Page\b", pdf)), b"/Subtype /Image" in pdf) == (3, False)
     page.evaluate("window.print = () => { window.isPrinted = true; }; null")
     page.get_by_role("button", name="PDF").click()
     assert page.evaluate("window.isPrinted")
-    for name in ("Beat 7 as SVG", "Beat 7 as PNG", "Web page"):
+    for name in ("Beat 6 as SVG", "Beat 6 as PNG", "Web page"):
         with page.expect_download() as download:
             page.get_by_role("button", name=name).click()
         download.value.save_as(tmp_path / download.value.suggested_filename)
     page.get_by_role("button", name="Close").click()
-    assert "vote: yes" in ElementTree.parse(tmp_path / "paxos-underneath-7.svg").getroot().itertext()
-    assert (tmp_path / "paxos-underneath-7.png").read_bytes().startswith(b"\x89PNG")
+    assert "vote: yes" in ElementTree.parse(tmp_path / "paxos-underneath-6.svg").getroot().itertext()
+    assert (tmp_path / "paxos-underneath-6.png").read_bytes().startswith(b"\x89PNG")
     frame = page.context.browser.new_page(viewport={"width": 560, "height": 315})
     frame.goto((tmp_path / "paxos-underneath.html").as_uri())
     expect(frame.locator("[data-slot='2']")).to_have_count(2)

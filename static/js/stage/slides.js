@@ -110,15 +110,16 @@ function imageButtons(slide, file, name) {
   );
 }
 
+/** Slides are numbered from 0, as links and captions number the beats. */
 function itemOf(slide, index, title, isTicked) {
-  const box = make("input", { type: "checkbox", "aria-label": `Beat ${index + 1}` });
+  const box = make("input", { type: "checkbox", "aria-label": `Beat ${index}` });
   box.checked = isTicked;
   return make(
     "li",
     {},
     make("label", {}, slide, box),
-    make("span", {}, index + 1),
-    ...imageButtons(slide, `${fileNameOf(title)}-${index + 1}`, `Beat ${index + 1}`),
+    make("span", {}, String(index)),
+    ...imageButtons(slide, `${fileNameOf(title)}-${index}`, `Beat ${index}`),
   );
 }
 
