@@ -50,7 +50,7 @@ class Conductor(Protocol):
 
     actor: str
 
-    def require_possible(self) -> None: ...
+    async def require_possible(self) -> None: ...
 
     async def conduct(self, course: Course) -> Gain:
         """The load may end when this returns."""
@@ -76,7 +76,7 @@ class Benchmarks(Processes[Benchmark]):
         row = Benchmark(actor=actor, name=name, bank=bank, parameters=parameters, machine=machine.facts())
         row.aborts, row.refusals, row.across, row.marks = [], [], [], []
         if conductor := _conductor_for(row):
-            conductor.require_possible()
+            await conductor.require_possible()
         row.commit = await asyncio.to_thread(machine.commit)
         return await self.queue(row)
 
@@ -109,7 +109,7 @@ class Benchmarks(Processes[Benchmark]):
         self._stop_conducting()  # of a run whose process could not be started
         self._conductor, self._conducting = _conductor_for(row), None
         if self._conductor is not None:
-            self._conductor.require_possible()
+            await self._conductor.require_possible()
         if places_accounts(row):
             for _, refusal in await placing_accounts.asend(None):
                 if refusal:

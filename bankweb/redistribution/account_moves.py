@@ -1,6 +1,6 @@
 """Lists the moves of an account between clusters, and explains each move.
 
-The moves come from the redistribution plans that are stored in this site's database.
+The moves come from the batches of the redistributions that are stored in this site's database.
 """
 
 from __future__ import annotations
@@ -21,12 +21,11 @@ from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.reasons import cross_cluster_counts, explain_staying
 from bankweb.redistribution.traffic import NEVER, gatherer, loads
 from consensus.protocol.types import AccountId
+from consensus.redistribution.mover import MoveBatch
 
 PLANS_MAX: Final = 50
 """How many of the newest plans are searched for an account: so many of people, and so many of the trigger."""
 UNNAMED_ACTORS: Final = ("", "local")
-PHASE_LABELS: Final = {"flipped": "done", "rolled_back": "aborted", "": "moving"}
-"""Maps the stored phase of a batch of moves to its label. "flipped" means that the owner has changed."""
 CAUSES: Final = {
     records.MOVE: "It was moved by hand. A later plan may move it again.",
     records.DRAIN: "Cluster {source} was drained.",
@@ -42,13 +41,13 @@ class _PlanMoves(msgspec.Struct):
 
 
 async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
-    """The moves of ``account`` since the bank was last reset, newest first.
+    """The moves of ``account`` since the bank was last reset that were made or are under way, newest first.
 
     Each move is a dict with these keys:
 
     * ``source`` and ``target``: the old and the new cluster.
-    * ``at``: when the move began, or None if it has not begun.
-    * ``phase``: ``done``, ``aborted`` or ``moving``, or "" if the move has not begun.
+    * ``at``: when the move began, or None if that is not known.
+    * ``phase``: ``done`` or ``moving``.
     * ``text``: the reason for the move.
     * ``url``: the page with the full explanation.
     """
@@ -61,8 +60,10 @@ async def moves_of(account: AccountId, limit: int = 20) -> list[dict[str, Any]]:
         if len(moves) == limit:
             break
         move = await asyncio.to_thread(_find_move, redistribution, account)
-        if move is not None:
-            moves.append(await _describe_move(redistribution, move))
+        batch = await records.find_batch_of_account(redistribution, account) if move else None
+        is_moving = batch is not None and not batch.phase and redistribution.ended is None
+        if move and batch and (is_moving or account in batch.moved):
+            moves.append(_describe_move(redistribution, move, batch))
     return moves
 
 
@@ -95,16 +96,14 @@ def _find_move(redistribution: Redistribution, account: AccountId) -> list[int] 
     return next((move for move in moves if move[0] == account), None)  # a move starts with its account
 
 
-async def _describe_move(redistribution: Redistribution, move: list[int]) -> dict[str, Any]:
+def _describe_move(redistribution: Redistribution, move: list[int], batch: MoveBatch) -> dict[str, Any]:
     account, source, target, tx_saved, tx_with_source, tx_with_target, _load = move
-    batch = await records.find_batch_of_account(redistribution, account)
-    began_s = batch.began_s if batch is not None else 0.0
     return {
         "source": source,
         "target": target,
-        "at": datetime.datetime.fromtimestamp(began_s, datetime.UTC) if began_s else None,
+        "at": datetime.datetime.fromtimestamp(batch.began_s, datetime.UTC) if batch.began_s else None,
         "text": _reason_text(redistribution, source, target, tx_saved, tx_with_source, tx_with_target),
-        "phase": "" if batch is None else PHASE_LABELS.get(batch.phase, "aborted"),
+        "phase": "done" if batch.phase else "moving",
         "url": _explanation_url(redistribution, account),
     }
 

@@ -22,9 +22,9 @@ from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.planning import RECORDED
 from bankweb.redistribution.records import DONE, PAUSED, PLANNED, PLANNING, REFUSED, RUNNING
-from bankweb.redistribution.service import redistributions
+from bankweb.redistribution.service import redistributions, require_clusters_to_plan_for
 from bankweb.rest.problems import Problem
-from consensus.benchmark.gain import Gain, Phase
+from consensus.benchmark.gain import STAY_MOVED, Gain, Phase
 
 TRANSFERS_PER_ACCOUNT: Final = 4.5
 """Enough for a good plan. Accounts that hold 10 seldom run dry in a run of this length."""
@@ -64,10 +64,9 @@ class BeforeAndAfter:
         self._has_load = True
         self._news = asyncio.Event()
 
-    def require_possible(self) -> None:
-        if len(topology().clusters) == 1:
-            raise Problem("conflict", "this bank has one cluster, so no transfer crosses clusters")
+    async def require_possible(self) -> None:
         redistributions().require_idle()
+        await require_clusters_to_plan_for()
         if down := outage():
             raise Problem("unavailable", f"{down}, and a redistribution needs every cluster")
 
@@ -94,6 +93,8 @@ class BeforeAndAfter:
             self._gain.reason = f"The accounts could not be redistributed: {problem.detail}."
         if self._plan is not None:
             await self._end(self._plan)
+            if self._gain.reason and self._plan.started:
+                self._gain.reason += f" {STAY_MOVED}"
         return self._gain
 
     async def _go_through_phases(self, course: Course) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 from typing import Any, Final
 
@@ -78,8 +79,30 @@ def conditions(own_load: OwnLoad | None = None) -> dict[str, Any]:
     }
 
 
-def how_it_went(
+def ascribed_speedup(
     before: dict[str, Any] | None, predicted: dict[str, Any] | None, observed: dict[str, Any] | None
+) -> float | None:
+    """By which factor the moves have changed the throughput; None if something else may have changed it.
+
+    The measured change of the share across clusters must explain most of it, under the same load.
+    """
+    if not before or not observed or before.get("load") != observed.get("load"):
+        return None
+    before_tps, observed_tps = before.get("throughput_tps"), observed.get("throughput_tps")
+    if not before_tps or not observed_tps or why_not_as_predicted(before, predicted, observed, 0):
+        return None
+    ratio: float = observed_tps / before_tps
+    explained = speedup(before["cross_shard_pct"], observed["cross_shard_pct"])
+    unexplained_max = min(math.log(DEVIATION_FACTOR), abs(math.log(explained)))
+    return round(ratio, 2) if abs(math.log(ratio / explained)) < unexplained_max else None
+
+
+def how_it_went(
+    before: dict[str, Any] | None,
+    predicted: dict[str, Any] | None,
+    observed: dict[str, Any] | None,
+    *,
+    is_cut_short: bool = False,
 ) -> str:
     """A headline with the result, beside the prediction; empty until all three are known."""
     if not before or not predicted or not observed:
@@ -87,7 +110,8 @@ def how_it_went(
     if any(one.get("window") == 0 for one in (before, predicted, observed)):
         return ""
     was, expected, now = (f"{one['cross_shard_pct']:.0f}\xa0%" for one in (before, predicted, observed))
-    return f"Transfers across clusters went from {was} to {now}; the plan said {expected}."
+    condition = " for all its moves" if is_cut_short else ""
+    return f"Transfers across clusters went from {was} to {now}; the plan said {expected}{condition}."
 
 
 def why_not_as_predicted(

@@ -8,6 +8,7 @@ from typing import Any, Final, cast
 from msgspec.structs import asdict
 
 from bankweb.redistribution import records, schemas
+from bankweb.redistribution.conditions import ascribed_speedup
 from bankweb.redistribution.execution import Execution, is_outlived, recent_measurements
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.planning import Planning
@@ -53,6 +54,7 @@ def summary(row: Redistribution) -> schemas.Redistribution:
         before=figures.before,
         predicted=figures.predicted,
         observed=figures.observed,
+        speedup=ascribed_speedup(row.before, row.predicted, row.observed),
         state=state,
         step=step,
         continues=is_active and row.status == PLANNED,

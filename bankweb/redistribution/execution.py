@@ -140,7 +140,11 @@ class Execution:
             measuring_task.cancel()
         await gatherer().gather(fresh_s=0.0)
         measured = self._measured(finished_ms) if is_measured or self._transfers is not None else {}
-        measured |= await self._effect_on_last_traffic()
+        if "observed" in measured and not self.is_measuring:  # the rate would be that during the moves
+            measured["observed"]["throughput_tps"] = None
+        measured |= await self._effect_on_last_traffic(
+            is_needed=not measured and len(mover.moved) < row.total
+        )
         reason = ""
         if mover.given_up:
             examples = ", ".join(f"{account} ({why})" for account, why in list(mover.given_up.items())[:5])
@@ -158,11 +162,14 @@ class Execution:
         span_s = VERIFY_S if self.row.purpose == PLAN else FLOWING_S
         return gatherer().figures(span_s + (now_ms() - began_ms) / 1_000) is not None  # nodes may be slow
 
-    async def _effect_on_last_traffic(self) -> dict[str, Any]:
-        """The row's field ``last_traffic``, for the moves that were made."""
-        last, placement = await keeper().stored(), gatherer().placement
+    async def _effect_on_last_traffic(self, *, is_needed: bool) -> dict[str, Any]:
+        """The row's field ``last_traffic``, for the moves that were made.
+
+        It ``is_needed`` if neither a measurement nor the plan's prediction tells what these have achieved.
+        """
+        last, placement = await (keeper().renewed() if is_needed else keeper().stored()), gatherer().placement
         is_flowing = (gatherer().figures(FLOWING_S) or {"window": 0})["window"] > FEW_MAX
-        if last is None or not (self.row.last_traffic or (self.row.undoes and not is_flowing)):
+        if last is None or not (is_needed or self.row.last_traffic or (self.row.undoes and not is_flowing)):
             return {}
         moved = self.mover.moved
         back = [(move.account, move.target, move.source) for move in self._moves if move.account in moved]

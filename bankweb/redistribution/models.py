@@ -70,6 +70,11 @@ class Redistribution(models.Model):
         return f"{self.key} {self.status}"
 
     @property
+    def is_cut_short(self) -> bool:
+        """It has ended without all its moves, so its prediction says nothing about its result."""
+        return self.started is not None and self.ended is not None and self.moved < self.total
+
+    @property
     def drained_cluster(self) -> int | None:
         return self.cluster if self.purpose == "drain" and not self.undoes else None
 

@@ -20,6 +20,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.redistribution import documents, epochs, records, schemas
 from bankweb.redistribution.account_moves import describe_placement, moves_of, recently_moved_accounts
 from bankweb.redistribution.conditions import how_it_went, why_not_as_predicted
+from bankweb.redistribution.drains import drains
 from bankweb.redistribution.execution import is_outlived
 from bankweb.redistribution.forms import PlanForm, TraceForm, TriggerForm, UploadForm
 from bankweb.redistribution.models import Redistribution
@@ -128,8 +129,13 @@ def _effect(summary: schemas.Redistribution) -> list[tuple[str, float]]:
     return [("before", summary.last_traffic.before_pct), (after, summary.last_traffic.after_pct)]
 
 
-def _before_and_after(summary: schemas.Redistribution) -> list[tuple[str, float]]:
-    before, after = summary.before, summary.observed or summary.predicted
+def _listed(row: Redistribution) -> tuple[schemas.Redistribution, list[tuple[str, float]]]:
+    summary = documents.summary(row)
+    return summary, _before_and_after(summary, is_cut_short=row.is_cut_short)
+
+
+def _before_and_after(summary: schemas.Redistribution, *, is_cut_short: bool) -> list[tuple[str, float]]:
+    before, after = summary.before, summary.observed or (None if is_cut_short else summary.predicted)
     if (effect := _effect(summary)) or not (before and before.window and after):
         return effect
     return [
@@ -142,6 +148,7 @@ async def _map_page(request: HttpRequest, status: int = 200, **shown: Any) -> Ht
     settings = await records.trigger()
     listed_max = records.KEPT_MAX if request.GET.get("plans") == "all" else LISTED_MAX
     rows = await records.newest(listed_max + 1)
+    await drains().read()
     context = {
         **await _tables(),
         **place_of("shards"),
@@ -155,9 +162,8 @@ async def _map_page(request: HttpRequest, status: int = 200, **shown: Any) -> Ht
         "load": current_load(),
         "trigger": settings,
         "trigger_said": trigger().decision,
-        "rows": [
-            (summary, _before_and_after(summary)) for summary in map(documents.summary, rows[:listed_max])
-        ],
+        "rows": list(map(_listed, rows[:listed_max])),
+        "active_count": len(topology().cluster_by_id.keys() - drains().closed),
         "has_older_rows": len(rows) > listed_max,
         "busy": service().active,
         "last_moved": await recently_moved_accounts(),
@@ -272,6 +278,7 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
     context = {
         "why": None,
         "stays": None,
+        "has_ended": row.ended is not None,
         "why_error": "",
         "first_moved": accounts_in_plan[0] if accounts_in_plan else "",
     }
@@ -320,20 +327,23 @@ def _state_context(row: Redistribution) -> dict[str, Any]:
     observed = row.observed if row.observed and row.observed.get("window") != 0 else None
     figures = {
         "before": row.before,
-        "predicted": row.predicted,
+        "predicted for all moves" if row.is_cut_short else "predicted": row.predicted,
         "predicted for our plan": row.ours,
         "measured": observed,
     }
     known = [(label, values) for label, values in figures.items() if values]
+    drawn = [(label, one) for label, one in known if label in ("before", "measured") or not row.is_cut_short]
+    # A benchmark gives the rates itself. Two that the moves do not explain would read as their gain.
+    with_rates = "benchmark" not in row.options and (row.ended is None or summary.speedup is not None)
     differs = why_not_as_predicted(row.before, row.predicted, row.observed, row.total - row.moved)
     return {
         "row": members(summary),  # the page also embeds it as JSON
         "over": row.ended is not None or (row.status == PLANNED and not summary.continues),
         "differs": differs,
         "had_no_load": row.status == DONE and row.purpose != MOVE and row.moved and not observed,
-        "headline": how_it_went(row.before, row.predicted, row.observed),
+        "headline": how_it_went(row.before, row.predicted, row.observed, is_cut_short=row.is_cut_short),
         "figures": known,
-        "bars": _bars(known, _effect(summary), with_rates="benchmark" not in row.options),
+        "bars": _bars(drawn, _effect(summary), with_rates=with_rates),
     }
 
 

@@ -267,7 +267,7 @@ async def _misses() -> list[float]:
     rows = [row for row in await records.newest(MISSES_MAX) if not (row.own_traffic or row.undoes)]
     return [
         figures.observed.cross_shard_pct - figures.predicted.cross_shard_pct
-        for figures in map(records.figures, rows)
+        for figures in (records.figures(row) for row in rows if not row.is_cut_short)
         if figures.observed and figures.predicted and figures.predicted.low_pct is not UNSET
     ]
 

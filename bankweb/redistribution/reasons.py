@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution import documents, records
+from bankweb.redistribution.execution import is_outlived
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.schemas import Move, MoveReason
 from bankweb.redistribution.traffic import gatherer
@@ -32,6 +33,7 @@ async def explain_move(row: Redistribution, account: AccountId) -> MoveReason:
     plan = records.unpacked(row.plan)
     move, before = moves[index], records.figures(row).before
     batch = await records.find_batch_of_account(row, account)
+    has_moved = batch is not None and account in batch.moved
     return MoveReason(
         account=account,
         name=move.name,
@@ -50,7 +52,8 @@ async def explain_move(row: Redistribution, account: AccountId) -> MoveReason:
         undoes=row.undoes or None,
         part=batch.number if batch else None,
         phase=(batch.phase or "moving") if batch else None,
-        moved=batch is not None and account in batch.moved,
+        moved=has_moved,
+        pending=not has_moved and row.ended is None and not is_outlived(row),
         began_us=(round(batch.began_s * 1e6) or None) if batch else None,
         took_ms=batch.took_ms if batch and batch.phase else None,
         together=len(batch.accounts) if batch else 0,
@@ -64,7 +67,7 @@ async def explain_staying(row: Redistribution, account: AccountId) -> dict[str, 
 
     * ``account`` and its ``cluster``.
     * ``clusters``: for each ``cluster``, the number of ``transactions`` with partners that will be there
-      after the plan. The highest count comes first.
+      after the plan, or are there now if it has ended. The highest count comes first.
     * ``transactions``: the sum of these counts.
     * ``best``: true if no other cluster has a higher count than the account's own.
 
@@ -77,7 +80,8 @@ async def explain_staying(row: Redistribution, account: AccountId) -> dict[str, 
     await traffic.gather(fresh_s=FRESH_S)
     sample = await traffic.recent_transactions()
     partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
-    target_by_account = {move.account: move.target for move in documents.moves(row)}
+    moves_to_come = documents.moves(row) if row.ended is None else []
+    target_by_account = {move.account: move.target for move in moves_to_come}
     count_by_cluster: Counter[int] = Counter()
     for partner, count in partners:
         cluster_after_plan = target_by_account.get(partner + 1, traffic.placement.owner(partner + 1))

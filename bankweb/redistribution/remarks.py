@@ -24,6 +24,8 @@ NO_TRAFFIC: Final = (
 
 def remarks(row: Redistribution, figures: StoredFigures) -> list[str]:
     before, predicted = figures.before, figures.predicted
+    if row.is_cut_short:
+        return [_cut_short(row, has_prediction=predicted is not None)]
     if row.undoes:
         return _staying(row.options.get("not_undone", 0), row.options.get("kept_out", 0))
     if before is None or predicted is None:
@@ -44,6 +46,11 @@ def remarks(row: Redistribution, figures: StoredFigures) -> list[str]:
         *_newcomers(predicted),
         SLOWER if is_slower else _payback(predicted, row.total),
     ]
+
+
+def _cut_short(row: Redistribution, *, has_prediction: bool) -> str:
+    prediction = " The prediction is for all of them." if has_prediction else ""
+    return f"Only {row.moved:,} of {row.total:,} moves were made, and the rest will not be.{prediction}"
 
 
 def _staying(not_undone: int, kept_out: int) -> list[str]:

@@ -191,8 +191,11 @@ class Redistribution(Body):
     observing: Annotated[ObservationProgress | None, about("Set while the plan waits for traffic.")]
     progress: MoveProgress
     before: Figures | None
-    predicted: Annotated[Prediction | None, about("Estimated on the newest traffic, which was held out.")]
+    predicted: Annotated[Prediction | None, about("For all moves; estimated on held-out, newest traffic.")]
     observed: Annotated[Figures | None, about("Measured in the seconds after the last move.")]
+    speedup: Annotated[
+        float | None, about("The throughput `observed` by that `before`; null unless the moves explain it.")
+    ]
     state: Annotated[State, about("How far it has come.")]
     step: Step
     continues: Annotated[bool, about("It is planned, and is about to be applied without a request.")]
@@ -203,7 +206,10 @@ class Redistribution(Body):
     ]
     ours: Annotated[OurFigures | None, about("For an uploaded partition: to compare with `predicted`.")]
     remarks: Annotated[list[str], about("What the figures leave open, in sentences.")]
-    last_traffic: Annotated[EffectOnLastTraffic | None, about("Of a move, a drain, a fill or an undo.")]
+    last_traffic: Annotated[
+        EffectOnLastTraffic | None,
+        about("Of a move, a drain, a fill, an undo, or a plan that was cut short."),
+    ]
     outlived: Annotated[bool, about("The bank has been reset, restored or replaced since.")]
 
 
@@ -458,6 +464,7 @@ class MoveReason(Body):
     part: int | None  # the number of the batch in which the account moves
     phase: str | None  # the state of that batch
     moved: bool
+    pending: Annotated[bool, about("It has not moved, but its plan may still move it.")]
     began_us: Annotated[int | None, about("UTC microseconds.")]
     took_ms: float | None
     together: Annotated[int, about("The number of accounts in its batch (`part`).")]

@@ -107,7 +107,7 @@ class Redistributions:
         Raises:
             Problem: it is no partition of this bank (400), there is no traffic or the bank is in use (409).
         """
-        await _learn_drains()
+        await require_clusters_to_plan_for()
         blocks = await exchange.read_partition(data)
         planning = Planning(new_row({"partition": name[-80:]}, actor), given=blocks)
         await asyncio.shield(await self._begin_plan(planning, rest_s=None))
@@ -121,8 +121,8 @@ class Redistributions:
         self.require_idle()
         row = planning.row
         traffic = row.options.get("traffic", RECORDED)
-        if traffic != RECORDED and len(topology().clusters) == 1:
-            raise Problem("conflict", "this bank has one cluster, so no transfer crosses clusters")
+        if traffic != RECORDED:
+            _require_several_clusters()
         _require_finished_drains()
         if (traffic in (AUTO, OWN) or rest_s is not None) and (down := outage()):
             raise Problem("unavailable", f"{down}, and a redistribution needs every cluster")
@@ -454,6 +454,18 @@ async def _learn_drains() -> None:
     await drains().read()
     if drains().closed:
         await gatherer().refresh_placement()
+
+
+async def require_clusters_to_plan_for() -> None:
+    """Raises a Problem (409) if any plan would be refused, so that nobody does work for one."""
+    await _learn_drains()
+    _require_several_clusters()
+    _require_finished_drains()
+
+
+def _require_several_clusters() -> None:
+    if len(topology().clusters) == 1:
+        raise Problem("conflict", "this bank has one cluster, so no transfer crosses clusters")
 
 
 def _require_finished_drains() -> None:

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 from consensus.benchmark import ycsb
 from consensus.benchmark.distribution import HOTSPOT, ZIPF
 from consensus.benchmark.epochs import report
-from consensus.benchmark.gain import Gain
+from consensus.benchmark.gain import STAY_MOVED, Gain
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.workloads import WORKLOADS
 from consensus.trace.narrate import SENTENCES
@@ -492,10 +492,11 @@ def explain_unfinished_run(status: str, progress: Mapping[str, Any]) -> str:
         return f"{opening} before anything was measured."
     finished_count, length_s = int(progress["ended"]), float(progress["seconds"])
     rate = number(int(progress["succeeded"]) / length_s if length_s else 0)
+    moves = f" {STAY_MOVED}" if progress.get("redistribute", {}).get("plan") else ""
     return (
         f"{opening} after {seconds(length_s)} of measuring: "
         f"{counted(finished_count, 'operation')} had ended, and {rate} a second succeeded. "
-        "Money and replicas were not checked."
+        f"Money and replicas were not checked.{moves}"
     )
 
 

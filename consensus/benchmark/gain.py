@@ -28,6 +28,7 @@ PHASES: Final = {
     "after": "Measuring after the moves: {done:,} of {of:,} new transfers.",
     "done": "Finishing the redistribution.",
 }
+STAY_MOVED: Final = "Accounts that its plan has moved stay moved, until you undo the plan."
 
 
 def describe_phase(progress: Mapping[str, Any]) -> str:

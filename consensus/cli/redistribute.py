@@ -18,6 +18,9 @@ _JSON_FIELDS = (
     "before",
     "predicted",
     "observed",
+    "speedup",
+    "last_traffic",
+    "progress",
     "ours",
     "moves",
     "names",
@@ -135,8 +138,13 @@ def _print(redistribution: dict[str, Any]) -> None:
                 f"{stage}: {figures['cross_shard_pct']:.1f} % across clusters,"
                 f" load imbalance {figures['load_imbalance_pct']:.1f} %"
             )
+    if (effect := redistribution.get("last_traffic")) and not redistribution.get("observed"):
+        before_pct, after_pct = effect.get("expected_pcts") or (effect["before_pct"], effect["after_pct"])
+        console.print(f"with the moves made: {after_pct:.1f} % across clusters, from {before_pct:.1f} %")
     for remark in redistribution.get("remarks", ()):
         console.print(remark)
+    if redistribution.get("ended") and redistribution["progress"]["moved"] < len(redistribution["moves"]):
+        console.print("the planned moves, including those that were not made:")
     for account, source_cluster, target_cluster in redistribution["moves"][:MOVES_PRINTED_MAX]:
         name = redistribution.get("names", {}).get(str(account), "")
         console.print(f"({account}, c{source_cluster}, c{target_cluster}) {name}".strip(), markup=False)

@@ -161,6 +161,23 @@ async def test_cancelling_stops_the_load_and_ends_the_plan(site, nodes, run, mon
     row, plans = await run.end()
     assert (row["status"], row["result"], plans) == ("cancelled", None, statuses)
     assert not redistributions()._is_compiler_held
+    if phase != "planning":  # its first report may come before the plan
+        await site.sign_in()
+        assert ("stay moved" in (await site.get(f"/benchmarks/{run.id}/", token=None)).text) == bool(statuses)
+
+
+async def test_with_one_active_cluster_nobody_works_for_a_plan(site, nodes, run):
+    from bankweb.redistribution.traffic import gatherer
+
+    await site.request("DELETE", f"{URL}{run.id}/")
+    await until(lambda: run.service.running is None)
+    await site.sign_in()
+    assert "Divide it into 2 blocks" in (await site.get("/shards/", token=None)).text
+    assert (await site.post("/api/clusters/2/drain/", {})).status < 300
+    await until(lambda: gatherer().emptied() and not experiments().holders)
+    refusal = await site.post(URL, {"redistribute": True})
+    assert (refusal.status, "only one cluster is active" in refusal.json["detail"]) == (409, True)
+    assert "nothing to divide" in (await site.get("/shards/", token=None)).text
 
 
 async def test_a_site_that_stops_leaves_the_moves_to_its_next_start(site, nodes, run):

@@ -30,6 +30,7 @@ from bankweb.redistribution import records as plans
 from bankweb.redistribution.models import Partition, Redistribution
 from bankweb.rest.problems import Problem
 from bankweb.runs.records import now
+from consensus.redistribution.mover import MoveBatch
 from consensus.trace.recorder import RING_BYTES, Recorder
 from tests.site.fakes import Site, until
 from tests.site.test_benchmark_form import post_form_with_file
@@ -87,7 +88,8 @@ async def test_the_triggers_plans_do_not_hide_a_move_by_hand(site: Site) -> None
         return plan(origin, "done", moved=1, started=now(), plan=moves)
 
     later = [moving(8, "automatic") for _ in range(account_moves.PLANS_MAX)]
-    await Redistribution.objects.abulk_create([moving(7, "hand"), *later])
+    by_hand, *_ = await Redistribution.objects.abulk_create([moving(7, "hand"), *later])
+    await plans.save_part(by_hand, MoveBatch(0, 1, 2, (7,), "flipped", (7,)))
     assert [move["target"] for move in await account_moves.moves_of(7)] == [2]
 
 

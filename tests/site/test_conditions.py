@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from bankweb.redistribution.conditions import conditions, how_it_went, why_not_as_predicted
+from bankweb.redistribution.conditions import ascribed_speedup, conditions, how_it_went, why_not_as_predicted
 
 LOAD = "communities, from the redistribution page"
 """The name of a workload."""
@@ -39,6 +39,15 @@ def test_headline_has_the_result_and_the_prediction() -> None:
 
     assert headline(15.0) == "Transfers across clusters went from 66\xa0% to 15\xa0%; the plan said 14\xa0%."
     assert how_it_went(before, PREDICTED, None) == how_it_went(before, PREDICTED, {"window": 0}) == ""
+
+
+def test_only_a_gain_that_the_share_explains_is_ascribed_to_the_moves() -> None:
+    def ascribed(tps: float, share: float = 15.0, load: str = LOAD) -> float | None:
+        observed = {"cross_shard_pct": share, "throughput_tps": tps, "load": load}
+        return ascribed_speedup(BEFORE, PREDICTED, observed)
+
+    assert ascribed(574.0) == 2.0
+    assert [ascribed(1_055.0), ascribed(290.0), ascribed(574.0, 66.0), ascribed(574.0, load="")] == [None] * 4
 
 
 def test_each_cause_is_named_with_its_figures() -> None:

@@ -540,3 +540,20 @@ async def test_a_bank_of_one_cluster_offers_no_redistribution(site, settings, tm
     bank.topology.cache_clear()
     page = await site.get(path)
     assert page.status == 200 and "Redistribute" not in page.text and 'value="plan"' not in page.text
+
+
+async def test_a_plan_that_is_stopped_has_the_effect_of_the_moves_made(site: Site, nodes: Nodes) -> None:
+    from bankweb.redistribution.service import redistributions
+
+    nodes.record([[1, 31], [2, 32], [29, 59], [30, 60]] * 50, ago_s=30.0)
+    await store_plan(range(1, 31))
+    nodes.flips = False
+    await site.post(f"{URL}{PLAN_KEY}/apply/")
+    await until(lambda: redistributions().moving())
+    await site.post(f"{URL}{PLAN_KEY}/abort/")
+    nodes.flips = True
+    stopped = await settled(site, PLAN_KEY)
+    assert 2 <= stopped["progress"]["moved"] < 29 and stopped["observed"] is None
+    effect = stopped["last_traffic"]
+    assert (effect["before_pct"], effect["after_pct"]) == (100, pytest.approx(50, abs=15)), "of a sample"
+    assert "of 30 moves were made" in stopped["remarks"][0]

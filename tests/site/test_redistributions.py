@@ -515,10 +515,32 @@ async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: Fa
     assert "an account is a number" in fragment.text
     assert "<html" not in fragment.text
     staying_page = (await site.get(f"/redistributions/{PLAN_KEY}/?account=14", token=None)).text
-    assert "Why account 14 stays" in staying_page
+    assert "Why account 14 stayed" in staying_page
     assert "It has had no transactions lately" in staying_page
     unknown_account_page = (await site.get(f"/redistributions/{PLAN_KEY}/?account=99999999", token=None)).text
     assert "the bank has accounts 1 to" in unknown_account_page
+
+
+async def test_moves_that_a_stopped_plan_did_not_make_are_not_told(site: Site, leader: FakeLeader) -> None:
+    from bankweb.redistribution import records
+    from bankweb.redistribution.account_moves import moves_of
+    from consensus.redistribution.mover import MoveBatch
+
+    await store_plan(range(1, 5))
+    row = await records.find(PLAN_KEY)
+    await records.save_part(row, MoveBatch(0, 1, 2, (1, 2), "flipped", (1,)))
+    await records.save_part(row, MoveBatch(1, 1, 2, (3,), "rolled_back", (3,)))
+    assert (await site.get(f"/api/redistributions/{PLAN_KEY}/moves/4/")).json["pending"]
+    predicted = FIGURES | {"cross_shard_pct": 10.0}
+    times = {"started": records.now(), "ended": records.now()}
+    await records.change(row, status="aborted", moved=1, before=FIGURES, predicted=predicted, **times)
+    assert [len(await moves_of(account)) for account in range(1, 5)] == [1, 0, 0, 0]
+    await site.sign_in()
+    for account, result in {2: "left it out", 3: "was rolled back", 4: "ended before its turn"}.items():
+        assert not (await site.get(f"/api/redistributions/{PLAN_KEY}/moves/{account}/")).json["pending"]
+        page = (await site.get(f"/redistributions/{PLAN_KEY}/?account={account}", token=None)).text
+        assert result in page and "will move" not in page and 'data-of="predicted' not in page
+    assert 'data-of="predicted' not in (await site.get("/shards/", token=None)).text
 
 
 async def test_reason_to_stay_counts_partners_in_their_new_cluster(site: Site, leader: FakeLeader) -> None:

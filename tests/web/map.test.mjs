@@ -118,7 +118,7 @@ const BATCHES = [...PICTURE.dots.keys()].filter((dot) => PICTURE.owners[dot] !==
 }));
 const RUN = {
   status: "done", step: "over", state: "result", origin: "hand", started: new Date(0).toISOString(), progress: { moved: BATCHES.length, total: BATCHES.length },
-  before: { cross_shard_pct: 66.7, throughput_tps: 1000, load: "a" }, predicted: { cross_shard_pct: 9 }, observed: { cross_shard_pct: 7.2, throughput_tps: 2000, load: "a" },
+  before: { cross_shard_pct: 66.7, throughput_tps: 1000, load: "a" }, predicted: { cross_shard_pct: 9 }, observed: { cross_shard_pct: 7.2, throughput_tps: 2000, load: "a" }, speedup: 2,
 };
 const CONTENT = { picture: PICTURE, run: RUN, batches: BATCHES, series: [[0, 60, 0, 1100], [5, 37.3, 5, 1500]] };
 const nowOf = (subject, share, more) => ({
@@ -129,6 +129,20 @@ const valuesOf = (run, state, time) => {
   const { share, rate } = figuresOf({ ...CONTENT, run: { ...RUN, ...run } }, state, PICTURE.targets, time);
   return [...share.values, Boolean(share.isPredicted), ...rate?.values ?? []];
 };
+
+test("two rates are shown only if the moves explain their difference", () => {
+  assert.deepEqual(valuesOf({}, "result").slice(3), ["1,000", "2,000"]);
+  assert.deepEqual(valuesOf({ speedup: null }, "result").slice(3), ["2,000"]);
+});
+
+test("the result of a stopped plan is never its prediction", () => {
+  const stopped = { status: "aborted", progress: { moved: 1, total: 9 }, observed: null };
+  const counted = { ...stopped, last_traffic: { origin: "trial", before_pct: 66, after_pct: 52 } };
+  assert.deepEqual(valuesOf(counted, "result"), ["66 %", "52 %", false]);
+  assert.deepEqual(valuesOf(counted, "plan").slice(0, 3), ["67 %", "9 %", true]);
+  const { values } = figuresOf({ ...CONTENT, run: { ...RUN, ...stopped } }, "result", PICTURE.owners).share;
+  assert.equal(values[1], values[0]);
+});
 
 test("the plan of a benchmark leaves the rates before and after to it", () => {
   const run = { ...RUN, options: { benchmark: 1 } };
@@ -254,7 +268,6 @@ test("a figure is measured, or marked as predicted", () => {
   assert.deepEqual(valuesOf({}, "move", 6e6), ["37 %", false, "1,500"]);
   assert.deepEqual(valuesOf({}, "result"), ["67 %", "7 %", false, "1,000", "2,000"]);
   assert.deepEqual(valuesOf({ observed: null }, "result"), ["67 %", "9 %", true]);
-  assert.deepEqual(valuesOf({ observed: { ...RUN.observed, load: "b" } }, "result"), ["67 %", "7 %", false, "2,000"]);
 });
 
 test("a plan that only evens out the load says so, and shows the load", () => {

@@ -438,6 +438,8 @@ async def _measure_via_site(options: dict[str, Any]) -> int:
         to_stderr(
             f"bench: benchmark {response['id']} {response['status']}: {response['error'] or 'no result'}"
         )
+        if response["progress"]:
+            to_stderr(explain_unfinished_run(response["status"], response["progress"]))
         return EXIT_FAILED
     return deliver_result(options, result)
 

@@ -12,7 +12,7 @@ function whereabouts(picture, dot, owner) {
   const [home, target] = [picture.owners[dot], picture.targets?.[dot]];
   let where = `In cluster ${owner}`;
   if (target && target !== home) {
-    where += target === owner ? `, moved from cluster ${home}` : `, to move to cluster ${target}`;
+    where += target === owner ? `, moved from cluster ${home}` : `, planned for cluster ${target}`;
   }
   const own = picture.groups?.[dot];
   const mates = own >= 0 ? picture.groups.filter((group) => group === own).length : 0;

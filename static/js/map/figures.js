@@ -43,6 +43,13 @@ const withAccounts = (picture, label, more = {}) => ({
   share: { values: [count(picture.accounts)], label, ...more },
 });
 
+function withDrawnShares(content, ...placements) {
+  const { picture } = content;
+  if (picture.ties.length === 0) return withAccounts(picture, "accounts");
+  const shares = placements.map((owners) => (100 * crossing(picture.ties, owners)) / picture.ties.length);
+  return withShares(shares, `of the transfers drawn ${crossIn(content)} clusters`);
+}
+
 const rateOf = (...rates) =>
   rates.at(-1) ? { values: rates.filter(Boolean).map(count), label: "transfers a second" } : null;
 
@@ -134,10 +141,10 @@ const KINDS = {
       );
       return { ...figures, rate: rateOf(measured.rate) };
     }
-    if (picture.ties.length === 0) return withAccounts(picture, "accounts");
-    const share = (100 * crossing(picture.ties, owners)) / picture.ties.length;
-    return withShares([share], `of the transfers drawn ${crossIn(content)} clusters`);
+    return withDrawnShares(content, owners);
   },
+
+  cutShort: (content, { owners }) => withDrawnShares(content, content.picture.owners, owners),
 
   effect({ run }) {
     const { origin, before_pct: before, after_pct: after, expected_pcts: expected } = run.last_traffic;
@@ -184,27 +191,26 @@ const KINDS = {
   },
 
   measured(content) {
-    const { before, observed } = content.run;
+    const { before, observed, speedup } = content.run;
     const figures = withShares(
       [shareBefore(content), observed.cross_shard_pct],
       `of transfers ${crossIn(content)} clusters`,
     );
-    // Throughputs under different loads cannot be compared.
-    const rate = planRateOf(
-      content.run,
-      before?.load === observed.load && before?.throughput_tps,
-      observed.throughput_tps,
-    );
+    // Two rates read as the gain of the moves, so the site must have ascribed it to them.
+    const rate = planRateOf(content.run, speedup && before.throughput_tps, observed.throughput_tps);
     return { ...figures, rate: loadFigure(content.run, observed, false) ?? rate };
   },
 };
 
 /** The states "plan" and "result" compare two placements. */
 function comparisonOf(run, state) {
-  if (run.last_traffic && !run.observed) return "effect";
+  // The prediction is for all moves, and the effect for those that were made.
+  const isCutShort = isOver(run) && run.started && run.progress.moved < run.progress.total;
+  if (run.last_traffic && !run.observed && !(isCutShort && state === "plan" && run.predicted)) return "effect";
   if (sawNothing(run)) return "unseen";
   if (state === "plan" && run.ours) return "contest";
   if (state === "result" && run.observed) return "measured";
+  if (state === "result" && isCutShort) return "cutShort";
   return run.predicted ? "predicted" : "before";
 }
 
