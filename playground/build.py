@@ -65,7 +65,7 @@ def build(out: Path, stories: Iterable[Path] = (), source: str = "") -> list[dic
 
 
 def _shelf(files: list[Path]) -> dict[str, Any]:
-    from bankweb.lab.shelf import shelf  # needs Django's apps
+    from bankweb.lab.shelf import shelf, with_leads  # needs Django's apps
 
     listed = shelf()
     built_in = [story | {"scenario": ""} for story in listed["stories"]]
@@ -88,7 +88,7 @@ def _shelf(files: list[Path]) -> dict[str, Any]:
         listed |= {"first_path": ()}
     if len(stories) > len(built_in):
         chapters = chapters | {OWN_CHAPTER: {"title": "More stories", "about": ""}}
-    return listed | {"stories": stories, "exercises": exercises, "chapters": chapters}
+    return with_leads(listed | {"stories": stories, "exercises": exercises, "chapters": chapters})
 
 
 def _to_mark(shelf: dict[str, Any]) -> list[dict[str, Any]]:

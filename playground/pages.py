@@ -31,7 +31,7 @@ PAGES: Final = (
     Page("mark", "mark/", "Mark", "LOCAL", "in your browser"),
 )
 _MODULE: Final = re.compile(r'<script type="module" src="/([^"]+)"></script>')
-_ADDRESS: Final = re.compile(r'\b(href|src|action|data-icons|data-address)="/([^"#?]*)')
+_ADDRESS: Final = re.compile(r'\b(href|src|action|data-icons|data-address|data-filter)="/([^"#?]*)')
 _JSON: Final = re.compile(r'(?<=type="application/json">)[^<]+')
 _IMPORT_MAP: Final = re.compile(r'<script type="importmap".*?</script>', re.DOTALL)
 

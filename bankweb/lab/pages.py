@@ -51,10 +51,10 @@ FAILURES_MAX: Final = 20
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def lab(request: HttpRequest) -> HttpResponse:
-    """``/lab/``: stories and puzzles (``lab.html``). POST starts a simulation."""
+    """``/lab/``: stories, exercises and scenarios (``lab.html``). POST starts a simulation."""
     if request.method == "POST":
         return await _verify_page(request, SimulationForm, "simulation")
-    return render(request, "lab.html", {"shelf": shelf()})
+    return render(request, "lab.html", {"shelf": shelf(), "scenarios": cards()})
 
 
 @require_safe

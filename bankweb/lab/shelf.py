@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from typing import Any, Final
 
 import msgspec
@@ -17,6 +18,12 @@ from consensus.sandbox.variants import VARIANTS
 
 FIRST_PATH: Final = ("agreeing", "one-round", "leader-dies", "plain-commit", "across-clusters", "plain-move")
 """The stories that Learn shows first, above its chapters."""
+_KINDS: Final = (
+    ("stories", "story", "story"),
+    ("exercises", "exercise", "exercise"),
+    ("puzzles", "puzzle", "rule"),
+)
+"""What a chapter has, in order: its key on the shelf, its name, and its field in a link."""
 
 
 def shelf() -> dict[str, Any]:
@@ -43,7 +50,7 @@ def shelf() -> dict[str, Any]:
         | {"graph": msgspec.json.encode(graph_of(*msgspec.structs.astuple(story.graphs[0]))).decode()}
         for story in graph_stories()
     ]
-    return {
+    offered = {
         "chapters": {name: chapter._asdict() for name, chapter in CHAPTERS.items()},
         "stories": listed,
         "first_path": FIRST_PATH,
@@ -65,3 +72,19 @@ def shelf() -> dict[str, Any]:
         "variants": VARIANTS,
         "one_value_rules": {name: rule._asdict() for name, rule in RULES.items()},
     }
+    return with_leads(offered)
+
+
+def with_leads(offered: dict[str, Any]) -> dict[str, Any]:
+    """Give each story, exercise and puzzle the ``lead`` to the next: a button's words, and a link."""
+    path = [
+        (entry, kind, entry.get("query", "") + (entry.get("link") or f"#{field}={entry['name']}"))
+        for chapter in offered["chapters"]
+        for key, kind, field in _KINDS
+        for entry in offered[key]
+        if entry["chapter"] == chapter
+    ]
+    for (entry, kind, _), (following, next_kind, link) in pairwise(path):
+        words = f"{'Next' if next_kind == kind else 'First'} {next_kind}"
+        entry["lead"] = (words if following["chapter"] == entry["chapter"] else "Next chapter", link)
+    return offered

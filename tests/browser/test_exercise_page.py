@@ -99,7 +99,7 @@ def test_the_hints_solve_every_exercise(visit):
         page.goto("/lab/")
         page.locator(f"[data-exercise={exercise.name}] a").click()
         for hint in exercise.hints:
-            page.get_by_role("button", name="Hint").click()
+            page.get_by_role("button", name="Hint", exact=True).click()
             expect(page.locator(".exercise-status")).to_have_text(hint)
         page.get_by_role("button", name="Show me").click()
         lead, solved = page.locator("[data-part=lead]:visible"), page.locator("[data-exercise-banner=solved]")

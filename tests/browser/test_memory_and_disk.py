@@ -19,6 +19,12 @@ QUESTIONS = {
     "serializable": "strict-locking",
     "How do two transfers deadlock, and whom does wait-die abort?": "lock-conflict",
 }
+FIRST_FOUND = {
+    "why do we need a majority": "Why is a majority enough?",
+    "idempotent": "A retry at the new owner",
+    "two-phase locking": "Strict two-phase locking",
+    "hot accounts": "Ninety accounts",
+}
 
 
 def test_a_question_filters_learn_down_to_its_story(visit, axe):
@@ -26,8 +32,10 @@ def test_a_question_filters_learn_down_to_its_story(visit, axe):
     page.goto("/lab/")
     field, shown = page.get_by_role("searchbox", name="Find a story"), page.locator("[data-story]:visible")
     total = shown.count()
+    order = page.locator("main :is(h2, strong)").all_text_contents()
     for word in ("Multi-Paxos", "election", "write-ahead", "shard", "why is a majority enough?"):
         field.fill(word)
+        expect(page.locator("[data-found]")).to_contain_text("found")
         assert 0 < shown.count() < total, word
     field.fill("ACID")
     expect(shown).to_have_count(3)
@@ -36,6 +44,10 @@ def test_a_question_filters_learn_down_to_its_story(visit, axe):
     expect(page.locator("main :is(h2, h3):visible")).to_have_count(0)
     field.fill("")
     expect(shown).to_have_count(total)
+    assert page.locator("main :is(h2, strong)").all_text_contents() == order
+    for words, first in FIRST_FOUND.items():
+        field.fill(words)
+        expect(page.locator("main li:visible").first).to_contain_text(first)
     for question, story in QUESTIONS.items():
         field.fill(question)
         assert [card.get_attribute("data-story") for card in shown.all()] == [story], question

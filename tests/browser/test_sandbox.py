@@ -46,7 +46,7 @@ def send(page: Page) -> None:
 
 def read_the_hints(page: Page, puzzle: str) -> None:
     for hint in built_in()[puzzle].hints:
-        page.get_by_role("button", name="Hint").click()
+        page.get_by_role("button", name="Hint", exact=True).click()
         expect(page.locator(".exercise-status")).to_have_text(hint)
 
 
@@ -409,9 +409,8 @@ def test_puzzles_are_solved_by_clicks_and_stopped_by_their_rule(
         page.get_by_role("button", name="With the rule").click()
         expect(page.locator("#stage")).to_have_attribute("data-end", "kept")
         expect(page.locator("[data-cell=conflict], .card.is-bad")).to_have_count(0)
-    page.get_by_role("button", name="Next puzzle").click()
-    following = [*RULES.values()][([*RULES].index(rule_names[-1]) + 1) % len(RULES)]
-    expect(page.get_by_role("heading", level=1)).to_contain_text(following.title)
+    page.get_by_role("button", name="Next chapter").click()
+    expect(page).to_have_url(re.compile("#story=(write-ahead|fm-net)"))
 
 
 @pytest.mark.controls

@@ -1,33 +1,42 @@
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { runInThisContext } from "node:vm";
 
-import { matching } from "../../static/js/sandbox/filter.js";
+import { searchIn } from "../../static/js/sandbox/filter.js";
 
-const QUORUM = { text: "A second proposer", answers: ["When is a value chosen?", "Why is a majority enough?"] };
-const LOCKS = { text: "Strict two-phase locking", answers: ["How long is a lock held?"] };
-const DEADLOCK = { text: "Deadlock and wait-die. Two transfers cross, and no majority helps.", answers: [] };
-const CARDS = [QUORUM, LOCKS, DEADLOCK];
+runInThisContext(readFileSync(new URL("../../static/vendor/lunr/lunr.min.js", import.meta.url), "utf8"));
 
-const found = (query) => [...matching(CARDS, query).keys()];
+const card = (title, about, ...answers) => ({ title, about, answers, chapter: "" });
+const DEADLOCK = card("Deadlock and wait-die", "Two transfers cross, and no majority helps.");
+const QUORUM = card("A second proposer", "", "When is a value chosen?", "Why is a majority enough?");
+const LOCKS = card("Strict two-phase locking", "", "How long is a lock held?");
+const OWN = card("Журнал", "A log makes a commit durable.");
+const search = searchIn(globalThis.lunr, [DEADLOCK, QUORUM, LOCKS, OWN]);
 
-test("a question finds the card that has most of its words, and names the answer", () => {
-  assert.deepEqual([...matching(CARDS, "why are majorities enough")], [[QUORUM, "Why is a majority enough?"]]);
+const found = (query) => [...search(query).keys()];
+
+test("a question finds its card, and names the answer", () => {
+  assert.deepEqual([...search("why are majorities enough")], [[QUORUM, "Why is a majority enough?"]]);
   assert.deepEqual(found("For how long are the LOCKS really held?"), [LOCKS]);
 });
 
+test("every card with all the words is found, the best first", () => {
+  assert.deepEqual(found("why do we need a majority"), [QUORUM, DEADLOCK]);
+});
+
 test("a word is found by its beginning, but not inside another", () => {
-  assert.deepEqual(found("major"), [QUORUM, DEADLOCK]);
+  assert.deepEqual(found("majo"), [QUORUM, DEADLOCK]);
   assert.deepEqual(found("locked"), [LOCKS]);
   assert.deepEqual(found("wait die"), [DEADLOCK]);
 });
 
-test("no telling word finds all, and mostly unknown words find nothing", () => {
-  for (const query of ["", "  ", "why is", "(*?"]) assert.deepEqual(found(query), CARDS);
-  for (const query of ["raft", "byzantine generals majority"]) assert.deepEqual(found(query), []);
+test("no telling word is no search, and unknown words find nothing", () => {
+  for (const query of ["", "  ", "why is", "(*?"]) assert.equal(search(query), undefined);
+  for (const query of ["raft", "byzantine generals", "constructor", "title:*^"]) assert.deepEqual(found(query), []);
 });
 
-test("a word is found at each letter that is typed, and in its other forms", () => {
+test("a word is found at each letter that is typed, in its other forms, and in any script", () => {
   for (const query of ["locki", "lockin"]) assert.deepEqual(found(query), [LOCKS]);
-  const card = { text: "A log makes a commit durable.", answers: [] };
-  for (const query of ["logging", "committed", "durability"]) assert.equal(matching([card], query).size, 1, query);
+  for (const query of ["logging", "committed", "durability", "журнал"]) assert.deepEqual(found(query), [OWN], query);
 });

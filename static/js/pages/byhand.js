@@ -14,7 +14,7 @@ import { plannersTable, tableOf } from "../partitioner/table.js";
 import { engineAt } from "../sandbox/engine.js";
 import { ExerciseBanner } from "../sandbox/exercise.js";
 import { mendedFields } from "../sandbox/mend.js";
-import { noteAnswer, noteNewAttempt, noteSeen, noteSolved, unanswered } from "../sandbox/progress.js";
+import { noteAnswer, noteNewAttempt, noteSolved, noteWatched } from "../sandbox/progress.js";
 import { copyLink } from "../shell/clipboard.js";
 import { toast } from "../shell/toasts.js";
 
@@ -104,6 +104,7 @@ class ByHand {
       free: () => this.#showOwn({ start: this.lesson.flat.passes[0].positions[0].sides, moved: [] }),
       again: () => go(only(this.link, FIELDS)),
       gains: () => this.#toggleGains(),
+      skipped: () => this.player.step(this.skipped, 0),
       hint: () => this.banner.hint(),
       lead: () => this.lead?.(),
     };
@@ -256,13 +257,13 @@ class ByHand {
     this.#writeLink();
   }
 
-  /** A story is done once its end was shown and its questions are answered, in either order. */
   #noteProgress(answered = undefined) {
     const { story, player } = this;
-    if (!story) return;
-    if (answered !== undefined) noteAnswer(story.name, answered);
-    this.hasEnded ||= player.index === player.beats.length - 1;
-    if (this.hasEnded && unanswered(story.name, player.beats).length === 0) noteSeen(story.name);
+    const isLast = player.index === player.beats.length - 1;
+    if (story && answered !== undefined) noteAnswer(story.name, answered);
+    this.hasEnded ||= isLast;
+    this.skipped = story && this.hasEnded ? noteWatched(story.name, player.beats) : undefined;
+    show(this.parts.skipped, isLast && player.index > this.skipped);
   }
 
   /** The words on the button that leads on from here, and what it does. */

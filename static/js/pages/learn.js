@@ -1,10 +1,10 @@
 /** Learn: each story's card shows its telling beat, and whether this browser has finished the story. A field filters the cards. */
 
-import { attribute, find, findAll, make, show, svg, text } from "../base/dom.js";
+import { attribute, find, findAll, loadScript, make, show, svg, text } from "../base/dom.js";
 import { toast } from "../shell/toasts.js";
 import { miniatureOf, storageMiniatureOf } from "../sandbox/dress.js";
 import { engineAt } from "../sandbox/engine.js";
-import { matching } from "../sandbox/filter.js";
+import { searchIn } from "../sandbox/filter.js";
 import { oneValueCardOf } from "../sandbox/onevalue/blackboard.js";
 import { seenNames, shownName } from "../sandbox/progress.js";
 import { drawingOf } from "../stage/drawing.js";
@@ -13,6 +13,9 @@ import { patch } from "../stage/patch.js";
 const [WIDTH, HEIGHT] = [350, 200];
 /** A run of One value, or a hypergraph, needs more room than a cluster. */
 const ONE_SCALE = 1.7;
+const field = find("[data-filter]");
+const items = findAll("[data-chapter] li");
+let searching;
 
 /** The marks that only this script ever shows. */
 function addMarks() {
@@ -45,28 +48,53 @@ function showProgress() {
 }
 
 /** A card is also found by the heading of its chapter, and a puzzle by its task. */
-const cards = findAll("[data-story], [data-exercise]").map((element) => {
+const cards = findAll("[data-story], [data-exercise], [data-scenario]").map((element) => {
   const { answers = "", asks = "" } = element.dataset;
-  const heading = find("h2", element.closest("[data-chapter]")).textContent;
-  const own = findAll("strong, .muted, a[title]", element).map((each) => `${each.textContent} ${each.title}`);
-  return { element, text: [heading, asks, ...own].join(" "), answers: answers.split("|") };
+  const [item, section] = ["li", "[data-chapter]"].map((selector) => element.closest(selector));
+  const title = find("strong", item) ?? find("a", item);
+  const about = [find("strong + .muted", item)?.textContent, title.title, asks].join(" ");
+  const chapter = find("h2", section).textContent;
+  const texts = { title: title.textContent, about, chapter, answers: answers.split("|") };
+  return { element, item, section, isStory: "story" in element.dataset, ...texts };
 });
 
-function filter() {
-  const query = find("[data-filter]").value;
-  const found = matching(cards, query);
-  const isFiltered = found.size < cards.length;
+/** Put those of the `elements` that share a parent in this order. Moving one would take its focus, so only if needed. */
+function arrange(elements) {
+  for (const siblings of Map.groupBy(elements, ({ parentElement }) => parentElement).values())
+    siblings.reduce((before, element) => {
+      if (before.compareDocumentPosition(element) & Node.DOCUMENT_POSITION_PRECEDING) before.after(element);
+      return element;
+    });
+}
+
+/** @param {Map<object, string>} [found] The chapter with the best card comes first, and that card first in its row. */
+function showFound(found) {
+  const shown = found ? [...found.keys()] : cards;
   for (const card of cards) {
-    show(card.element.closest("li"), found.has(card));
-    if (card.element.dataset.story) text(find("[data-answer]", card.element), found.get(card) ?? "");
+    show(card.item, shown.includes(card));
+    if (card.isStory) text(find("[data-answer]", card.element), found?.get(card) ?? "");
   }
-  for (const part of findAll("[data-unfiltered]")) show(part, !isFiltered);
+  arrange(found ? shown.map(({ item }) => item) : items);
+  arrange([...new Set(shown.map(({ section }) => section))]);
+  for (const part of findAll("[data-unfiltered]")) show(part, !found);
   for (const part of findAll("[data-chapter], [data-chapter] > :is(ol, ul)")) {
     show(part, Boolean(find("li:not([hidden])", part)));
     if (part.matches(".learn-puzzles")) show(part.previousElementSibling, !part.hidden);
   }
-  const result = found.size > 0 ? `${found.size} found` : "Nothing fits. Try fewer words.";
-  text(find("[data-found]"), isFiltered ? result : "");
+  const result = shown.length > 0 ? `${shown.length} found` : "Nothing fits. Try other words.";
+  text(find("[data-found]"), found ? result : "");
+}
+
+/** The library loads with the first letter, so that the first story does not wait for it. */
+async function filter() {
+  try {
+    if (field.value)
+      searching ??= loadScript(field.dataset.filter, "its script").then(() => searchIn(window.lunr, cards));
+    showFound((await searching)?.(field.value));
+  } catch (error) {
+    searching = undefined;
+    text(find("[data-found]"), `The search does not work: ${error.message}.`);
+  }
 }
 
 /** The partitioner's styles and script load with the first of its cards. */
@@ -103,7 +131,7 @@ addMarks();
 // The way back from a story shows this page from the browser's cache.
 addEventListener("pageshow", showProgress);
 addEventListener("pageshow", filter);
-find("[data-filter]").addEventListener("input", filter);
+field.addEventListener("input", filter);
 showProgress();
 const engine = engineAt(find("[data-engine]").dataset.engine);
 // A card is drawn when it comes into sight, so that the first story does not wait for all the others.

@@ -29,14 +29,21 @@ export class Branches {
   all = [];
   current = null;
 
+  /** @param {(notice: string) => void} onDrop */
+  constructor(onDrop) {
+    this.onDrop = onDrop;
+  }
+
   add(beats, details = {}) {
     const branch = { beats, seen: 0, ...details };
     this.all.push(branch);
-    if (this.all.length > BRANCHES_MAX)
-      this.all.splice(
-        this.all.findIndex((other) => !other.isGiven && other !== this.current),
-        1,
+    if (this.all.length > BRANCHES_MAX) {
+      const oldest = this.all.findIndex((other) => !other.isGiven && other !== this.current);
+      const moves = pathOf(this.all.splice(oldest, 1)[0].beats).filter((move) => move !== PASS);
+      this.onDrop(
+        `The page keeps ${BRANCHES_MAX} branches, and has dropped the one with ${moves.join(", ") || "no moves"}.`,
       );
+    }
     return branch;
   }
 

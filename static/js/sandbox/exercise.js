@@ -43,7 +43,7 @@ export class ExerciseBanner {
   /** @param {(words?: string, action?: () => void) => void} offerLead */
   constructor(sandbox, shelf, offerLead) {
     Object.assign(this, { sandbox, shelf, offerLead, root: find("[data-exercise-banner]") });
-    const names = ["title", "task", "rule", "goal", "status"];
+    const names = ["title", "task", "rule", "goal", "read", "status"];
     this.parts = Object.fromEntries(names.map((name) => [name, find(`.exercise-${name}`, this.root)]));
     this.button = find("button", this.root);
   }
@@ -52,6 +52,7 @@ export class ExerciseBanner {
   begin(exercise) {
     const { parts, shelf } = this;
     Object.assign(this, { exercise, hintsRead: 0, advice: "" });
+    parts.read.replaceChildren();
     show(this.root, Boolean(exercise));
     if (!exercise) return;
     text(parts.title, [this.#kind(), exercise.title].filter(Boolean).join(" · "));
@@ -127,7 +128,17 @@ export class ExerciseBanner {
     const { hints } = this.exercise;
     if (this.isSolved) return;
     if (this.hintsRead === hints.length) return this.#showNextMove();
-    this.advice = hints[this.hintsRead++];
+    const number = ++this.hintsRead;
+    const again = make("button", { type: "button", title: `Read hint ${number} again` }, String(number));
+    again.addEventListener("click", () => this.#advise(number));
+    this.parts.read.append(again);
+    this.#advise(number);
+  }
+
+  #advise(number) {
+    this.advice = this.exercise.hints[number - 1];
+    for (const [index, again] of [...this.parts.read.children].entries())
+      attribute(again, "aria-current", index === number - 1 && "true");
     this.showBeat();
     this.#say("hint", this.advice);
   }

@@ -1,36 +1,61 @@
-/** Finds the cards of Learn that fit some words or a whole question. It does not touch the DOM. */
+/** Finds the cards of Learn that fit some words or a whole question, and ranks them. It does not touch the DOM. */
 
-const FILLERS = new Set(
-  `a an and are as at be by can do does for from how i if in is it its just of on or s so that the this to what when
-  which who whom why will with`.split(/\s+/),
-);
-const ENDING = /(?<=\p{L}{3})(ies|ing|ed|es|e|y|s|(?<=ab)ility|(?<=ab)le)$/u;
-const DOUBLED = /(?<=\p{L}{2})(\p{L})\1$/u;
+/** Lunr's own stop words lack these, which only frame a question. */
+const FRAMING = ["need", "needs", "happen", "happens", "mean", "means", "work", "works"];
+const BOOSTS = { title: 2, answers: 2, about: 1, chapter: 0.5 };
+/** A story explains what an exercise asks for. */
+const STORY_BOOST = 1.3;
+/** A card that lacks one of the words needs this share of the best card's score. */
+const SHARE_MIN = 0.6;
 
-/** "Write-ahead" is two words. */
-const wordsOf = (text) => (text.toLowerCase().match(/[\p{L}\d]+/gu) ?? []).filter((word) => !FILLERS.has(word));
-
-/** What "logs", "logged" and "logging" begin with. */
-const stemOf = (word) => word.replace(ENDING, "").replace(DOUBLED, "$1");
-
-/** How many of the `wanted` stems a text has. A word that is still being typed counts by its beginning. */
-function hitsIn(text, wanted) {
-  const words = wordsOf(text);
-  return wanted.filter((stem) => words.some((word) => word.startsWith(stem))).length;
-}
+/** Lunr would drop the letters outside ASCII at a word's ends. */
+const wordsOf = (text) => text.toLowerCase().match(/[\p{L}\p{N}]+/gu) ?? [];
 
 /**
- * The cards that have most of the query's words, provided that is at least half of them. Each comes with the one of its
- * `answers` that fits best, if any does. A query without a telling word finds all cards.
- *
- * @param {{text: string, answers: string[]}[]} cards
- * @returns {Map<object, string>}
+ * @param {Function} lunr the library
+ * @param {{title: string, about: string, chapter: string, answers: string[], isStory: boolean}[]} cards
+ * @returns {(query: string) => Map<object, string> | undefined} The cards that fit, the best first, each with the one of
+ *   its `answers` that fits best, if any does. Nothing for a query without a telling word.
  */
-export function matching(cards, query) {
-  const wanted = [...new Set(wordsOf(query).map(stemOf))];
-  const hits = cards.map(({ text, answers }) => hitsIn([text, ...answers].join(" "), wanted));
-  const needed = Math.max(...hits, wanted.length / 2);
-  const bestOf = (answers) =>
-    answers.reduce((best, answer) => (hitsIn(answer, wanted) > hitsIn(best, wanted) ? answer : best), "");
-  return new Map(cards.filter((_, index) => hits[index] >= needed).map((card) => [card, bestOf(card.answers)]));
+export function searchIn(lunr, cards) {
+  const isTelling = (word) => lunr.stopWordFilter(word) && !FRAMING.includes(word);
+  const stemOf = (word) => String(lunr.stemmer(new lunr.Token(word)));
+  const stemsOf = (text) => wordsOf(text).filter(isTelling).map(stemOf);
+  const vocabulary = [
+    ...new Set(
+      cards.flatMap((card) =>
+        wordsOf(
+          Object.keys(BOOSTS)
+            .map((field) => card[field])
+            .join(),
+        ),
+      ),
+    ),
+  ];
+  const index = lunr((builder) => {
+    builder.pipeline.reset();
+    builder.searchPipeline.reset();
+    builder.b(0); // a story that answers more questions is no worse an answer to each
+    for (const [field, boost] of Object.entries(BOOSTS))
+      builder.field(field, { boost, extractor: ({ card }) => stemsOf(String(card[field])) });
+    cards.forEach((card, id) => builder.add({ id, card }, { boost: card.isStory ? STORY_BOOST : 1 }));
+  });
+
+  return (query) => {
+    const words = wordsOf(query).filter(isTelling);
+    if (words.length === 0) return undefined;
+    // A word that no card has may be one that is still being typed.
+    const wanted = words.map((word) => {
+      const isKnown = stemOf(word) in index.invertedIndex;
+      return (isKnown ? [word] : vocabulary.filter((whole) => whole.startsWith(word))).map(stemOf);
+    });
+    const hitsIn = (stems) => wanted.filter((forms) => forms.some((stem) => stems.includes(stem))).length;
+    const bestOf = (answers) =>
+      answers.reduce((best, answer) => (hitsIn(stemsOf(answer)) > hitsIn(stemsOf(best)) ? answer : best), "");
+    const terms = [...new Set(wanted.flat())];
+    const results = terms.length > 0 ? index.query((each) => each.term(terms)) : [];
+    const fits = ({ score, matchData }) =>
+      score >= SHARE_MIN * results[0].score || hitsIn(Object.keys(matchData.metadata)) === wanted.length;
+    return new Map(results.filter(fits).map(({ ref }) => [cards[ref], bestOf(cards[ref].answers)]));
+  };
 }

@@ -11,13 +11,13 @@ import { copyLink } from "../shell/clipboard.js";
 import { toast } from "../shell/toasts.js";
 import { Asking } from "../stage/asking.js";
 import { offerMessagesView } from "../stage/viewswitch.js";
-import { isAllowed } from "./allowed.js";
+import { isAllowed, thingsToClick } from "./allowed.js";
 import { PASS, movesOf, pathOf } from "./branches.js";
 import { ExerciseBanner, exerciseFieldsOf, exerciseOf, firstTurnIn } from "./exercise.js";
 import { linkText, parseLink } from "./link.js";
 import { isUnreplicated } from "./offers.js";
 import { oneValueOf } from "./onevalue/blackboard.js";
-import { noteAnswer, noteNewAttempt, noteSeen, noteSolved, unanswered } from "./progress.js";
+import { noteAnswer, noteNewAttempt, noteSolved, noteWatched } from "./progress.js";
 import { Sandbox } from "./sandbox.js";
 import { SetupForms } from "./setup.js";
 import { Telling } from "./telling.js";
@@ -51,7 +51,7 @@ export class SandboxPage {
     this.chooseMessages = offerMessagesView(stage, this.parts.messages);
     this.forms = new SetupForms(this.parts, async () => {
       await this.sandbox.making;
-      return movesOf(this.sandbox.path, true);
+      return this.sandbox.played;
     });
     // A beat may have rewritten the address before this event arrives.
     addEventListener("hashchange", ({ newURL }) => {
@@ -174,7 +174,7 @@ export class SandboxPage {
     const isWatching = branch.beats[turn + 1]?.move === WATCH;
     const how = exercise.one
       ? "a node to let it propose, or a + to deliver a message"
-      : `a node${isUnreplicated(branch.beats[0].scene) ? "" : ", a link"} or a message, or go forward`;
+      : `${thingsToClick(exercise, !isUnreplicated(branch.beats[0].scene))}, or go forward`;
     const last = turn + Number(isWatching);
     const pause = isWatching ? " The run pauses when a message leaves before its record is on disk." : "";
     const captions = { 0: "The exercise’s start follows.", [last]: `Your turn. Click ${how}.${pause}` };
@@ -214,18 +214,13 @@ export class SandboxPage {
     if (story?.scenario) parts.real.href = story.scenario;
   }
 
-  /** Where the story stands on Learn's first path; -1 unless the reader follows that path. */
-  get #placeOnFirstPath() {
-    return queryParameter("path") === "first" ? this.shelf.first_path.indexOf(this.link.story) : -1;
-  }
-
-  /** The story that comes next, with the query of its address. After the first path, the chapters go on. */
-  #storyAfter(listed) {
+  /** The words and the link that lead on from a story. After Learn's first path, the chapters go on. */
+  #leadAfter(listed) {
     const { stories, first_path: firstPath } = this.shelf;
-    const name = this.#placeOnFirstPath >= 0 && firstPath[this.#placeOnFirstPath + 1];
-    if (!name) return stories[stories.indexOf(listed) + 1];
-    const { query } = stories.find((story) => story.name === name);
-    return { name, query: `${query ? `${query}&` : "?"}path=first` };
+    const place = queryParameter("path") === "first" ? firstPath.indexOf(listed.name) : -1;
+    const following = place >= 0 && stories.find(({ name }) => name === firstPath[place + 1]);
+    if (!following) return listed.lead;
+    return ["Next story", `${following.query ? `${following.query}&` : "?"}path=first#story=${following.name}`];
   }
 
   /** The story as the shelf has it. A playground also lists a teacher's stories, whose links hold all of them. */
@@ -233,20 +228,14 @@ export class SandboxPage {
     return this.exercise ? undefined : listedIn(this.shelf, this.link);
   }
 
-  /** A story is done once its end was shown and its questions are answered, in either order. */
   #noteProgress() {
     const {
       player,
       branches: { current },
     } = this.sandbox;
     const isWatched = this.listed && current.isGiven && current.seen >= player.beats.length - 1;
-    const open = isWatched ? unanswered(this.listed.name, player.beats) : [];
-    if (isWatched && open.length === 0) noteSeen(this.listed.name);
-    [this.skipped] = open;
-    show(
-      this.parts.skipped,
-      open.length > 0 && player.index === player.beats.length - 1 && player.index > this.skipped,
-    );
+    this.skipped = isWatched ? noteWatched(this.listed.name, player.beats) : undefined;
+    show(this.parts.skipped, player.index === player.beats.length - 1 && player.index > this.skipped);
   }
 
   #onBeat() {
@@ -277,34 +266,27 @@ export class SandboxPage {
   /** The words on the button that leads on from here, and what it does. */
   #leadOn({ end, next }, isOver) {
     const { listed, sandbox } = this;
-    const go =
-      (fields, { link, query = "" } = {}) =>
-      () =>
-        location.assign(`${this.root.dataset.address}${query}${link ?? linkText(fields)}`);
     if (next) {
       sandbox.point(next);
       return ["Make that move", () => sandbox.make(next)];
     }
-    if (this.exercise) return this.#leadFromExercise(end, go);
+    if (this.exercise) return this.#linkTo(this.#leadFromExercise(end));
     if (end === "broken" && sandbox.setup.one && !listed)
-      return ["With all rules", go({ one: sandbox.setup.one, moves: movesOf(sandbox.path, true), at: "end" })];
-    const following = listed && this.#storyAfter(listed);
-    return following && isOver ? ["Next story", go({ story: following.name }, following)] : [];
+      return this.#linkTo(["With all rules", linkText({ one: sandbox.setup.one, ...sandbox.played })]);
+    return listed && isOver ? this.#linkTo(this.#leadAfter(listed)) : [];
   }
 
-  #leadFromExercise(end, go) {
-    const {
-      shelf: { exercises, puzzles, board },
-      exercise,
-      sandbox,
-    } = this;
-    const puzzle = puzzles.findIndex(({ name }) => name === exercise.name);
-    if (end === "kept") return ["Next puzzle", go({ rule: puzzles[(puzzle + 1) % puzzles.length].name })];
-    if (!this.banner.isSolved || board || exercise.homework) return [];
-    const kept = { rule: exercise.name, kept: "1", moves: movesOf(sandbox.path, true) };
-    if (puzzle >= 0) return ["With the rule", go({ ...kept, at: "end" }, { query: currentAddress().search })];
-    const following = exercises.includes(exercise) && exercises[exercises.indexOf(exercise) + 1];
-    return following ? ["Next exercise", go({ exercise: following.name })] : [];
+  #leadFromExercise(end) {
+    const { shelf, exercise, sandbox } = this;
+    if (end === "kept") return exercise.lead;
+    if (!this.banner.isSolved || shelf.board || exercise.homework) return undefined;
+    if (!shelf.puzzles.some(({ name }) => name === exercise.name)) return exercise.lead;
+    const kept = { rule: exercise.name, kept: "1", moves: movesOf(sandbox.path, true), at: "end" };
+    return ["With the rule", `${currentAddress().search}${linkText(kept)}`];
+  }
+
+  #linkTo([words, link] = []) {
+    return link ? [words, () => location.assign(`${this.root.dataset.address}${link}`)] : [];
   }
 
   #offerLead(words, action) {

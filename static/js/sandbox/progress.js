@@ -6,7 +6,7 @@ const KEY = "paxos-bank seen";
 
 export const seenNames = () => new Set(withStorage("localStorage", (storage) => storage.getItem(KEY))?.split(" "));
 
-export const noteSeen = (name) =>
+const noteSeen = (name) =>
   withStorage("localStorage", (storage) => storage.setItem(KEY, [...seenNames().add(name)].join(" ")));
 
 const forget = (name) =>
@@ -43,8 +43,13 @@ export function noteAnswer(story, beat) {
   noteSeen(answerName(story, beat));
 }
 
-/** The numbers of the story's `beats` that have a question without an answer. */
-export function unanswered(story, beats) {
+/**
+ * A story is done once its end was shown and its questions are answered, in either order.
+ * @returns {number | undefined} the first of the `beats` whose question has no answer
+ */
+export function noteWatched(story, beats) {
   const known = new Set([...answers, ...seenNames()]);
-  return [...beats.keys()].filter((beat) => beats[beat].question && !known.has(answerName(story, beat)));
+  const skipped = [...beats.keys()].find((beat) => beats[beat].question && !known.has(answerName(story, beat)));
+  if (skipped === undefined) noteSeen(story);
+  return skipped;
 }

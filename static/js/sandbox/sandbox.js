@@ -43,7 +43,7 @@ export class Sandbox extends EventTarget {
     this.menu = new Menu(find("[data-offers]"), (move) => this.make(move));
     this.form = new TransferForm(find("[data-new-transfer]"), (move) => this.make(move));
     this.timeLine = new TimeLine(find("[data-timeline]", root), (...place) => this.#goTo(...place));
-    this.branches = new Branches();
+    this.branches = new Branches(this.onProblem);
     /** Changes the beats of a branch before they are played: a story writes its captions on them. */
     this.tell = (beats) => beats;
     this.player.addEventListener("beat", () => this.#onBeat());
@@ -56,6 +56,15 @@ export class Sandbox extends EventTarget {
   /** The moves up to the beat that is shown. */
   get path() {
     return pathOf(this.branches.current.beats).slice(0, this.player.index);
+  }
+
+  /** The fields of a link that plays all branches again, in another setup, and opens at the end of `path`. */
+  get played() {
+    const shown = String(movesOf(this.path));
+    const tried = this.branches.all
+      .map(({ beats }) => movesOf(pathOf(beats)))
+      .filter((moves) => String(moves) !== shown);
+    return { moves: movesOf(this.path, true), tried, at: "end" };
   }
 
   /**
@@ -71,7 +80,7 @@ export class Sandbox extends EventTarget {
     if (answers.some(({ beats }) => beats.length === 0)) throw new Error(refused);
     if (refused) this.onProblem(refused);
     this.#setUp(setup);
-    this.branches = new Branches();
+    this.branches = new Branches(this.onProblem);
     this.stage.picture.opened = null;
     return answers.map(({ beats }) => this.branches.add(beats));
   }

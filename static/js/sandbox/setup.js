@@ -8,8 +8,8 @@ const ONE_NODES_MIN = 3;
 const SEVERAL_CLUSTERS = /^[2-9]x|_/;
 
 export class SetupForms {
-  /** @param {() => Promise<string[]>} movesSoFar those that are played again when a rule or a variant is switched */
-  constructor({ size, rules, switches, vary, variants }, movesSoFar) {
+  /** @param {() => Promise<object>} played the fields of a link with what is played again when a rule or a variant is switched */
+  constructor({ size, rules, switches, vary, variants }, played) {
     Object.assign(this, { size, rules, switches, vary, variants, apart: find("optgroup", size) });
     size.addEventListener("change", () => {
       const { clusters, nodes } = size.elements;
@@ -23,11 +23,11 @@ export class SetupForms {
     variants.addEventListener("change", async () => {
       const on = findAll("input:checked", variants).map(({ value }) => value);
       const { bank, rule } = this.setup;
-      location.hash = linkText({ bank, rule, variant: on.join(), moves: await movesSoFar(), at: "end" });
+      location.hash = linkText({ bank, rule, variant: on.join(), ...(await played()) });
     });
     switches.addEventListener("change", async () => {
       const off = findAll("input:not(:checked)", switches).map(({ value }) => value);
-      location.hash = linkText({ one: this.setup.one, rule: off.join(), moves: await movesSoFar(), at: "end" });
+      location.hash = linkText({ one: this.setup.one, rule: off.join(), ...(await played()) });
     });
   }
 
