@@ -18,12 +18,20 @@ from consensus.core.replica.replica import Replica
 from consensus.core.step_io import Input, Receive, Wake
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.client import Open, ReadReplies, Replies, Submit
+from consensus.protocol.messages.client import (
+    Open,
+    ReadRefused,
+    ReadReplies,
+    Refusal,
+    Refused,
+    Replies,
+    Submit,
+)
 from consensus.protocol.messages.entries import Decide, Finish, Item, PartDecide
 from consensus.protocol.messages.migration import MoveActivate, MoveReply, Step
 from consensus.protocol.messages.paxos import Accepted, Commit, Heartbeat, NewViewNotice, Promise, SlotValue
 from consensus.protocol.messages.records import AcceptedValue, ChosenValue
-from consensus.protocol.messages.txn import TxDecision, TxPrepare, TxVote
+from consensus.protocol.messages.txn import MOVED, TxDecision, TxPrepare, TxVote
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, Ballot, ClusterId, NodeId, Slot, TxId, parse_tx_id
 from consensus.sandbox.boards.cluster import Unchecked
@@ -33,6 +41,7 @@ from consensus.sandbox.damage import Watchman, check_for_overdrafts
 from consensus.sandbox.early_release import release_early
 from consensus.sandbox.facts import Fact
 from consensus.sandbox.locks import waits_in
+from consensus.sandbox.migrations import Obstacle, freeze_among
 from consensus.sandbox.network import Network, Trip
 from consensus.sandbox.repetitions import ignored
 from consensus.sandbox.scene import SESSION, Mark, cells_of, deeds_of, letter_of
@@ -78,6 +87,8 @@ class Bank(ManualCluster):
         """Likewise what is to be said about those of them that came again or too late."""
         self.taken: dict[tuple[NodeId, Request], int] = {}
         """Likewise the transfers that a node has taken, and has not run yet."""
+        self.stale_maps: dict[int, Obstacle] = {}
+        """By number: the requests for which a participant has named new owners, until they are refused."""
         self.ahead: dict[ClusterId, BankState] = {}
         """The state of the replica that has applied the most, even if its process has died since."""
         self.on_disk: dict[NodeId, dict[Slot, Mark]] = {}
@@ -310,6 +321,10 @@ class Bank(ManualCluster):
             self.network.send(self.now_us, *flight)
             if isinstance(vote := flight.message, TxVote):
                 self.votes.update((vote.participant, not row.status) for row in vote.rows)
+                for row in vote.rows:
+                    if row.status == MOVED and row.legs:
+                        gone = tuple(row.legs[::3])
+                        self.stale_maps[row.number] = Obstacle("stale_map", gone, vote.participant)
         else:
             super()._send(flight)
 
@@ -318,6 +333,7 @@ class Bank(ManualCluster):
         kind, node, what = note
         if kind == "reply":
             self._check_reply(node, what.message)
+            self._note_obstacles(node, what.message)
             self.client.receive(self.now_us, node, what.message)
         elif (
             kind == "event"
@@ -425,6 +441,13 @@ class Bank(ManualCluster):
                 self.start(target)
             else:
                 self.settle(target)
+
+    def _note_obstacles(self, node: NodeId, reply: Message) -> None:
+        if isinstance(reply, Refused | ReadRefused) and reply.reason == Refusal.MIGRATING:
+            states = self.ahead | {self.topology.cluster_by_node[node].id: self.replica(node).machine.state}
+            for request in self.client.concerned(reply):
+                stale_map = self.stale_maps.pop(request.number, None)
+                request.obstacle = stale_map or freeze_among(states, request.accounts)
 
     def _note_arrival(self, replica: Replica, message: Message) -> None:
         """Only an established leader acts on a message from another cluster."""

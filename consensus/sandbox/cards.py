@@ -23,7 +23,6 @@ _DEADLINE_NEAR: Final = 0.9
 _REFUSALS: Final = {
     Refusal.NOT_LEADER: "not the leader",
     Refusal.WRONG_OWNER: "wrong cluster",
-    Refusal.MIGRATING: "frozen",
 }
 
 
@@ -181,6 +180,10 @@ def answer_to(request: Request) -> str:
     return "aborted" if request.outcome and request.outcome.status else "committed"
 
 
+def obstacle_label(request: Request) -> str:
+    return request.obstacle.kind.replace("_", " ")
+
+
 def _progress(bank: Bank, request: Request) -> str:
     tx = TxId(SESSION, request.number)
     leaders = [leader for cluster in bank.topology.clusters if (leader := bank.leader_of(cluster))]
@@ -193,6 +196,8 @@ def _progress(bank: Bank, request: Request) -> str:
     if locks:
         needed = len(request.accounts)
         return "holds all its locks" if locks == needed else f"holds {locks} of {needed} locks"
+    if request.refusal == Refusal.MIGRATING:
+        return f"refused: {obstacle_label(request)}"
     if request.refusal is not None:
         return f"refused: {_REFUSALS.get(request.refusal, request.refusal.name.lower().replace('_', ' '))}"
     return "no answer yet"

@@ -22,6 +22,7 @@ from consensus.protocol.messages.client import (
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
+from consensus.sandbox.migrations import Obstacle
 from consensus.sandbox.scene import SESSION, letter_of
 from consensus.simulation.node import FAR_US
 
@@ -50,6 +51,8 @@ class Request:
     result: ReadResult | None = None
     refusal: Refusal | None = None
     """Why ``node`` has turned it away, if it has."""
+    obstacle: Obstacle = field(default=Obstacle("interrupted"))
+    """The cause of the last refusal ``MIGRATING``."""
     is_stale: bool = False
     """Whether a read has returned less than a client already knew when it began."""
     newest_versions: tuple[int, ...] = field(default=(), repr=False)

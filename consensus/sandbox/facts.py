@@ -134,6 +134,8 @@ _TRANSACTIONS: Final = {
         kind: CAPTIONS[kind].format(cluster="{cluster}", proposes=_PROPOSES)
         for kind in ("round_before_vote", "logs_decision", "all_ready", "votes_yes")
     },
+    "round_though_gone": f"{{clusters}} no longer owns {{accounts}}. Its log decides the vote: {_PROPOSES}.",
+    "round_though_frozen": f"{{clusters}} has frozen {{accounts}}. Its log decides the vote: {_PROPOSES}.",
     "one_no": f"One no is enough: {_PROPOSES}.",
     "vote_overdue": f"A vote has not come in time, so {_PROPOSES}.",
     "waited_too_long": f"{{txs}} cannot get its lock, so {_PROPOSES}.",
@@ -164,6 +166,8 @@ _TRANSACTIONS: Final = {
     "older_waits": "{txs} is older than {word}, so it may wait for the lock on {accounts}.",
     "gives_way": "{txs} meets an older transfer at {accounts}, and gives way: {clusters} votes no.",
     "votes_no": "{clusters} votes no on {txs}: {reason}.",
+    "votes_no_frozen": "{clusters} votes no on {txs}: {accounts} {accounts:is/are} frozen for a move.",
+    "votes_no_stale_map": "{clusters} votes no on {txs}: it no longer owns {accounts}, and says who does.",
     "votes_again": "{nodes} finds {txs}’s prepare record in its log, and votes yes again.",
     "votes_unlogged": "{nodes} votes yes on {txs}, with no prepare record in its log.",
     "asks_again": "{nodes} has no vote on {txs} from {clusters}, and asks again.",
@@ -214,7 +218,9 @@ _REQUESTS: Final = {
     "answers": "{nodes} answers {number}.",
     "stale": "That is stale: an earlier answer to the client came from a later state of the account.",
     "not_linearizable": "That is stale, and breaks linearizability: the client had seen a later state.",
-    "frozen": "{txs} needs an account that is moving, and is turned away for now.",
+    "frozen": "{txs} is turned away for now: {accounts} {accounts:is/are} frozen for a move.",
+    "stale_map": "{txs} is turned away for now: the map was stale, and {accounts} had left {clusters}.",
+    "interrupted": "{txs} is turned away for now: a move has interrupted this attempt, or an earlier one.",
     "wrong_owner": "{nodes} turns {txs} away: it does not own {accounts}.",
     "updates_map": "It names {clusters}, and the client updates its map.",
     "refers": "{nodes} does not lead, and refers the client to {other}.",

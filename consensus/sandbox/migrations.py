@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Literal
+from collections.abc import Iterable, Mapping
+from typing import Literal, NamedTuple
 
 from consensus.core.bank.migration_state import PartAnswer, Phase
 from consensus.core.bank.state import BankState
@@ -19,6 +19,22 @@ Stage = Literal["", "undecided", "flipped", "finished", "rolled back"]
 
 def is_frozen(states: States, account: AccountId) -> bool:
     return any(account in state.moves.migrating for state in states.values())
+
+
+class Obstacle(NamedTuple):
+    """How a move holds a request up: ``accounts`` are frozen, or ``cluster`` was asked for them in vain.
+
+    The protocol has one vote and one refusal for both. If neither is so any more, it was ``interrupted``.
+    """
+
+    kind: Literal["frozen", "stale_map", "interrupted"]
+    accounts: tuple[AccountId, ...] = ()
+    cluster: ClusterId = 0
+
+
+def freeze_among(states: States, accounts: Iterable[AccountId]) -> Obstacle:
+    frozen = tuple(account for account in accounts if is_frozen(states, account))
+    return Obstacle("frozen" if frozen else "interrupted", frozen)
 
 
 def copies_in(state: BankState) -> list[MovedAccount]:

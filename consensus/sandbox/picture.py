@@ -13,6 +13,7 @@ from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, NodeId, Slot, TxId, majority
 from consensus.sandbox import cards, memory_and_disk, scene
 from consensus.sandbox.bank import Bank
+from consensus.sandbox.client import Request
 from consensus.sandbox.damage import Damage
 from consensus.sandbox.moment import Moment, News
 from consensus.sandbox.network import Trip
@@ -21,7 +22,6 @@ from consensus.sandbox.scene import Mark
 from consensus.sandbox.variants import is_between_peers
 from consensus.sandbox.words import is_worth_naming
 
-_REFUSALS: Final = {Refusal.MIGRATING: "frozen", Refusal.WRONG_OWNER: "not here"}
 _QUIET: Final = (
     paxos.Heartbeat,
     paxos.HeartbeatAck,
@@ -362,6 +362,12 @@ def _letter_in(bank: Bank, trip: Trip) -> str:
     return scene.deeds_of(value)[0].tx if value is not None else ""
 
 
+def _refusal_label(request: Request, reason: int) -> str:
+    if reason == Refusal.MIGRATING:
+        return cards.obstacle_label(request)
+    return "not here" if reason == Refusal.WRONG_OWNER else "refused"
+
+
 def _client_messages(moment: Moment) -> list[Mark]:
     """Requests and answers take no time. They are drawn in the beat in which they happen.
 
@@ -374,7 +380,7 @@ def _client_messages(moment: Moment) -> list[Mark]:
     for node, reply in moment.noted("reply"):
         for request in moment.bank.client.concerned(reply.message):
             is_refused = isinstance(reply.message, Refused | ReadRefused)
-            label = _REFUSALS.get(reply.message.reason, "refused") if is_refused else cards.answer_to(request)
+            label = _refusal_label(request, reply.message.reason) if is_refused else cards.answer_to(request)
             marks[request.letter, "reply"] = {"from": node, "to": "client", "label": label}
             if marks.get((request.letter, "request"), {}).get("to") == node:
                 marks[request.letter, "reply"]["answers"] = marks.pop((request.letter, "request"))["label"]

@@ -17,7 +17,7 @@ REASONS: Final = {
     "participant_unavailable": "a vote did not come in time",
     "coordinator_timeout": "it was interrupted",
     "condition_failed": "a participant has aborted it",
-    "moved": "an account is moving, or has moved",
+    "moved": "a move has interrupted it",
 }
 
 

@@ -75,6 +75,22 @@ def test_a_source_is_said_to_have_no_answer_only_if_none_has_come(bank, rule, mo
     assert {each for each in kinds_told(bank, moves, rule) if each.startswith("resends")} == {kind}
 
 
+@pytest.mark.parametrize(
+    ("moves", "obstacle", "proposal"),
+    [
+        ("move 6 3,2,pay 1 1-6 5,kill 4,stand 5,30", "stale_map", "round_though_gone"),
+        ("move 6 3,1,kill 7,pay 1 1-6 5,14", "frozen", "round_though_frozen"),
+    ],
+)
+def test_a_frozen_account_is_told_from_a_stale_map(moves, obstacle, proposal):
+    run = Run(Request("3x3", tuple(moves.split(","))))
+    told = [(beat, [each.kind for each in run.facts]) for beat in witnessed(run)]
+    end = next(index for index, (_, kinds) in enumerate(told) if obstacle in kinds)
+    kinds = {kind for _, its in told[:end] for kind in its}
+    assert {proposal, f"votes_no_{obstacle}"} <= kinds and "round_before_vote" not in kinds
+    assert told[end][0].scene["requests"][0]["state"] == f"refused: {obstacle.replace('_', ' ')}"
+
+
 COPY_IS_LATE = "move 1 2,double 1-2 MoveInstall,hold 1-2 MoveInstall 2"
 DELIVER_COPY = "deliver 1-2 MoveInstall 2"
 

@@ -713,8 +713,19 @@ class Claims:
     def informs(self):
         return self._goes_to_its_clusters(txn.TxDecision)
 
-    def round_before_vote(self):
+    def _proposes_prepare(self):
         return self.proposes() and _entries(self.f, entries.PartPrepare)
+
+    def round_before_vote(self):
+        state, proposed = self.replica.machine.state, self._proposes_prepare()
+        asked = {account for entry in proposed or () for row in entry.rows for account in row.legs[::2]}
+        return proposed and asked <= state.accounts.keys() - state.moves.migrating.keys()
+
+    def round_though_gone(self):
+        return self._proposes_prepare() and self._accounts().isdisjoint(self.replica.machine.state.accounts)
+
+    def round_though_frozen(self):
+        return self._proposes_prepare() and self._are_frozen()
 
     def logs_decision(self):
         return self.proposes() and _entries(self.f, entries.PartDecide)
@@ -919,6 +930,13 @@ class Claims:
 
     def votes_no(self):
         return self.f.word in [client.reason_name(status) for status in self._statuses() if status]
+
+    def votes_no_frozen(self):
+        return self.votes_no() and self._are_frozen()
+
+    def votes_no_stale_map(self):
+        named = {each for _, row in self.w.rows(self.node, txn.TxVote, self.tx) for each in row.legs[::3]}
+        return self.votes_no() and self._accounts() <= named
 
     def votes_again(self):
         return set(self._statuses()) == {0} and self._is_or_was_prepared()
@@ -1196,8 +1214,20 @@ class Claims:
         refusals = self._replies(client.Refused, client.ReadRefused)
         return any(each.reason == reason and self.f.other in (0, each.leader) for each in refusals)
 
-    def frozen(self):
+    def _are_frozen(self):
+        states = (self.replica.machine.state, *self.w.bank.ahead.values())
+        return self._accounts() <= {account for state in states for account in state.moves.migrating}
+
+    def interrupted(self):
         return self._is_refused(client.Refusal.MIGRATING)
+
+    def frozen(self):
+        return self.interrupted() and self._are_frozen()
+
+    def stale_map(self):
+        (asked,) = self.f.clusters
+        moved = {account for part in self.w.state(asked).moves.parts.values() for account in part.taken}
+        return self.interrupted() and self._accounts() <= moved
 
     def wrong_owner(self):
         owned = self.replica.machine.state.accounts

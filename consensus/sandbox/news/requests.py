@@ -59,7 +59,10 @@ def _refusal(
 ) -> Iterator[News]:
     txs = (request.letter,)
     if refusal.reason == Refusal.MIGRATING:
-        yield News([fact("frozen", node, txs=txs)], node, ("frozen", txs))
+        kind, accounts, cluster = request.obstacle
+        names = tuple(moment.bank.shape.names[account] for account in accounts)
+        cause = fact(kind, node, txs=txs, accounts=names, clusters=(cluster,) if cluster else ())
+        yield News([cause], node, ("frozen", txs))
     elif refusal.reason == Refusal.WRONG_OWNER:
         yield News(list(_wrong_owner(moment, node, request, refusal)), node, ("wrong owner", node))
     elif refusal.reason == Refusal.NOT_LEADER and request.tries == 1 and is_prompt:

@@ -13,8 +13,10 @@ from consensus.protocol.types import ClusterId, NodeId, Slot, TxId, parse_tx_id
 from consensus.protocol.vocabulary import LOCK, MESSAGES, MOVE_STEPS, word_of_decision
 from consensus.sandbox.bank import Bank
 from consensus.sandbox.boards.unwritten_votes import unwritten_votes
+from consensus.sandbox.client import Request
 from consensus.sandbox.facts import Fact, fact, held
 from consensus.sandbox.locks import waits_in
+from consensus.sandbox.migrations import freeze_among
 from consensus.sandbox.moment import Fields, Moment, News
 from consensus.sandbox.news import migrations
 from consensus.sandbox.records import END, records_in
@@ -54,11 +56,24 @@ def proposal(moment: Moment, node: NodeId, slot: Slot, value: bytes) -> Fact:
             return plain._replace(kind="asks_votes", clusters=asked) if asked else plain
         if isinstance(entry, entries.PartPrepare) and unwritten_votes(moment.bank.replica(node).participant):
             return plain  # it has voted already
+        if isinstance(entry, entries.PartPrepare) and (refused := _round_in_vain(moment, node, entry, plain)):
+            return refused
         if _is_own_abort(moment, node, entry):
             return plain._replace(kind="proposes_own_abort")
         if kind := _purpose(entry):
             return plain._replace(kind=kind)
     return plain
+
+
+def _round_in_vain(moment: Moment, node: NodeId, entry: entries.PartPrepare, plain: Fact) -> Fact | None:
+    """No yes must be promised for accounts that a move has taken."""
+    state = moment.bank.replica(node).machine.state
+    asked = [account for row in entry.rows for account in row.legs[::2]]
+    gone = [account for account in asked if account not in state.accounts]
+    if taken := gone or [account for account in asked if account in state.moves.migrating]:
+        names = tuple(moment.bank.shape.names[account] for account in taken)
+        return plain._replace(kind="round_though_gone" if gone else "round_though_frozen", accounts=names)
+    return None
 
 
 def _is_own_abort(moment: Moment, node: NodeId, entry: entries.Entry) -> bool:
@@ -188,7 +203,8 @@ def votes(moment: Moment) -> Iterator[News]:
         request, cluster, why = moment.request(fields["tx"]), moment.cluster(node), fields.get("why", "")
         kind = "votes_yes" if fields["yes"] else "gives_way" if why == "lock_conflict" else "votes_no"
         accounts = moment.accounts(node, request)
-        facts = [fact(kind, node, clusters=(cluster,), txs=(request.letter,), word=why, accounts=accounts)]
+        told = fact(kind, node, clusters=(cluster,), txs=(request.letter,), word=why, accounts=accounts)
+        facts = [_with_obstacle(moment, told, request) if why == "moved" else told]
         yield News(facts, node, ("votes", cluster, request.letter, why), ("vote",))
     if moment.events("tx.vote") or not moment.received(txn.TxPrepare):
         return
@@ -200,6 +216,17 @@ def votes(moment: Moment) -> Iterator[News]:
             is_logged = all(TxId(row.session, row.number) in prepared for row in vote.rows)
             facts = [fact("votes_again" if is_logged else "votes_unlogged", node, txs=_letters(vote))]
             yield News(facts, node, ("votes again", node, _letters(vote)), ("vote",))
+
+
+def _with_obstacle(moment: Moment, vote: Fact, request: Request) -> Fact:
+    bank, (node,), (cluster,) = moment.bank, vote.nodes, vote.clusters
+    obstacle = bank.stale_maps.get(request.number)
+    if obstacle is None or obstacle.cluster != cluster:
+        obstacle = freeze_among({cluster: bank.replica(node).machine.state}, request.accounts)
+    if not obstacle.accounts:
+        return vote
+    names = tuple(bank.shape.names[account] for account in obstacle.accounts)
+    return vote._replace(kind=f"votes_no_{obstacle.kind}", accounts=names)
 
 
 def late_votes(moment: Moment) -> Iterator[News]:

@@ -202,16 +202,18 @@ const KINDS = {
   },
 };
 
+/** Then its prediction is for all moves, and its effect on the last traffic for those that were made. */
+const isCutShort = (run) => isOver(run) && run.started && run.progress.moved < run.progress.total;
+
+const outcomeOf = (run) => (run.observed ? "measured" : isCutShort(run) && "cutShort");
+
 /** The states "plan" and "result" compare two placements. */
 function comparisonOf(run, state) {
-  // The prediction is for all moves, and the effect for those that were made.
-  const isCutShort = isOver(run) && run.started && run.progress.moved < run.progress.total;
-  if (run.last_traffic && !run.observed && !(isCutShort && state === "plan" && run.predicted)) return "effect";
+  const isOfAllMoves = state === "plan" && run.predicted && isCutShort(run);
+  if (run.last_traffic && !run.observed && !isOfAllMoves) return "effect";
   if (sawNothing(run)) return "unseen";
   if (state === "plan" && run.ours) return "contest";
-  if (state === "result" && run.observed) return "measured";
-  if (state === "result" && isCutShort) return "cutShort";
-  return run.predicted ? "predicted" : "before";
+  return (state === "result" && outcomeOf(run)) || (run.predicted ? "predicted" : "before");
 }
 
 function kindOf({ picture, run, now }, state) {

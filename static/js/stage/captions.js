@@ -61,7 +61,11 @@ function proposeLock(moment) {
   if (asked.length > 0) return `${proposes}, and asks ${others(moment, asked)} to vote.`;
   if (clusterOf(moment, head.n) === story.clusters[0]) return `${proposes}.`;
   if (isAborted(moment)) return `The request for a vote left before A aborted, and arrives first: ${proposes}.`;
-  return filled(SHARED.round_before_vote, { cluster: clusterOf(moment, head.n), proposes });
+  const cluster = clusterOf(moment, head.n);
+  const isTaken = ({ k, n, why }) => k === "tx.vote" && why === "moved" && clusterOf(moment, n) === cluster;
+  if ([...story.own].some((event) => isTaken(event) && !moment.done.has(event)))
+    return `Cluster ${cluster}'s log decides its vote: ${proposes}.`;
+  return filled(SHARED.round_before_vote, { cluster, proposes });
 }
 
 function proposeDecision(moment, word) {
