@@ -16,7 +16,8 @@ import os
 import time
 from bisect import insort
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from operator import itemgetter
 from typing import Any, Final, Protocol
 
@@ -29,6 +30,7 @@ from consensus.protocol.codec import encode
 from consensus.protocol.messages.paxos import Accept, Heartbeat, HeartbeatAck, StateChunk
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId, Position, Slot
+from consensus.storage import stamp
 from consensus.storage.checkpoint import CheckpointWriter
 from consensus.storage.errors import StorageError
 from consensus.storage.files import Files
@@ -115,6 +117,7 @@ class Engine:
         self._checkpoints = CheckpointWriter(
             opened.checkpoint_path, post_to_loop, self._on_checkpoint_done, self._on_disk_failed
         )
+        self._renew_stamp = partial(stamp.renew, files, opened.checkpoint_path.parent.parent)
         seed = int.from_bytes(os.urandom(8), "big")
         self.replica = Replica(me, topology, opened.recovered, seed, wall_offset_us())
         self.replica.apply_group_slots = APPLY_GROUP_SLOTS
@@ -175,7 +178,7 @@ class Engine:
         if outputs.replies:
             host.reply(outputs.replies, now_us)
         if outputs.checkpoint is not None:
-            self._checkpoints.begin(outputs.checkpoint, self.history.prepare_write())
+            self._checkpoints.begin(outputs.checkpoint, partial(self._precede, self.history.prepare_write()))
         if outputs.truncate_to:
             self.journal.drop_below(outputs.truncate_to)
         deadline_us = replica.wake_at_us
@@ -262,6 +265,11 @@ class Engine:
             transmit(to, data)
         self.step(Persisted(position))
         self._host.end_turn()
+
+    def _precede(self, write_history: Callable[[], object]) -> None:
+        """What the checkpoint's thread does first."""
+        self._renew_stamp()
+        write_history()
 
     def _on_checkpoint_done(self, slot: Slot) -> None:
         self.history.on_checkpoint_done(slot)

@@ -514,7 +514,7 @@ class Node:
         if not self.folder.seals:
             return {"sealed": ""}
         title = max(self.folder.seals).title
-        note = f"{title} has sealed this node, which keeps its data. If that command has ended, repeat it"
+        note = f"{title} has sealed this node, which keeps its data. If the bank stays stopped, repeat it"
         state = "failed" if self.faults.failed else "up"
         return {
             "sealed": title,

@@ -24,7 +24,7 @@ from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import TABLES, Row, meta_number
 from consensus.protocol.types import Slot
 from consensus.storage import database as database_file
-from consensus.storage.errors import NewerData, StorageError
+from consensus.storage.errors import NewerData, StorageError, storage_error
 from consensus.storage.files import THREADS_ADVICE
 
 _log = logging.getLogger(__name__)
@@ -140,8 +140,8 @@ class CheckpointWriter:
         first: Callable[[], object],
     ) -> None:
         failure: StorageError | None = None
-        first()
         try:
+            first()
             database = self._open_transaction()
             if database is None:
                 return
@@ -151,6 +151,8 @@ class CheckpointWriter:
                 database_file.limit_wal_size(database, self._path, self._stopping.is_set)
         except sqlite3.Error as error:
             failure = _storage_error("writing", self._path, error)
+        except OSError as error:
+            failure = storage_error("writing", self._path, error)
         self._post(lambda: self._finish(slot, failure))
 
     def _open_transaction(self) -> sqlite3.Connection | None:

@@ -158,7 +158,6 @@ class NodeFolder:
                     )
                 stamp.renew(self.files, self.path)
                 return opened_incarnation
-            stamp.renew(self.files, self.path)
         except OSError as error:
             raise storage_error("opening", self.path, error) from error
         if bootstrap and not life:
@@ -248,6 +247,7 @@ class NodeFolder:
         uses_backup = restored_folder.exists() and not learner
         staging_folder = restored_folder if uses_backup else self.path / "incarnation.new"
         try:
+            stamp.renew(files, self.path)
             if not uses_backup and staging_folder.exists():
                 shutil.rmtree(staging_folder)  # left over from a crash during an earlier attempt
             promised = BALLOT_NONE if learner else self._first_ballot

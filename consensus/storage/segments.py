@@ -302,7 +302,7 @@ def _write_first_file(files: Files, folder: Path, number: int, slot: Slot, has_l
 
 
 def _recorded_last(files: Files, folder: Path) -> list[int]:
-    """The numbers of the files ``*.last``. There are several only if one folder was copied over another."""
+    """The number of the file ``*.last``, if there is one. A folder with several is refused (stamp.py)."""
     return [int(name.removesuffix(".last")) for name in files.names(folder) if _LAST_NAME.fullmatch(name)]
 
 
@@ -312,10 +312,9 @@ def _record_last(files: Files, folder: Path, number: int) -> None:
     recorded = _recorded_last(files, folder)
     if not recorded:
         files.replace_file(path, b"")
-    for other in recorded:
-        if other != number:
-            files.rename(path.with_stem(f"{other:08d}"), path)
-            files.sync_folder(folder)
+    elif recorded != [number]:
+        files.rename(path.with_stem(f"{recorded[0]:08d}"), path)
+        files.sync_folder(folder)
 
 
 def _remove_leftovers(files: Files, folder: Path, first_number: int) -> list[int]:

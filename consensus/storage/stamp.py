@@ -3,7 +3,8 @@
 Such a copy replaces the files that it has, and leaves the later ones. A later checkpoint beside an earlier
 journal looks healthy, so one cluster could go back in time while another does not.
 
-The stamp is an empty file, which each start renames. The copy brings its own under another name.
+The stamp is an empty file, which is renamed at each start, and before each checkpoint and incarnation. The
+copy brings its own under another name. A journal's ``*.last`` does the same for its segments.
 """
 
 from __future__ import annotations
@@ -27,7 +28,9 @@ def paths(files: Files, folder: Path) -> list[Path]:
 
 def refuse_mixture(files: Files, folder: Path, label_level: int) -> None:
     """Raises WrongFolder if the folder has files of two times."""
-    if len(paths(files, folder)) + (0 < label_level < _LEVEL) > 1:
+    stamps = len(paths(files, folder)) + (0 < label_level < _LEVEL)
+    journals = [path.parent for path in folder.glob("*/journal/*.last")]
+    if stamps > 1 or len(journals) > len(set(journals)):
         raise WrongFolder(
             f"{folder} mixes the files of two times, because a copy was put over it. To take the whole bank "
             "back, stop it, empty the data folder of every node, and put the copy back again. To keep the "

@@ -1,6 +1,8 @@
 """Mutations of how an incarnation begins. ``tests/virtual/test_recovery_mutations.py`` names their tests."""
 
-from consensus.client import admin_client
+from msgspec.structs import replace
+
+from consensus.client import admin_client, sealing
 from consensus.client.sealing import Sealing
 from consensus.node import runtime
 from consensus.node.operator import CommandHandler
@@ -53,3 +55,11 @@ def an_acknowledged_seal_counts(patch):
 
     patch.setattr(Sealing, "ask", only_once)
     patch.setattr(Sealing, "_confirm", as_acknowledged)
+
+
+def a_seal_names_every_cluster(patch):
+    patch.setattr(sealing, "Seal", lambda *fields: replace(seals.Seal(*fields), clusters=(1, 2)))
+
+
+def a_seal_carries_no_lives(patch):
+    patch.setattr(sealing, "Seal", lambda *fields: replace(seals.Seal(*fields), lives=()))

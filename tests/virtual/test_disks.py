@@ -89,29 +89,49 @@ async def test_a_zeroed_sector_before_later_writes_makes_a_learner(bank, has_res
     assert await balances(bank, 1, 2) == {1: 40, 2: 160}
 
 
+async def checkpoint(bank, client):
+    for _ in range(70):
+        await client.transfer(2, 3, 1)
+
+
+async def new_segment(bank, client):
+    while not any(bank.folder_of(1).glob("*/journal/00000002.segment")):
+        await client.transfer_many([2, 3] * 2_000, [3, 2] * 2_000, [1] * 4_000)
+
+
+async def restart(bank, client):
+    await stop_all(bank)
+    await start(bank, 1, 2)
+
+
+async def reset(bank, client):
+    async with bank.admin() as admin:
+        await admin.reset()
+
+
+@pytest.mark.parametrize("since", [checkpoint, new_segment, restart, reset])
 @on_virtual_bank(Setup(clusters=2, nodes=1, accounts=10, limits={"checkpoint_slots": 50}))
-async def test_a_copy_that_is_put_over_the_folders_is_refused(bank):
-    """Only cluster 1 writes a checkpoint after the copy, and that file stays."""
+async def test_a_copy_that_is_put_over_the_folders_is_refused(bank, since):
+    """The copy is of an idle bank. What cluster 1 writes into new files after it stays."""
 
     def put_back():
         for node in (1, 2):
             shutil.copytree(bank.folder / f"copy-{node}", bank.folder_of(node), dirs_exist_ok=True)
 
-    await stop_all(bank)
+    await asyncio.sleep(1)
     for node in (1, 2):
         shutil.copytree(bank.folder_of(node), bank.folder / f"copy-{node}")
-    await start(bank, 1, 2)
     async with bank.client() as client:
         await client.transfer(8, 1, 100)
-        for _ in range(70):
-            await client.transfer(2, 3, 1)
+        await since(bank, client)
     await asyncio.sleep(1)
     await stop_all(bank)
     put_back()
     for _ in range(2):
         failures = await start(bank, 1, 2)
         assert await balances(bank, 1, 8) != {1: 200, 8: 100}, "money is created"
-        assert "two times" in failures and not bank.nodes
+        assert "two times" in failures and 1 not in bank.nodes
+        await stop_all(bank)
     for node in (1, 2):
         bank.wipe(node)
     put_back()
@@ -172,7 +192,11 @@ DETECTIONS = [
         partial(test_a_zeroed_sector_before_later_writes_makes_a_learner, has_restarted=True),
         "transfers are lost",
     ),
-    (disks.a_stamp_keeps_its_name, test_a_copy_that_is_put_over_the_folders_is_refused, "money is created"),
+    (
+        disks.a_stamp_keeps_its_name,
+        partial(test_a_copy_that_is_put_over_the_folders_is_refused, since=checkpoint),
+        "money is created",
+    ),
     (
         disks.the_label_lacks_the_first_leader,
         partial(

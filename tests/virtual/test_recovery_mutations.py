@@ -184,6 +184,16 @@ DETECTIONS = [
         test_seals.test_a_seal_that_was_lost_with_its_disk_does_not_count,
         "a majority serves",
     ),
+    (
+        seals.a_seal_names_every_cluster,
+        test_seals.test_a_cluster_that_a_command_has_not_known_does_not_void_its_seal,
+        "acknowledges a transfer",
+    ),
+    (
+        seals.a_seal_carries_no_lives,
+        test_seals.test_a_replaced_node_makes_no_quorum_with_one_that_knows_its_successor_only_from_a_seal,
+        "DID NOT RAISE",
+    ),
 ]
 
 
@@ -193,5 +203,5 @@ DETECTIONS = [
 )
 def test_a_directed_test_detects_a_mutation(mutation, test, finding, monkeypatch):
     mutation(monkeypatch)
-    with pytest.raises((AssertionError, BackupError, FolderOutdated), match=finding):
+    with pytest.raises((AssertionError, BackupError, FolderOutdated, pytest.fail.Exception), match=finding):
         test()

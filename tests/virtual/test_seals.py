@@ -318,11 +318,14 @@ async def test_a_reset_refuses_a_topology_that_lacks_a_cluster(bank):
             await admin.reset()
 
 
+@mock.patch.object(
+    logging.getLogger("consensus.net.wire"),
+    "filters",
+    [lambda record: "is not a peer" not in record.getMessage()],
+)
 @on_virtual_bank(THREE)
-async def test_a_cluster_that_a_command_has_not_known_does_not_void_its_seal(bank, monkeypatch):
+async def test_a_cluster_that_a_command_has_not_known_does_not_void_its_seal(bank):
     """Between ``init`` and ``rollout``, a restore runs with the former topology file."""
-    expected = [lambda record: "is not a peer" not in record.getMessage()]
-    monkeypatch.setattr(logging.getLogger("consensus.net.wire"), "filters", expected)
     former = bank.topology
     bank.topology = grown = with_new_cluster(former, ["127.0.0.1"])
     bank.start(4)
