@@ -47,6 +47,12 @@ test("nodes of an external program under test show a status but no role", () => 
   assert.equal(leaderSentence(noMajority, noMajority.clusters[1]), "no majority: it decides nothing");
 });
 
+test("a leader that is sealed, or has lost its disk, is not shown as one", () => {
+  const sealed = { ...failover, nodes: { ...failover.nodes, 2: { ...failover.nodes[2], role: "learner" } } };
+  assert.equal(leaderOf(sealed, 1), NO_LEADER);
+  assert.equal(leaderSentence(sealed, sealed.clusters[1]), "n2 led and does not vote now; no new leader yet");
+});
+
 test("the node with the highest ballot is the leader, as long as it is up", () => {
   assert.equal(leaderOf(failover, 1), 2);
   assert.equal(stateWord(failover, failover.nodes[2]), "leader");

@@ -31,10 +31,10 @@ export const CLASSES = ["accept", "accepted", "repair", "election", "twopc", "he
 
 export const classOf = (name) => CLASS_OF[name] ?? (name.startsWith("tx.") ? "twopc" : "repair");
 
-/** The id of a cluster's leader if it is up and can reach a majority. Otherwise 0. */
+/** The id of a cluster's leader if it is up, votes, and can reach a majority. Otherwise 0. */
 export function leaderOf(state, clusterId) {
   const leader = state.nodes[state.clusters[clusterId]?.leader ?? 0];
-  return leader?.up === "up" && reachesMajority(state, leader) ? leader.id : 0;
+  return leader?.up === "up" && leader.role !== "learner" && reachesMajority(state, leader) ? leader.id : 0;
 }
 
 /** One word for a node's current state. */
@@ -77,7 +77,8 @@ export function leaderSentence(state, cluster) {
   }
   if (leader) return `n${leader} leads, ballot ${ballot(cluster.ballot)}`;
   if (!cluster.leader) return "no node is known to lead";
-  const fate = state.nodes[cluster.leader].up === "up" ? "is cut off" : "is gone";
+  const { up, role } = state.nodes[cluster.leader];
+  const fate = up !== "up" ? "is gone" : role === "learner" ? "does not vote now" : "is cut off";
   return `n${cluster.leader} led and ${fate}; no new leader yet`;
 }
 
