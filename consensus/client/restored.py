@@ -28,9 +28,13 @@ def decision_of(flight: Flight, slot: Slot) -> Decision:
     """``slot`` is in the log of ``flight.cluster``."""
     rows = np.asarray(flight.rows)
     first = lowest(rows)
-    is_included = np.zeros(highest(rows) - first + 1, np.bool_)
-    is_included[rows - first] = True
-    row_bits = np.packbits(is_included).tobytes()
+    span = highest(rows) - first + 1
+    if span == len(rows):  # no gaps
+        row_bits = (((1 << span) - 1) << -span % 8).to_bytes((span + 7) // 8)
+    else:
+        is_included = np.zeros(span, np.bool_)
+        is_included[rows - first] = True
+        row_bits = np.packbits(is_included).tobytes()
     return Decision(flight.id, flight.cluster, flight.payer, slot, first, row_bits, is_located=True)
 
 

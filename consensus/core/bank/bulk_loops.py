@@ -16,7 +16,7 @@ from consensus.core.bank.accounts import Accounts
 from consensus.core.bank.state import BankState
 from consensus.protocol.messages.bulk import NOT_RUN, PackedBulk, changed_accounts
 from consensus.protocol.messages.client import Status
-from consensus.protocol.messages.packed import Pairs, unpack
+from consensus.protocol.messages.packed import Pairs, pack, unpack
 from consensus.protocol.types import AccountId, ClusterId
 
 
@@ -27,9 +27,27 @@ def is_well_formed(bulk: PackedBulk) -> bool:
 def commit_whole(state: BankState, bulk: PackedBulk) -> Pairs | None:
     """A short cut for ``run`` and ``apply``, where no transfer of a bulk within this cluster can fail.
 
-    Returns the values, or None if it has changed nothing. The loops always go the long way.
+    Returns the values, or None if it has changed nothing.
     """
-    return None
+    accounts, ids = state.accounts, bulk.accounts
+    places = [accounts.places[id] for id in ids if id in accounts.places]
+    is_any_held = state.cross.locks or state.moves.migrating
+    if len(places) < len(ids) or (is_any_held and not all(_is_free(state, id) for id in ids)):
+        return None
+    balances, indexes = [accounts.balances[place] for place in places], iter(bulk.indexes())
+    for sender, receiver, amount in zip(indexes, indexes, bulk.amounts, strict=True):
+        if balances[sender] < amount:
+            return None
+        balances[sender] -= amount
+        balances[receiver] += amount
+    versions = [accounts.versions[place] + 1 for place in places]
+    for place, version, balance in zip(places, versions, balances, strict=True):
+        accounts.versions[place], accounts.balances[place], accounts.is_touched[place] = (
+            version,
+            balance,
+            True,
+        )
+    return Pairs(pack(versions), pack(balances))
 
 
 def run(

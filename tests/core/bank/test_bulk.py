@@ -134,10 +134,14 @@ def test_loops_and_arrays_give_the_same_statuses_and_hashes(balances, richest, o
             for result in stages(bank, older if to else entry(transfers, number), commit):
                 yield result, [machine.state.digest() for machine in bank.values()]
 
-    with patch.object(bulk, "steps_for", lambda _: bulk_loops):
+    with (
+        patch.object(bulk, "steps_for", lambda _: bulk_loops),
+        patch.object(bulk_loops, "commit_whole", lambda *_: None),  # the long way defines the result
+    ):
         expected = list(history())
-    with patch.object(bulk, "steps_for", lambda _: bulk_arrays):
-        assert list(history()) == expected
+    for steps in (bulk_loops, bulk_arrays):
+        with patch.object(bulk, "steps_for", return_value=steps):
+            assert list(history()) == expected
 
 
 @pytest.mark.usefixtures("both")

@@ -1,0 +1,44 @@
+"""A small ``transfer_many`` does no work that only a large one needs."""
+
+import asyncio
+import itertools
+import tracemalloc
+
+import pytest
+
+from consensus.client import restored
+from consensus.client.bulks import Flight
+from consensus.protocol.types import TxId
+from tests.virtual.bank import Setup, on_virtual_bank
+
+ACCOUNTS = 200_000
+
+
+@on_virtual_bank(Setup(clusters=1, nodes=1, accounts=ACCOUNTS, balance=10))
+async def test_a_call_in_one_cluster_needs_no_task_and_no_table_of_all_accounts(bank):
+    columns = [ACCOUNTS, 7, ACCOUNTS], [7, 150_000, 3], [6, 16, 6]
+    async with bank.client() as client:
+        await client.transfer_many([1], [2], [1])
+        seen = []
+
+        def save(_):
+            seen.append((asyncio.current_task(), tracemalloc.get_traced_memory()[1]))
+
+        tracemalloc.start()
+        try:
+            result = await client.transfer_many(*columns, save=save)
+        finally:
+            tracemalloc.stop()
+        task, peak_bytes = seen[0]  # the bulk is made, and about to be sent
+        assert task is asyncio.current_task()
+        assert peak_bytes < ACCOUNTS // 2
+        assert result.statuses == ["committed", "committed", "insufficient_funds"]
+        assert await client.balances([3, 7, 150_000, ACCOUNTS]) == {3: 10, 7: 0, 150_000: 26, ACCOUNTS: 4}
+
+
+@pytest.mark.parametrize("step", [1, 3])
+def test_a_decision_keeps_its_rows_with_and_without_gaps(step):
+    for first, count in itertools.product((0, 5), range(1, 20)):
+        rows = list(range(first, first + step * count, step))
+        decision = restored.decision_of(Flight(TxId(b"s", 1), 1, 0, rows), slot=1)
+        assert restored.rows_of(decision).tolist() == rows
