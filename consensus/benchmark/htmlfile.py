@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from consensus.benchmark.epochs import report
+from consensus.benchmark.epochs.options import effective
 from consensus.benchmark.explain import Figures, explain_result, number
 from consensus.benchmark.parameters import format_value, label
 from consensus.files import templates
@@ -45,6 +46,8 @@ def text(
     shown = figures.for_display
     by_kind = {"all": shown, **shown["by_kind"], **shown["by_operation"]}
     plotted = {name: shown[name] for name in ("distribution", "by_kind", "by_operation", "sweep")}
+    parameters = result["parameters"]
+    named = [name for name in parameters if "epochs" not in result or name in effective(parameters)]
     return templates.render(
         Path(__file__).with_suffix(".jinja"),
         result=shown,
@@ -59,7 +62,7 @@ def text(
         timeline=_timeline(result),
         marks=marks,
         facts={name: about.get(name) for name in ("began", "version", "commit")} | about.get("machine", {}),
-        parameters=[(label(name), format_value(name, value)) for name, value in result["parameters"].items()],
+        parameters=[(label(name), format_value(name, parameters[name])) for name in named],
         # Escape "<" so that nothing in the JSON can close the script element.
         result_json=json.dumps(result, ensure_ascii=False).replace("<", "\\u003c"),
         plotted_json=json.dumps(plotted).replace("<", "\\u003c"),

@@ -1,4 +1,4 @@
-"""A series of runs (``bench --vary``) as one tidy table, and as one chart of the medians and their spread."""
+"""A series of runs (``bench --vary``) as one tidy table, and as charts of the medians and their spread."""
 
 from __future__ import annotations
 
@@ -6,11 +6,14 @@ import textwrap
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from html import escape
+from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
-from consensus.benchmark.epochs.payoff import Comparison
+from consensus.benchmark.epochs.options import effective
+from consensus.benchmark.epochs.payoff import Comparison, Result
 from consensus.benchmark.parameters import BY_NAME, PARAMETERS
+from consensus.files import templates
 
 FIGURES: Final = {"throughput_tps": "operations per second", "p50_ms": "p50, ms", "p99_ms": "p99, ms"}
 EPOCH_FIGURES: Final = {
@@ -21,6 +24,13 @@ EPOCH_FIGURES: Final = {
     "throughput_with_moves_tps": "with the moves' time",
 }
 """Of replays in epochs. All are from the second epoch on."""
+CURVES: Final = {
+    "cross_shard_pct": "Transfers across clusters, %",
+    "load_imbalance_pct": "Busiest cluster above the mean, %",
+    "moves": "Accounts moved before the epoch",
+    "throughput_tps": "Transfers a second",
+}
+"""The figures of each epoch that are drawn."""
 HUES: Final = ("#0072b2", "#d55e00", "#009e73", "#b8578f", "#56b4e9", "#b87d00")
 DASHES: Final = ("solid", "dash", "dashdot", "dot", "longdash")
 _PLOTLY: Final = {"displaylogo": False, "showSendToCloud": False}
@@ -87,11 +97,80 @@ def left_out(rows: Sequence[Row], varied: Sequence[str]) -> list[str]:
     )
 
 
-def chart(rows: Sequence[Row], varied: Sequence[str], comparisons: Sequence[Comparison] = ()) -> str:
-    """An HTML file. The first varied parameter is the x axis, and the others make the lines.
+def chart(
+    rows: Sequence[Row], varied: Sequence[str], replays: Sequence[Result], comparisons: Sequence[Comparison]
+) -> str:
+    """An HTML file, which ends with a further chart for each of the ``comparisons``.
 
-    It ends with a further chart for each of the ``comparisons``.
+    ``replays`` has the result of each row, if the runs were in epochs.
     """
+    conditions = _conditions(rows, varied, replays)
+    rounds = max(row["round"] for row in rows)
+    title = f"Paxos Bank by {' and '.join(varied)}: median and range of {rounds} round{'s' * (rounds > 1)}"
+    payoffs = list(map(_payoff_section, comparisons))
+    if replays and not BY_NAME[varied[0]].is_number:
+        from plotly.offline import get_plotlyjs
+
+        return templates.render(
+            Path(__file__).with_suffix(".jinja"), title=title, file=_file_of(replays[0]), payoffs=payoffs,
+            charts=_over_epochs(rows, varied, replays), conditions=conditions, plotly=get_plotlyjs(),
+        )  # fmt: skip
+    figure = _over_values(rows, varied, title, [*map(_file_of, replays[:1]), *conditions])
+    page = figure.to_html(config=_PLOTLY, default_height="560px" if comparisons else "96vh")
+    body, closing, rest = page.rpartition("</body>")
+    return "".join((body, *payoffs, closing, rest))
+
+
+def _spread(by_x: Mapping[Any, Sequence[float]]) -> dict[str, Any]:
+    """The arguments of a scatter trace for the medians, with bars over the range."""
+    return {
+        "x": list(by_x),
+        "y": [median(values) for values in by_x.values()],
+        "error_y": {
+            "array": [max(values) - median(values) for values in by_x.values()],
+            "arrayminus": [median(values) - min(values) for values in by_x.values()],
+        },
+    }
+
+
+def _over_epochs(rows: Sequence[Row], varied: Sequence[str], replays: Sequence[Result]) -> list[str]:
+    """A chart for each figure, with a line for each combination of the varied values."""
+    from plotly.graph_objects import Figure
+
+    epochs_by_line: dict[str, list[Row]] = {}
+    for row, replay in zip(rows, replays, strict=True):
+        line = ", ".join([str(row[varied[0]]), *(f"{name} {row[name]}" for name in varied[1:])])
+        epochs_by_line.setdefault(line, []).extend(replay["epochs"])
+    charts = []
+    for name, heading in CURVES.items():
+        if replays[0]["epochs"][0][name] is None:
+            continue
+        figure = Figure()
+        for index, (line, epochs) in enumerate(epochs_by_line.items()):
+            by_epoch: dict[int, list[float]] = {}
+            for epoch in epochs:
+                by_epoch.setdefault(epoch["epoch"], []).append(epoch[name])
+            figure.add_scatter(
+                **_spread(by_epoch), name=escape(line), mode="lines+markers", marker_symbol=index % 5,
+                line={"color": HUES[index % len(HUES)], "dash": DASHES[index % len(DASHES)]},
+            )  # fmt: skip
+        figure.update_layout(
+            title={"text": heading, "font_size": 16}, template="plotly_white", font_size=14, showlegend=True,
+            xaxis={"title": "epoch", "dtick": -(-len(by_epoch) // 10)}, yaxis_rangemode="tozero",
+            legend={"orientation": "h", "y": -0.2}, margin={"l": 50, "r": 10, "t": 60, "b": 40},
+        )  # fmt: skip
+        charts.append(_fragment(figure))
+    return charts
+
+
+def _fragment(figure: Any) -> str:
+    return str(
+        figure.to_html(config=_PLOTLY, full_html=False, include_plotlyjs=False, default_height="480px")
+    )
+
+
+def _over_values(rows: Sequence[Row], varied: Sequence[str], title: str, conditions: Sequence[str]) -> Any:
+    """One figure. The first varied parameter is the x axis, and the others make the lines."""
     from plotly.subplots import make_subplots
 
     by_line: dict[str, dict[Any, dict[str, list[float]]]] = {}
@@ -106,11 +185,7 @@ def chart(rows: Sequence[Row], varied: Sequence[str], comparisons: Sequence[Comp
         for column, name in enumerate(headings, 1):
             spread = {x: by_x[x][name] for x in (sorted(by_x) if is_number else by_x) if by_x[x][name]}
             figure.add_scatter(
-                x=list(spread), y=[median(values) for values in spread.values()],
-                error_y={
-                    "array": [max(values) - median(values) for values in spread.values()],
-                    "arrayminus": [median(values) - min(values) for values in spread.values()],
-                },
+                **_spread(spread),
                 mode="lines+markers" if is_number else "markers", marker_size=9, marker_symbol=index % 5,
                 showlegend=column == 1 and bool(line), col=column, **style,
             )  # fmt: skip
@@ -124,19 +199,14 @@ def chart(rows: Sequence[Row], varied: Sequence[str], comparisons: Sequence[Comp
     figure.update_xaxes(title=BY_NAME[varied[0]].label, tickvals=xs, type="log" if is_wide else "-")
     figure.update_yaxes(rangemode="tozero")
     # The conditions stand inside the figure, so that an exported picture has them.
-    conditions = [line for text in _conditions(rows, varied) for line in textwrap.wrap(text, 150)]
+    lines = [line for text in conditions for line in textwrap.wrap(text, 150)]
     figure.add_annotation(
-        text="<br>".join(escape(line, quote=False) for line in conditions), showarrow=False, align="left",
+        text="<br>".join(escape(line, quote=False) for line in lines), showarrow=False, align="left",
         font_size=13, xref="paper", yref="paper", x=0, y=0, xanchor="left", yanchor="top", yshift=-70,
     )  # fmt: skip
-    rounds = max(row["round"] for row in rows)
-    figure.update_layout(
-        title=f"Paxos Bank by {' and '.join(varied)}: median and range of {rounds} round{'s' * (rounds > 1)}",
-        template="plotly_white", font_size=15, margin_b=90 + 18 * len(conditions),
-    )  # fmt: skip
-    page = figure.to_html(config=_PLOTLY, default_height="560px" if comparisons else "96vh")
-    body, closing, rest = page.rpartition("</body>")
-    return "".join((body, *map(_payoff_section, comparisons), closing, rest))
+    return figure.update_layout(
+        title=title, template="plotly_white", font_size=15, margin_b=90 + 18 * len(lines)
+    )
 
 
 def _payoff_section(comparison: Comparison) -> str:
@@ -161,20 +231,29 @@ def _payoff_section(comparison: Comparison) -> str:
         font_size=15,
         margin_t=50,
     )
-    plot = figure.to_html(config=_PLOTLY, full_html=False, include_plotlyjs=False, default_height="480px")
+    plot = _fragment(figure)
     return (
         '<section style="max-width: 60rem; margin: 2rem auto; font-family: sans-serif">'
         f"<h2>{escape(comparison.verdict)}</h2><p>{escape(' '.join(comparison.notes))}</p>{plot}</section>"
     )
 
 
-def _conditions(rows: Sequence[Row], varied: Sequence[str]) -> list[str]:
+def _file_of(replay: Result) -> str:
+    file, transfers = replay["replay"], sum(epoch["transfers"] for epoch in replay["epochs"])
+    return f"{Path(file['source']).name}: {transfers:,} transfers among {file['accounts']:,} names."
+
+
+def _conditions(rows: Sequence[Row], varied: Sequence[str], replays: Sequence[Result]) -> list[str]:
     first = rows[0]
     names = [name for name in (*BY_NAME, "population", "replay") if name in first and name not in varied]
+    if replays:
+        used = {_NAMES.get(name, name) for replay in replays for name in effective(replay["parameters"])}
+        names = [name for name in names if name in used and name != "replay"]
     values = {name: dict.fromkeys(row.get(name) for row in rows if not row["sweep_step"]) for name in names}
-    where = "Version {version} {commit}, {began}. {processor}, {cores} cores, {memory_gb} GB, {system}"
+    version = f"{first['version']} {first['commit']}".strip()
+    where = "{began}. {processor}, {cores} cores, {memory_gb} GB, {system}"
     return [
-        f"{where.format_map(first)}, Python {first['python']}.",
+        f"Version {version}, {where.format_map(first)}, Python {first['python']}.",
         ", ".join(
             f"{name}={'/'.join(map(str, seen))}" for name, seen in values.items() if set(seen) - {None, ""}
         ),

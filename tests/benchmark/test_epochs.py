@@ -3,6 +3,7 @@
 import argparse
 import csv
 import json
+import re
 import shlex
 import sys
 from itertools import product
@@ -101,6 +102,21 @@ def test_a_series_of_placements_ends_with_its_verdict(trace, tmp_path, capsys):
     )
     for text in (capsys.readouterr().out, (tmp_path / "r").read_text()):
         assert "6,000 transfers took" in text and payoff.IN_BULKS in text
+
+
+def test_a_series_of_placements_is_drawn_over_the_epochs(trace, tmp_path, capsys):
+    load = ("--replay", trace, "--epochs", 3, "--dry-run", "--rounds", 2, "--html", tmp_path / "r")
+    assert bench_command.main(options_of(*load, "--vary", "placement=hash,ranges")) == 0
+    body = (tmp_path / "r").read_text().partition("<header>")[2]
+    assert capsys.readouterr().err.count("6,000 transfers") == body.count(trace.name) == 1
+    assert body.count('"name":"ranges"') == 3 and body.count('"x":[1,2,3]') == 6
+    assert set(re.findall(r"(\w+)=[\w/]+(?:,|</p>)", body)) == {
+        "seed",
+        "clusters",
+        "accounts",
+        "epochs",
+        "newcomers",
+    }
 
 
 @pytest.mark.long

@@ -56,6 +56,25 @@ class EpochOptions(msgspec.Struct, frozen=True):
         return cls(**values)
 
 
+def effective(parameters: Mapping[str, Any]) -> set[str]:
+    """Those ``parameters`` of a result that had an effect. A result has a value for every one."""
+    names = {"replay", "epochs", "placement", "newcomers", "clusters", "accounts"}
+    limits = {"transactions"}
+    if parameters["placement"] not in FIXED:
+        names |= {"load_slack", "fade", "seed"}
+        limits.add("max_moves")
+    elif parameters["newcomers"] == "beside":
+        names.add("fade")
+    elif parameters["newcomers"] != BY_NUMBER and parameters["placement"] != "ranges":
+        names.add("seed")
+    if parameters["placement"] == "ours":
+        names.add("move_price")
+    if not parameters["dry_run"]:
+        names |= {"nodes", "balance", "clients", "bulk"}
+        limits |= {"node_delay_ms", "cluster_delay_ms"} | (set() if parameters["bulk"] else {"retries"})
+    return names | {name for name in limits if parameters.get(name)}
+
+
 def misplaced_parameter(given: Mapping[str, Any]) -> tuple[str, str] | None:
     """The first parameter that does not go with the others, and why."""
     if not given.get("epochs"):

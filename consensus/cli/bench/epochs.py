@@ -34,8 +34,10 @@ async def measure(
     trace, trace_rows = await asyncio.to_thread(
         rows.read, options["replay"], ParseOptions.of(options), terms.epochs, bench_replay.print_rows_read
     )
-    for line in _describe(trace, trace_rows):
-        to_stderr(line)
+    said = options.get("said", set())  # the runs of a series share it
+    if (description := "\n".join(_describe(trace, trace_rows))) not in said:
+        said.add(description)
+        to_stderr(description)
     on_epoch = _Reporter(options, trace.transfers)
     accounts = options["accounts"] or trace_rows.bank_accounts(clusters)
     if terms.newcomers == BY_NUMBER:

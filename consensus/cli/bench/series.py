@@ -72,26 +72,28 @@ async def run_series(
     first_seed = BY_NAME["seed"].default if options["seed"] is None else options["seed"]
     rows: list[series.Row] = []
     replays: list[payoff.Result] = []
+    said: set[str] = set()
     has_passed = True
     for round_number, combination in product(range(1, rounds + 1), combinations):
         named = ", ".join(f"{name} {value}" for name, value in combination.items())
         to_stderr(f"round {round_number} of {rounds}: {named}")
         seed = first_seed + round_number - 1
-        result = await measure(options | {"seed": seed, "with_baselines": False} | combination)
-        if "epochs" in result and not options["bank"]:  # there, a run inherits the placement of the last
+        result = await measure(options | {"seed": seed, "with_baselines": False, "said": said} | combination)
+        if "epochs" in result:
             replays.append(result)
         has_passed &= has_passed_checks(result)
         rows += series.rows_of(result, round_number, combination)
         if options["csv"]:
             csvfile.write_table(options["csv"], rows)
-    comparisons = payoff.comparisons(replays)
+    # On a running bank, a run inherits the placement of the last.
+    comparisons = [] if options["bank"] else payoff.comparisons(replays)
     if options["json"]:
         print_json({"varied": list(varied), "runs": rows})
     else:
         _show(rows, list(varied), has_passed)
         show_comparisons(comparisons)
     if options["html"]:
-        Path(options["html"]).write_text(series.chart(rows, list(varied), comparisons), encoding="utf-8")
+        Path(options["html"]).write_text(series.chart(rows, list(varied), replays, comparisons), "utf-8")
     return 0 if has_passed else EXIT_FAILED
 
 
