@@ -11,6 +11,7 @@ Accounts are numbers, or the letters A to J for the first ten accounts. ``#`` an
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from typing import Final
 
 import msgspec
@@ -27,7 +28,7 @@ NODE: Final = r"(?:(?:node|server|replica|process|n|s|p|r)[\s_-]*)?(0*[1-9]\d{0,
 
 _NODE_PATTERN: Final = re.compile(NODE, re.IGNORECASE)
 _RANGE_END: Final = re.compile(rf"\s*(?:-|\.\.\.?|to\b)\s*{NODE}", re.IGNORECASE)
-RANGE_NODES_MAX: Final = 1_000
+LISTED_NODES_MAX: Final = 1_000
 UNPREFIXED_MAX: Final = 99
 """The highest node number that is accepted without a prefix such as "n".
 
@@ -81,6 +82,8 @@ _PRINT_FUNCTION: Final = re.compile(r"print\s*(balance|db|view|log|reshard)|perf
 _NO_COMMAND: Final = re.compile(r"-+|n/?a|none|null|nil", re.IGNORECASE)
 _SEPARATORS: Final = re.compile(r"[\s,;]*")
 _FIELD: Final = re.compile(r"[^,;]*")
+_FIELDS_MAX: Final = 20
+"""With more, a command is refused before they are parsed."""
 _LEVEL_FIELD: Final = re.compile(
     r"(?:(?:level|consistency)\s*[=:])?\s*([a-z][a-z _-]*)", re.IGNORECASE | re.ASCII
 )
@@ -110,16 +113,18 @@ def node_list(cell: Cell) -> tuple[NodeId, ...]:
         is_bare_number = match.start(1) == offset  # in a range, the first node's prefix counts for both
         if range_end := _RANGE_END.match(text, match.end(), end):
             match, last_node = range_end, int(range_end[1])
-        item = slice_cell(cell, offset, match.end())
+        listed, cause = range(first_node, last_node + 1), ""  # a single node counts as a range of one
         if is_bare_number and last_node > UNPREFIXED_MAX:
-            raise cell_error(item, f"{item.text!r:.40} is not a node; nodes are written n1, n2, …")
-        # A single node counts as a range of one.
-        if not first_node <= last_node < first_node + RANGE_NODES_MAX:
-            raise cell_error(item, f"{item.text!r:.40} is not a range of at most {RANGE_NODES_MAX} nodes")
-        for node in range(first_node, last_node + 1):
-            if node in nodes:
-                raise cell_error(item, f"node {node} occurs twice")
-            nodes[node] = None
+            cause = f"{text[offset : match.end()]!r:.40} is not a node; nodes are written n1, n2, …"
+        elif not 0 < len(listed) <= LISTED_NODES_MAX:
+            cause = f"{text[offset : match.end()]!r:.40} is not a range of at most {LISTED_NODES_MAX} nodes"
+        elif twice := nodes.keys() & listed:
+            cause = f"node {min(twice)} occurs twice"
+        elif len(nodes) + len(listed) > LISTED_NODES_MAX:
+            cause = f"more than {LISTED_NODES_MAX} nodes"
+        if cause:
+            raise cell_error(slice_cell(cell, offset, match.end()), cause)
+        nodes |= dict.fromkeys(listed)
         offset = match.end()
     return tuple(nodes)
 
@@ -179,33 +184,47 @@ class Command(msgspec.Struct, frozen=True, gc=False):
         return not self.text[1:2].isdecimal() and _FIRST_ACCOUNT_IS_LETTER.match(self.text) is not None
 
 
-def read_commands(cell: Cell) -> list[Command]:
+def read_commands(cell: Cell) -> Iterator[Command]:
+    """They are parsed one by one, so a caller with a limit pays for no more."""
     text, line, column = cell
-    if usual := _USUAL_COMMAND.fullmatch(text):
-        if usual[2] is None:
-            return [Command(text, "read", line, column, (int(usual[1]),))]
-        return [Command(text, "transfer", line, column, (int(usual[1]), int(usual[2])), int(usual[3]))]
+    if usual := _usual_command(cell):
+        yield usual
+        return
     if "#" in text or "//" in text:
         # Replace comments with spaces, so that the commands keep their positions.
         text = COMMENT.sub(lambda comment: " " * len(comment[0]), text).rstrip()
         cell = Cell(text, line, column)
     if _NO_COMMAND.fullmatch(text):
-        return []
+        return
     if _BARE_TRANSFER.fullmatch(text):
-        return [_parse_transfer_or_read(cell)]
+        yield _parse_transfer_or_read(cell)
+        return
     is_bracketed_list = text[:1] + text[-1:] in ("[]", "{}")
     offset, end = (1, len(text) - 1) if is_bracketed_list else (0, len(text))
-    commands: list[Command] = []
+    item_start = 0
     while (offset := _end_of_match(_SEPARATORS, text, offset, end)) < end:
         command_match = _ONE_COMMAND.match(text, offset, end)
         command_end = command_match.end() if command_match else end
-        commands += _parse_item(slice_cell(cell, offset, command_end))
-        offset = command_end
-    return commands
+        # Counting lines from the start of the cell for each item would take quadratic time.
+        since_last = Cell(text[item_start:command_end], line, column)
+        item = slice_cell(since_last, offset - item_start, len(since_last.text))
+        yield from _parse_item(item)
+        line, column, item_start, offset = item.line, item.column, offset, command_end
+
+
+def _usual_command(cell: Cell) -> Command | None:
+    text, line, column = cell
+    if (usual := _USUAL_COMMAND.fullmatch(text)) is None:
+        return None
+    if usual[2] is None:
+        return Command(text, "read", line, column, (int(usual[1]),))
+    return Command(text, "transfer", line, column, (int(usual[1]), int(usual[2])), int(usual[3]))
 
 
 def _parse_item(cell: Cell) -> list[Command]:
     """Parse one item of a list of commands. ``F(n1, n2)`` yields a command for each node."""
+    if usual := _usual_command(cell):
+        return [usual]
     text, line, column = cell
     node_commands = parse_fail_or_recover(cell)
     if node_commands is None:
@@ -229,6 +248,8 @@ def _parse_transfer_or_read(cell: Cell) -> Command:
     has_parentheses = arguments.text.startswith("(") and arguments.text.endswith(")")
     if not (has_parentheses or _BARE_TRANSFER.fullmatch(text)):
         raise cell_error(cell, f"not a command: {text!r:.40}; the commands are {COMMAND_FORMS}")
+    if (count := text.count(",") + text.count(";") + 1) > _FIELDS_MAX:
+        raise cell_error(cell, f"(s, r, amt) has three numbers and (s) one, not {count}")
     fields = _split_fields(arguments)
     level = _pop_level(fields)
     # "transfer(...)" must have three fields, and "read(...)" must not.

@@ -243,14 +243,13 @@ class _Reader:
             raise cell_error(live_cell, "live nodes before the first set number")
         up_before = self._up_nodes
         if commands_cell.text:
-            commands = read_commands(commands_cell)
+            commands = list(islice(read_commands(commands_cell), COMMANDS_MAX + 1 - self._command_count))
             self._command_count += len(commands)
             if self._command_count > COMMANDS_MAX:
                 raise cell_error(commands_cell, TOO_MANY_MESSAGE)
             self.sets[-1].commands.extend(commands)
-            for command in commands:
-                if command.kind == "fail" or command.kind == "recover":
-                    self._track_live_nodes(command)
+            if faults := [command for command in commands if command.is_fault]:
+                self._track_live_nodes(faults)
         if live_cell.text and live_cell.text != self._live_text:
             self._check_live_nodes(live_cell, up_before)
 
@@ -305,15 +304,13 @@ class _Reader:
         self.sets.append(TestSet(number, nodes, [], live_cell.line, live_cell.column, leaders=leaders))
         self._live_text, self._up_nodes = live_cell.text, set(nodes)
 
-    def _track_live_nodes(self, command: Command) -> None:
-        if self._up_nodes is None:
-            return
-        if command.kind == "recover":
-            self._up_nodes = self._up_nodes | {command.node}
-        elif command.node:
-            self._up_nodes = self._up_nodes - {command.node}
-        else:  # LF: the failed node is unknown
+    def _track_live_nodes(self, faults: list[Command]) -> None:
+        if self._up_nodes is None or not all(command.node for command in faults):  # LF names no node
             self._up_nodes = None
+            return
+        last_kind = {command.node: command.kind for command in faults}
+        recovered = {node for node, kind in last_kind.items() if kind == "recover"}
+        self._up_nodes = (self._up_nodes - last_kind.keys()) | recovered
 
     def _check_live_nodes(self, live_cell: Cell, up_before: set[NodeId] | None) -> None:
         """Check a list of live nodes in a later row of a set.

@@ -9,6 +9,7 @@ import re
 from collections import deque
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import islice
 from typing import Final
 
 from consensus.course.testset import columns
@@ -20,6 +21,8 @@ from consensus.files.tables import HEADER_LINES, find_header
 from consensus.files.transfer_table import TableError, TransferTable
 from consensus.files.typed_lists import COMMENT, letter_account
 
+_SAMPLED_COMMANDS: Final = 1_000
+"""So many commands of a line show whether it is a title."""
 _ACCOUNT: Final = r"(?:\d++|[a-j]|s\d++)\b"
 _VERB: Final = r"(?:transfer|send|pay|tx|balance|read|print\w++|fail|recover|[tfr])"
 _OPENING: Final = rf"(?:\w*+|{_VERB}\s++)\(\s*+"
@@ -139,11 +142,15 @@ def first_command_row(rows: list[Row]) -> int | None:
 def _begins_list(line: Cell, *, is_above_header: bool) -> bool:
     """Whether it has a command, perhaps mistyped. Three bare numbers are rather a row of a table."""
     try:
-        return any("(" in each.text or each.kind != "transfer" for each in read_commands(line))
+        return any("(" in each.text or each.kind != "transfer" for each in _first_commands(line))
     except FaultError:
         text = _without_comment(line)
         mistyped = _SURELY_A_COMMAND if is_above_header else _LIKE_A_COMMAND
         return bool(re.match(r"[\[{]?\s*+[a-zA-Z]*+\(", text) and mistyped.search(text))
+
+
+def _first_commands(line: Cell) -> list[Command]:
+    return list(islice(read_commands(line), _SAMPLED_COMMANDS))
 
 
 def _refuse_unless_title(line: Cell) -> None:
@@ -151,7 +158,7 @@ def _refuse_unless_title(line: Cell) -> None:
     _refuse_other_legend(line)
     text = _without_comment(line)
     if (_LIKE_A_COMMAND.search(text) or _PART_OF_A_COMMAND.search(text)) and not _MONTH.fullmatch(text):
-        read_commands(line)  # says what is mistyped
+        _first_commands(line)  # says what is mistyped
         raise cell_error(line, f"{text!r:.40} may be a transfer; put it into brackets, like those below")
 
 
@@ -180,11 +187,13 @@ def listed_commands(rows: Iterable[Row]) -> Iterator[Command]:
     comments: deque[Cell] = deque(maxlen=HEADER_LINES)
     for line in map(_as_one_cell, rows):
         commands = read_commands(line)
-        if not commands:
+        if (first := next(commands, None)) is None:
             comments.append(line)
-        elif commands[0].kind == "transfer" and "(" not in commands[0].text:
+            continue
+        if first.kind == "transfer" and "(" not in first.text:
             while comments:
                 _refuse_other_legend(comments.pop())
+        yield first
         yield from commands
 
 

@@ -71,7 +71,7 @@ def test_accepted_spellings_of_commands(text: str, commands: list[tuple[object, 
     ],
 )
 def test_consistency_levels_accept_synonyms(name: str, level: Level) -> None:
-    read_and_transfer = read_commands(Cell(f"(7, {name}) (7, 8, 1, {name})", line=1, column=1))
+    read_and_transfer = list(read_commands(Cell(f"(7, {name}) (7, 8, 1, {name})", line=1, column=1)))
     assert [command.level for command in read_and_transfer] == [level] * 2
 
 
@@ -91,6 +91,6 @@ def test_consistency_levels_accept_synonyms(name: str, level: Level) -> None:
 )
 def test_invalid_command_is_rejected_with_its_position(text: str, line: int, column: int, cause: str) -> None:
     with pytest.raises(FaultError) as error_info:
-        read_commands(Cell(text, line=5, column=3))
+        list(read_commands(Cell(text, line=5, column=3)))
     assert cause in str(error_info.value)
     assert (error_info.value.line, error_info.value.column) == (line, column)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from consensus.course.testset.errors import FaultError
+from consensus.course.testset import commands
+from consensus.course.testset.errors import FaultError, slice_cell
 from consensus.course.testset.parser import parse
 from tests.site.loop_watch import count_lines
 
@@ -29,3 +30,40 @@ def test_only_commands_count_toward_the_limit(extra_row: bytes, monkeypatch: pyt
     assert len(parse(data)[0].commands) == 400
     with pytest.raises(FaultError, match="line 403, column 3: more than"):
         parse(data + b"1,F(n1),")
+
+
+@pytest.fixture
+def passed(monkeypatch: pytest.MonkeyPatch) -> list[int]:
+    """For each item that is cut out of a cell, how many characters are passed to find its line."""
+    counts = []
+
+    def counting(cell, start, end):
+        counts.append(end)
+        return slice_cell(cell, start, end)
+
+    monkeypatch.setattr(commands, "slice_cell", counting)
+    return counts
+
+
+def test_commands_in_one_cell_are_passed_once_and_know_their_places(passed: list[int]) -> None:
+    data = HEADER + b'1,"' + b"(1,2,1) (3)\n " * 500 + b'",[n1]'
+    places = [(each.line, each.column) for each in parse(data)[0].commands]
+    assert places[:4] + places[-1:] == [(2, 4), (2, 12), (3, 2), (3, 10), (501, 10)]
+    assert sum(passed) < 3 * len(data)
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        HEADER + b'1,"' + b"(1,2,1) " * 20_000 + b'",[n1]',
+        b'"' + b"(1,2,1) " * 20_000 + b'",\n(1)',
+        HEADER + b'1,"(' + b"1," * 20_000 + b'1)",[n1]',
+        HEADER + b'1,(1),"' + b",".join(b"n%d" % node for node in range(1, 20_000)) + b'"',
+    ],
+    ids=["a set", "a plain list", "fields", "nodes"],
+)
+def test_a_cell_beyond_a_limit_is_not_read_to_its_end(data: bytes, passed: list[int], monkeypatch) -> None:
+    monkeypatch.setattr("consensus.course.testset.parser.COMMANDS_MAX", 400)
+    with pytest.raises(FaultError, match=r"more than|not 20001"):
+        parse(data)
+    assert len(passed) < 2_000
