@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import gzip
 import io
 import random
@@ -14,10 +15,11 @@ from openpyxl.styles.colors import Color
 from openpyxl.styles.differential import DifferentialStyle
 from openpyxl.styles.numbers import NumberFormat
 
-from consensus.files import workbooks
+from consensus.files import apart, workbooks
 from consensus.files.headers import COMMON_NAMES, GUESSED_NAMES
 from consensus.files.payable import Choice, decide
 from consensus.files.transfer_table import TableError, read
+from tests.site.loop_watch import count_lines
 from tests.sweeps import sweep
 from tests.test_workbooks import edited, workbook
 
@@ -249,6 +251,43 @@ def test_hidden_column_does_not_win_over_a_visible_one():
 def test_row_that_is_stored_twice_is_refused():
     with pytest.raises(TableError, match="row 1 after row 1"):
         transfers(edited(workbook(ROWS), b'<row r="2"', b'<row r="1"'))
+
+
+@pytest.mark.parametrize(
+    ("blank", "line"),
+    [
+        (b"<row/>" * 5_000, 5_003),
+        (b'<row r="9" hidden="1"/>' + b"<row ht='1'><c/><c s='0'></c></row>\n" * 5_000, 5_010),
+        (b"".join(b'<row r="%d"><c r="A%d" s="0"/></row>' % (n, n) for n in range(7, 5_000)), 5_000),
+    ],
+    ids=["bare", "mixed", "numbered"],
+)
+@pytest.mark.parametrize("margin", [b"<c/>" * 30, b'<c/><c r="J1"/>' + b'<c s="0"></c>' * 20])
+def test_empty_rows_and_cells_cost_nothing_but_keep_their_places(blank, line, margin):
+    def row(*values):
+        return b"<row>%s%s%s</row>" % (
+            margin,
+            b"".join(b"<c><v>%d</v></c>" % v for v in values),
+            b"<c/>" * 999,
+        )
+
+    def sheet(rows):
+        return edited(workbook([]), b"<sheetData>", b"<sheetData>" + rows)
+
+    plain, padded = (sheet(row(1, 2, 3) * 2 + each + row(4, 5, 6)) for each in (b"", blank))
+    table = read(padded, 100)
+    assert (table.lines, table.places, table.amounts) == ([1, 2, line], (30, 31, 32), [3, 3, 6])
+    assert count_lines(lambda: read(padded, 100)) < count_lines(lambda: read(plain, 100)) + 4_000
+
+
+async def test_a_thread_leaves_a_large_workbook_to_another_process(monkeypatch):
+    data = edited(workbook(ROWS), b"</sheetData>", b" " * apart.SMALL_BYTES + b"</sheetData>")
+    monkeypatch.setattr(workbooks, "open_table", None)
+    assert await asyncio.to_thread(transfers, data) == ROWS
+    assert await asyncio.to_thread(workbooks.as_csv, io.BytesIO(data)) == "5,60,1400\n5,4100,9\n"
+    with pytest.raises(TableError, match=r"^line 2: [^:]*amount") as refusal:
+        await asyncio.to_thread(transfers, edited(data, b"<v>9</v>", b"<v>9.5</v>"))
+    assert (refusal.value.line, refusal.value.place, refusal.value.is_of_transfers) == (2, 2, True)
 
 
 def test_empty_cells_count_for_the_limit(monkeypatch):

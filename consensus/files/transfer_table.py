@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
-from consensus.files import NoTextError, legends, number_formats, tables, workbooks
+from consensus.files import NoTextError, apart, legends, number_formats, tables, workbooks
 from consensus.files.headers import CURRENCY, RARER_HEADINGS, USUAL_HEADINGS, normalise
 from consensus.files.numbers import CHARS_MAX, Numbers, whole_number
 from consensus.files.rows import RowError, joined, listed, quote_cell
@@ -96,6 +96,11 @@ def read(data: bytes, rows_max: int, *, allows_letters: bool = False) -> Transfe
     Raises:
         TableError: the file cannot be read, is ambiguous, or does not have 1 to ``rows_max`` transfers.
     """
+    if workbooks.is_workbook(file := io.BytesIO(data)) and apart.is_due(file):
+        try:
+            return apart.call(partial(read, data, rows_max, allows_letters=allows_letters))
+        except NoTextError as error:
+            raise TableError(str(error)) from error
     rows, separator, remarks, view, decoded = _filled_rows(data, HEADER_LINES + rows_max + 1)
     try:
         rows = _split_at_spaces(rows, separator)

@@ -10,10 +10,11 @@ import zipfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime, time, timedelta
+from functools import partial
 from itertools import count, islice, repeat
 from typing import IO, Any, Final, NamedTuple
 
-from consensus.files import NoTextError
+from consensus.files import NoTextError, apart, empty_cells
 from consensus.files.sheet_view import PLAIN, Look, View, is_row_hidden
 
 ZIP: Final = b"PK\x03\x04"
@@ -78,6 +79,8 @@ def as_csv(file: IO[bytes]) -> str:
     Raises:
         NoTextError: see there.
     """
+    if apart.is_due(file):
+        return apart.call(partial(as_csv, io.BytesIO(file.read())))
     return _csv_of(list(open_table(file).rows))
 
 
@@ -99,6 +102,8 @@ def as_csv_with_links(file: IO[bytes]) -> str:
     A cell that shows other words for a link gets the link's target added. A formula without a value stays
     text, because some programs export an answer that begins with ``=`` as one.
     """
+    if apart.is_due(file):
+        return apart.call(partial(as_csv_with_links, io.BytesIO(file.read())))
     sheet = open_table(file, keeps_formulas=True)
     rows = list(sheet.rows)
     with _explaining_errors():
@@ -129,8 +134,7 @@ def open_table(file: IO[bytes], *, keeps_formulas: bool = False) -> Sheet:
         with zipfile.ZipFile(file) as archive:
             _check_size(archive)
             settings = archive.read(_WORKBOOK)
-            if any(namespace in settings for namespace in _STRICT_NAMESPACES):
-                file = _with_usual_namespaces(archive)
+            file = _copy_for_openpyxl(archive, is_strict=any(each in settings for each in _STRICT_NAMESPACES))
         book = openpyxl.load_workbook(file, read_only=True, keep_links=False)
         counter = count(1)
         widths = {sheet.title: _width(sheet, counter) for sheet in book.worksheets}
@@ -177,14 +181,19 @@ def _explaining_errors() -> Iterator[None]:
         ) from error
 
 
-def _with_usual_namespaces(archive: zipfile.ZipFile) -> IO[bytes]:
-    """A copy of a workbook in Strict Open XML that openpyxl can read."""
-    file = io.BytesIO()
+def _copy_for_openpyxl(archive: zipfile.ZipFile, *, is_strict: bool) -> IO[bytes]:
+    """Without runs of empty cells, and without the namespaces of Strict Open XML, which it cannot read."""
+    file, left_out = io.BytesIO(), 0
     with zipfile.ZipFile(file, "w") as copy:
         for name in dict.fromkeys(archive.namelist()):
             data = archive.read(name)
-            for strict, usual in _STRICT_NAMESPACES.items():
+            for strict, usual in _STRICT_NAMESPACES.items() if is_strict else ():
                 data = data.replace(strict, usual)
+            if "worksheets/" in name:
+                whole, data = data, empty_cells.shortened(data)
+                left_out += empty_cells.count_stored(whole) - empty_cells.count_stored(data)
+                if left_out > CELLS_MAX:
+                    raise _too_large(f"{CELLS_MAX:,} cells")
             copy.writestr(name, data)
     return file
 
@@ -206,8 +215,13 @@ def _stored_rows(
             raise _too_large(f"{CELLS_MAX:,} cells")
 
     class Parser(WorkSheetParser):
+        def parse_row(self, row: Any) -> Any:
+            self.row_counter += int(row.get(empty_cells.STANDS_FOR, 1)) - 1
+            return super().parse_row(row)
+
         def parse_cell(self, element: Any) -> dict[str, Any]:
             count_one()
+            self.col_counter += int(element.get(empty_cells.STANDS_FOR, 1)) - 1
             return {**super().parse_cell(element), "formula": element.findtext(FORMULA_TAG)}
 
     book = sheet.parent

@@ -1,0 +1,64 @@
+"""Reads a large workbook in another process, if the caller has more to do meanwhile.
+
+Parsing one takes seconds of pure Python. In a thread, it would hold the interpreter's lock nearly all that
+time, and so slow down every other request of the site.
+"""
+
+from __future__ import annotations
+
+import gc
+import pickle
+import subprocess
+import sys
+import threading
+import zipfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import IO, Final, TypeVar
+
+from consensus.files import NoTextError
+
+Result = TypeVar("Result")
+SMALL_BYTES: Final = 512 << 10
+"""So much XML is parsed in less time than a process needs to start."""
+
+
+def is_due(workbook: IO[bytes]) -> bool:
+    """A caller on the main thread is a command, or this module's process, and has nothing else to do."""
+    if threading.current_thread() is threading.main_thread():
+        return False
+    with zipfile.ZipFile(workbook) as archive:
+        size = sum(member.file_size for member in archive.infolist())
+    workbook.seek(0)
+    return size > SMALL_BYTES
+
+
+def call(work: Callable[[], Result]) -> Result:
+    """Return what ``work`` returns in another process, or raise the ``ValueError`` that it raises there."""
+    ended = subprocess.run(
+        [sys.executable, "-m", __name__],
+        input=pickle.dumps(work),
+        stdout=subprocess.PIPE,
+        cwd=Path(__file__).parents[2],
+        check=False,
+    )
+    if ended.returncode:
+        raise NoTextError(f"could not be read: its reader ended with status {ended.returncode}")
+    outcome: Result | ValueError = pickle.loads(ended.stdout)
+    if isinstance(outcome, ValueError):
+        raise outcome
+    return outcome
+
+
+def _main() -> None:
+    gc.disable()  # the process ends soon
+    sys.modules["numpy"] = None  # type: ignore[assignment]  # openpyxl would import it, only for writing
+    try:
+        outcome = pickle.load(sys.stdin.buffer)()
+    except ValueError as refusal:
+        outcome = refusal
+    pickle.dump(outcome, sys.stdout.buffer)
+
+
+if __name__ == "__main__":
+    _main()
