@@ -6,6 +6,7 @@ A command's code is imported only when Django loads it.
 
 from __future__ import annotations
 
+import ast
 import pkgutil
 import sys
 from collections.abc import Callable, Iterator
@@ -30,6 +31,12 @@ COMMANDS: Final = {
     if name not in cli.SHARED
 }
 """The module of each command."""
+
+
+def docstring_of(command: str) -> str:
+    """The docstring of a command's module, without importing it."""
+    path = Path(*cli.__path__, *COMMANDS[command].removeprefix(f"{cli.__name__}.").split("."))
+    return ast.get_docstring(ast.parse(path.with_suffix(".py").read_bytes())) or ""
 
 
 def _shell_history() -> Path | None:
