@@ -1,13 +1,13 @@
-"""The REST API for accounts: list them, summarise a range, read one, compare its replicas, audit all."""
+"""The REST API for accounts: list them, summarise a range, read some, compare replicas, audit all."""
 
 from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final, TypeVar
 
-from django.http import HttpRequest
+from django.http import HttpRequest, StreamingHttpResponse
 from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.ledger import schemas
@@ -20,6 +20,7 @@ from bankweb.orchestration.nodes import best_node, cluster_row
 from bankweb.rest.bodies import Answer
 from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import INT64_MAX, Param, read_query
+from bankweb.rest.long_lists import LongList
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
@@ -28,10 +29,12 @@ from consensus.client.results import VERSION_UNKNOWN, ReadValues
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import AccountId, NodeId
+from consensus.supervisor.consistent_cut import AccountRow
 from consensus.trace.words import in_words
 
 FROM: Final = Param("from", "int", "First account of the range.", default=1, least=1)
 TO: Final = Param("to", "int", "Last account of the range; by default the bank's last account.", least=1)
+IDS: Final = Param("ids", "ints", "Up to 1,000 accounts, in any clusters.", least=1, is_required=True)
 CONSISTENCY: Final = Param(
     "consistency",
     "str",
@@ -174,6 +177,18 @@ class AccountSummary(BankView):
         )
 
 
+class Balances(BankView):
+    @documented("Read the balances of many accounts", params=(IDS, CONSISTENCY), errors=(404, 503))
+    async def get(self, request: HttpRequest) -> schemas.Balances:
+        """Each balance is as fresh as a read of its account would be.
+
+        The clusters are read independently, so the result is not a consistent snapshot; `/api/audit/` is.
+        """
+        query = read_query(request, IDS, CONSISTENCY)
+        balances = await gateway().balances(query["ids"], Level[query["consistency"].upper()])
+        return schemas.Balances([balances[account] for account in query["ids"]])
+
+
 class AccountDetail(BankView):
     @documented(
         "Read an account",
@@ -251,10 +266,11 @@ TOTALS_ONLY: Final = Param(
 class Audit(BankView):
     @documented(
         "Count all money in one consistent cut",
+        {200: schemas.Audit},
         params=(TOTALS_ONLY,),
         errors=(503,),
     )
-    async def get(self, request: HttpRequest) -> schemas.Audit:
+    async def get(self, request: HttpRequest) -> schemas.Audit | StreamingHttpResponse:
         """Each cluster appends a marker to its log, and together the markers define the cut.
 
         A transaction counts in all of its clusters or in none, so the total is exact even during transfers.
@@ -264,7 +280,12 @@ class Audit(BankView):
         Returns 503 while a cluster has no majority.
         """
         query = read_query(request, TOTALS_ONLY)
-        cut = await cuts.take(accounts=not query["totals"])
+        accounts = LongList()
+
+        async def receive(pages: AsyncIterator[list[AccountRow]]) -> None:
+            await accounts.fill([schemas.CutAccount(*row) for row in page] async for page in pages)
+
+        cut = await cuts.take(None if query["totals"] else receive)
         body = schemas.Audit(
             number=cut.number,
             incarnation=cut.incarnation,
@@ -282,9 +303,7 @@ class Audit(BankView):
                 for report in cut.reports
             ],
         )
-        if cut.accounts is not None:
-            body.accounts = [
-                schemas.CutAccount(id=row.id, cluster=row.cluster, balance=row.balance, version=row.version)
-                for row in cut.accounts
-            ]
-        return body
+        if query["totals"]:
+            return body
+        body.accounts = []
+        return accounts.answer(body)

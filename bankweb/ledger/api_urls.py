@@ -36,6 +36,7 @@ urlpatterns = [
     ),
     path("accounts/", open_to_viewers(accounts.Accounts.as_view()), name="api-accounts"),
     path("accounts/summary/", open_to_viewers(accounts.AccountSummary.as_view()), name="api-account-summary"),
+    path("accounts/balances/", open_to_viewers(accounts.Balances.as_view()), name="api-balances"),
     path("accounts/<int:account>/", open_to_viewers(accounts.AccountDetail.as_view()), name="api-account"),
     path(
         "accounts/<int:account>/replicas/",

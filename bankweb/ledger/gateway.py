@@ -250,6 +250,11 @@ class Gateway:
         with _client_errors_as_problems():
             return await client.read((account,), level, bound_ms=bound_ms, versions=versions)
 
+    async def balances(self, accounts: list[AccountId], level: Level) -> dict[AccountId, int]:
+        client = await self.client()
+        with _client_errors_as_problems():
+            return await client.balances(accounts, level)
+
     async def statement(
         self,
         account: AccountId,

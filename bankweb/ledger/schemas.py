@@ -306,6 +306,10 @@ class Account(Body):
     latency_ms: float
 
 
+class Balances(Body):
+    balances: Annotated[list[int], about("One for each of `ids`, in their order.")]
+
+
 class AccountRow(Body):
     id: int
     cluster: int

@@ -131,7 +131,7 @@ async def balances_constant() -> dict[str, Any] | None:
     """Check the total of all balances in a consistent cut; None while no cut is possible."""
     expected_total = topology().initial_balance * topology().accounts
     try:
-        cut = await cuts.take(accounts=False)
+        cut = await cuts.take()
     except Problem:
         return None
     detail = f"cut {cut.number}: all balances add up to {cut.total}"

@@ -5,6 +5,7 @@ The site requests them over the websockets that the nodes keep open to it.
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 
 from bankweb.orchestration.bank import topology
@@ -13,7 +14,7 @@ from bankweb.orchestration.nodes import cluster_row
 from bankweb.rest.problems import Problem
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import NodeId
-from consensus.supervisor.consistent_cut import BankCut, CutError, take_cut
+from consensus.supervisor.consistent_cut import AccountRow, BankCut, CutError, take_cut
 
 CALLERS_MAX: Final = 20
 """Maximum number of waiting callers. Cuts are made one at a time, since a node keeps only its latest cut."""
@@ -21,15 +22,17 @@ CALLERS_MAX: Final = 20
 _waiting_callers = 0
 
 
-async def take(*, accounts: bool) -> BankCut:
-    """Make a cut that begins after this call. With ``accounts``, it includes every balance."""
+async def take(
+    receive: Callable[[AsyncIterator[list[AccountRow]]], Awaitable[None]] | None = None,
+) -> BankCut:
+    """Make a cut that begins after this call. ``receive`` is that of ``take_cut``."""
     global _waiting_callers  # noqa: PLW0603  (one per process)
     if _waiting_callers >= CALLERS_MAX:
         raise Problem("overloaded", f"{CALLERS_MAX} audits wait for their turn")
     _waiting_callers += 1
     try:
         async with connections().audit_cut_lock:
-            return await take_cut(topology(), connections().ask, _reachable_nodes, accounts=accounts)
+            return await take_cut(topology(), connections().ask, _reachable_nodes, receive=receive)
     except CutError as error:
         raise Problem("unavailable", str(error)) from None
     finally:

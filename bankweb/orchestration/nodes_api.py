@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from typing import Any, Final
 
-from django.http import HttpRequest
+from django.http import HttpRequest, StreamingHttpResponse
 from msgspec import convert
 from msgspec.structs import asdict
 
@@ -13,9 +14,9 @@ from bankweb.orchestration import actions, processes, schemas
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import CALL_DEADLINE_S, connections
 from bankweb.orchestration.nodes import node_row, node_rows
-from bankweb.rest.bodies import Answer
 from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import Param, read_query
+from bankweb.rest.long_lists import LongList
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
@@ -146,20 +147,28 @@ class NodeWal(BankView):
 
 
 class NodeExport(BankView):
-    @documented("Export a node's accounts", errors=(404, 409, 503))
-    async def get(self, request: HttpRequest, node: int) -> Answer[schemas.NodeExport]:
+    @documented("Export a node's accounts", {200: schemas.NodeExport}, errors=(404, 409, 503))
+    async def get(self, request: HttpRequest, node: int) -> StreamingHttpResponse:
         """All accounts of the node as one document."""
         _require_node(node)
-        reply = await connections().call(node, "accounts", after=0, limit=EXPORT_PAGE_SIZE)
-        accounts, applied = list(map(account_document, reply["accounts"])), reply["applied"]
-        while reply["next"] is not None:
-            reply = await connections().call(node, "accounts", after=reply["next"], limit=EXPORT_PAGE_SIZE)
-            accounts += map(account_document, reply["accounts"])
+        first = await connections().call(node, "accounts", after=0, limit=EXPORT_PAGE_SIZE)
+
+        async def pages(reply: Any) -> AsyncIterator[list[schemas.StoredAccount]]:
+            while True:
+                yield list(map(account_document, reply["accounts"]))
+                if reply["next"] is None:
+                    return
+                reply = await connections().call(
+                    node, "accounts", after=reply["next"], limit=EXPORT_PAGE_SIZE
+                )
+
+        accounts = LongList()
+        await accounts.fill(pages(first))
         row = node_row(node)
         export = schemas.NodeExport(
-            node=node, cluster=row.cluster, incarnation=row.incarnation, applied=applied, accounts=accounts
+            node=node, cluster=row.cluster, incarnation=row.incarnation, applied=first["applied"], accounts=[]
         )
-        return Answer(export, headers={"Content-Disposition": f'attachment; filename="node-{node}.json"'})
+        return accounts.answer(export, {"Content-Disposition": f'attachment; filename="node-{node}.json"'})
 
 
 def account_document(row: list[int]) -> schemas.StoredAccount:

@@ -18,14 +18,16 @@ _INTEGER: Final = re.compile(r"-?[0-9]{1,19}", re.ASCII)
 _BOOLEANS: Final = {"true": True, "1": True, "false": False, "0": False}
 INT64_MAX: Final = 2**63 - 1
 TEXT_MAX: Final = 200
+INTS_MAX: Final = 1_000
 
 
 class Param(NamedTuple):
     """A query parameter: an integer, a flag, one or more of ``choices``, or text of up to 200 characters.
 
     Attributes:
-        kind: ``int``, ``bool``, ``str``, ``list`` or ``texts``. A ``list`` is a comma-separated subset of
-            ``choices``. Only ``texts`` may occur several times.
+        kind: ``int``, ``bool``, ``str``, ``ints``, ``list`` or ``texts``. ``ints`` are up to 1,000
+            comma-separated integers, and a ``list`` is a comma-separated subset of ``choices``. Only
+            ``texts`` may occur several times.
         least: the minimum of an integer, inclusive.
         most: the maximum of an integer, inclusive, or a lower limit for the length of text.
         choices: the allowed values of a ``str`` or of the items of a ``list``.
@@ -55,6 +57,17 @@ class Param(NamedTuple):
                 self.name, array_schema, description=self.text, style="form", explode=False
             )
         schema: Any
+        if self.kind == "ints":
+            items = {"type": "integer", "minimum": self.least, "maximum": self.most}
+            schema = {"type": "array", "items": items, "minItems": 1, "maxItems": INTS_MAX}
+            return OpenApiParameter(
+                self.name,
+                schema,
+                required=self.is_required,
+                description=self.text,
+                style="form",
+                explode=False,
+            )
         if self.kind == "texts":
             schema = {"type": "array", "items": {"type": "string", "maxLength": self._length_max}}
             return OpenApiParameter(self.name, schema, description=self.text, style="form", explode=True)
@@ -76,12 +89,11 @@ class Param(NamedTuple):
     def read(self, text: str) -> Any:
         """Parse ``text``, the value of this parameter in a query string."""
         if self.kind == "int":
-            if not _INTEGER.fullmatch(text):
-                raise invalid(self.name, f"must be an integer, not {brief(text)}")
-            value = int(text)
-            if not self.least <= value <= self.most:
-                raise invalid(self.name, f"must be {self.least}..{self.most}, not {value}")
-            return value
+            return self._read_integer(text)
+        if self.kind == "ints":
+            if text.count(",") >= INTS_MAX:
+                raise invalid(self.name, f"must be at most {INTS_MAX} integers")
+            return list(map(self._read_integer, text.split(",")))
         if self.kind == "bool":
             if text not in _BOOLEANS:
                 raise invalid(self.name, f"must be true or false, not {brief(text)}")
@@ -94,6 +106,14 @@ class Param(NamedTuple):
         if len(text) > self._length_max or "\x00" in text:
             raise invalid(self.name, f"must be text of up to {self._length_max} characters without NUL")
         return text
+
+    def _read_integer(self, text: str) -> int:
+        if not _INTEGER.fullmatch(text):
+            raise invalid(self.name, f"must be an integer, not {brief(text)}")
+        value = int(text)
+        if not self.least <= value <= self.most:
+            raise invalid(self.name, f"must be {self.least}..{self.most}, not {value}")
+        return value
 
     def _read_choice(self, text: str) -> str:
         if text not in self.choices:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from functools import partial
 from typing import Final, Protocol
 
@@ -27,6 +27,10 @@ class Reader(Protocol):
     def now(self) -> float: ...
 
     def owner_of(self, account: AccountId) -> ClusterId | None: ...
+
+    def _start_balance_reads(
+        self, accounts: Collection[AccountId], level: Level, deadline: float
+    ) -> Sequence[Awaitable[ReadValues]]: ...
 
     def read_nowait(
         self,
@@ -66,7 +70,7 @@ async def _read_into(
     """Store the balances of ``accounts`` in ``balances``. Returns the read that failed, if any."""
     unread_accounts = dict.fromkeys(accounts)  # an ordered set
     while unread_accounts:
-        for result in await asyncio.gather(*_read_by_cluster(reader, unread_accounts, level, deadline)):
+        for result in await asyncio.gather(*reader._start_balance_reads(unread_accounts, level, deadline)):
             for account, (_, balance) in result.values.items():
                 balances[account] = balance
                 del unread_accounts[account]
@@ -77,7 +81,7 @@ async def _read_into(
     return None
 
 
-def _read_by_cluster(
+def read_by_cluster(
     reader: Reader, accounts: Iterable[AccountId], level: Level, deadline: float
 ) -> list[asyncio.Future[ReadValues]]:
     """Start the reads that together cover ``accounts``. ``deadline`` is a time on the monotonic clock."""

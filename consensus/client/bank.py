@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from datetime import date
 from functools import partial
 from typing import Final, Self
@@ -19,7 +19,7 @@ from consensus.client.arguments import (
     flatten,
     plain,
 )
-from consensus.client.balances_call import read_balances
+from consensus.client.balances_call import read_balances, read_by_cluster
 from consensus.client.bulks import Save
 from consensus.client.connection import NodeLink
 from consensus.client.dispatcher import NOT_RUNNING, Dispatcher
@@ -551,6 +551,11 @@ class BankClient:
         self._require_accounts(balances)
         await read_balances(self, balances, level, self._timeout_s(deadline_s), deadline_s is not None)
         return balances
+
+    def _start_balance_reads(
+        self, accounts: Collection[AccountId], level: Level, deadline: float
+    ) -> Sequence[Awaitable[ReadValues]]:
+        return read_by_cluster(self, accounts, level, deadline)
 
     async def statement(
         self,

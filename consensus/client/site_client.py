@@ -9,7 +9,7 @@ import secrets
 import sys
 import time
 import zlib
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 from urllib.parse import parse_qs, urlencode, urlsplit
@@ -63,7 +63,7 @@ from consensus.client.results import (
     TxResult,
     from_json,
 )
-from consensus.client.session import OnDone, Session
+from consensus.client.session import OnDone, Session, complete_future
 from consensus.client.statement import Request, Statement, time_of
 from consensus.net import releases
 from consensus.protocol.messages.bulk import NOT_RUN
@@ -81,6 +81,8 @@ BULK_REQUEST_MAX: Final = 50_000
 """This many transfers fit into a request's body, whatever their numbers."""
 UNSCOPED_RESUMABLE_S: Final = 23 * 3_600.0
 """For a progress of release 0.10 or earlier, whose site forgot a key after 24 hours without a trace."""
+QUERY_BYTES_MAX: Final = 8_000
+"""For the accounts of one read. Proxies such as nginx refuse a request line of more than 8 KiB."""
 STATEMENT_LINES_MAX: Final = 10_000
 """A site sends at most so many lines in one answer."""
 STATEMENT_TIMEOUT_S: Final = 30.0
@@ -191,10 +193,9 @@ class SiteClient(BankClient):
     New ids and progresses begin with ``scope``, so they pay nothing for another user or in another database.
     """
 
-    accounts_per_read = 1
-
     def __init__(self, api: RestApi, topology: Topology, scope: str, *, name: str = "client") -> None:
         super().__init__(topology, secret="", name=name, raises=True)
+        self.accounts_per_read = min(self.accounts_per_read, QUERY_BYTES_MAX // len(f"{topology.accounts},"))
         self._api = api
         self._scope = scope
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -468,6 +469,32 @@ class SiteClient(BankClient):
         values = {account: (body["version"], body["balance"])}
         slot = body["position"]["slot"]
         return ReadValues("ok", None, body["cluster"], slot, values, body["epoch"], body["latency_ms"])
+
+    def _start_balance_reads(
+        self, accounts: Collection[AccountId], level: Level, deadline: float
+    ) -> Sequence[Awaitable[ReadValues]]:
+        """The site knows their clusters, so one request may span several."""
+        if len(accounts) == 1:
+            return super()._start_balance_reads(accounts, level, deadline)
+        self.require_running()
+        ids, size, futures = list(accounts), self.accounts_per_read, []
+        fallback = _refused_read("no_answer", "the client was closed")
+        for start in range(0, len(ids), size):
+            future: asyncio.Future[ReadValues] = self.loop.create_future()
+            reading = self._read_balances(ids[start : start + size], level, deadline)
+            self._spawn(reading, partial(complete_future, future), fallback)
+            futures.append(future)
+        return futures
+
+    async def _read_balances(self, ids: list[AccountId], level: Level, until_s: float) -> ReadValues:
+        query = f"consistency={level.name.lower()}&ids={','.join(map(str, ids))}"
+        answer = await self._get(until_s, f"accounts/balances/?{query}")
+        if not isinstance(answer, Answer) or answer.status != 200:
+            return _refused_read(*_failure(answer))
+        values = {
+            account: (0, balance) for account, balance in zip(ids, answer.body["balances"], strict=True)
+        }
+        return ReadValues("ok", None, cluster=0, slot=0, values=values, epoch=0, latency_ms=0.0)
 
     async def statement_for(self, request: Request, deadline_s: float | None = None) -> Statement:
         """A long statement takes several requests."""

@@ -14,8 +14,10 @@ an old cut would pass for the new one. So the number comes from leaders that a m
 from __future__ import annotations
 
 import asyncio
+import math
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any, Final, NamedTuple
 
 from consensus.client.admin_client import Ask, Status
@@ -84,6 +86,7 @@ async def take_cut(
     nodes: Callable[[Cluster], Sequence[NodeId]],
     *,
     accounts: bool = False,
+    receive: Callable[[AsyncIterator[list[AccountRow]]], Awaitable[None]] | None = None,
     before: Callable[[int], Awaitable[None]] | None = None,
     timeout_s: float = CUT_TIMEOUT_S,
     ahead: int = 0,
@@ -94,6 +97,8 @@ async def take_cut(
         ask: sends a command to a node, and returns the body of the reply, or None if no reply came.
         nodes: returns the reachable nodes of a cluster, the likely leader first. Called for each attempt.
         accounts: whether to read all accounts, too.
+        receive: gets the accounts page by page, so that they need not fit into memory. If an attempt fails,
+            it is called again, and must discard what it has got.
         before: called with the number of the cut before any cluster takes it.
         timeout_s: the time limit for the cut of a small bank, and for each page of accounts.
         ahead: how many cut numbers to skip.
@@ -109,7 +114,10 @@ async def take_cut(
         try:
             async with asyncio.timeout(timeout_s):
                 node_reports = await _attempt_cut(clusters, ask, nodes, before, pending_clusters, ahead)
-            rows = await _read_accounts(node_reports, ask, timeout_s) if accounts else None
+            pages = _read_accounts(node_reports, ask, timeout_s)
+            rows = [row async for page in pages for row in page] if accounts else None
+            if receive is not None:
+                await receive(pages)
         except _AttemptFailed:
             await asyncio.sleep(POLL_S)
             continue
@@ -241,23 +249,35 @@ async def _take_cluster_cut(
         await asyncio.sleep(POLL_S)
 
 
-async def _read_accounts(node_reports: list[_NodeReport], ask: Ask, timeout_s: float) -> list[AccountRow]:
-    """All accounts at the cut, sorted by id. An account in flight is listed under its destination."""
+async def _read_accounts(
+    node_reports: list[_NodeReport], ask: Ask, timeout_s: float
+) -> AsyncIterator[list[AccountRow]]:
+    """All accounts at the cut, sorted by id. An account in flight is listed under its destination.
+
+    The cluster that is furthest behind is read next, so about one page of each is held at a time.
+    """
     reports = [node_report.report for node_report in node_reports]
-    accounts: list[AccountRow] = []
-    for node_report in node_reports:
-        own = node_report.report.cluster
-        committed_txs = audit.commits(reports, own)
-        after: int | None = 0
-        while after is not None:
-            page = await _read_page(node_report, after, ask, timeout_s)
-            owned = audit.audited_accounts(
-                page["accounts"], node_report.report, committed_txs, page["repeated"]
-            )
-            in_flight = audit.accounts_in_flight(page["arriving"], own, reports)
-            accounts += [AccountRow(account, own, *state) for account, *state in (*owned, *in_flight)]
-            after = page["next"]
-    return sorted(accounts)
+    node_report_of = {each.report.cluster: each for each in node_reports}
+    committed_txs = {own: audit.commits(reports, own) for own in node_report_of}
+    read_up_to = dict.fromkeys(node_report_of, 0)
+    held: list[AccountRow] = []
+    while read_up_to:
+        own = min(read_up_to, key=read_up_to.__getitem__)
+        node_report = node_report_of[own]
+        page = await _read_page(node_report, read_up_to.pop(own), ask, timeout_s)
+        if page["next"] is not None:
+            read_up_to[own] = page["next"]
+        owned = audit.audited_accounts(
+            page["accounts"], node_report.report, committed_txs[own], page["repeated"]
+        )
+        in_flight = audit.accounts_in_flight(page["arriving"], own, reports)
+        held += [
+            AccountRow(account, own, balance, version) for account, balance, version in owned + in_flight
+        ]
+        held.sort()
+        count = bisect_right(held, min(read_up_to.values(), default=math.inf), key=lambda row: row.id)
+        yield held[:count]
+        del held[:count]
 
 
 async def _read_page(node_report: _NodeReport, after: AccountId, ask: Ask, timeout_s: float) -> Any:

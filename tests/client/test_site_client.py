@@ -80,18 +80,29 @@ async def test_transfer_and_balances_use_the_rest_api(site: FakeSite) -> None:
         "epoch": 0,
         "latency_ms": 1.0,
     }
-    for account_id in (1, 2):
-        site.answers[f"/api/accounts/{account_id}/?consistency=linearizable"] = (200, account)
+    site.answers["/api/accounts/1/?consistency=linearizable"] = (200, account)
     async with connect(f"{site.url}/?token=tok") as bank:
         result = await bank.transfer(1, 2, amount=2)
         assert (str(result.id), result.final, result.accounts[1]["balance"]) == (TX_ID, True, 8)
-        assert await bank.balances([1, 2]) == {1: 8, 2: 8}
+        assert await bank.balance(1) == 8
     method, _, body, headers = site.received_requests[1]  # the first request fetched the list of clusters
     assert (method, body, headers["Authorization"]) == (
         "POST",
         {"legs": [[1, -2], [2, 2]], "reference": None},
         "Token tok",
     )
+
+
+async def test_balances_of_all_clusters_take_one_request(site: FakeSite) -> None:
+    async with connect(f"{site.url}/?token=tok") as bank:
+        last = bank.topology.accounts
+        path = f"/api/accounts/balances/?consistency=eventual&ids={last},1,2"
+        site.answers[path] = (200, {"balances": [7, 8, 9]})
+        assert await bank.balances([last, 1, 2, 1], "eventual") == {last: 7, 1: 8, 2: 9}
+        assert len(site.received_requests) == 2
+        site.answers[path] = (503, {"detail": "no leader", "reason": "no_majority"})
+        with pytest.raises(ReadError, match="no leader"):
+            await bank.balances([last, 1, 2], "eventual", deadline_s=0.05)
 
 
 @pytest.mark.parametrize(

@@ -125,6 +125,13 @@ class Site:
         return WebsocketCommunicator(self.application, "/ws/live/", raw_headers)
 
 
+class _Balances(dict):
+    """Tests use it as a dictionary, and the site calls it as ``BankClient.balances``."""
+
+    async def __call__(self, accounts: list[int], level: Level) -> dict[int, int]:
+        return {account: self[account] for account in accounts}
+
+
 class FakeBank:
     """Replaces the bank's client, and keeps balances and outcomes in memory.
 
@@ -149,7 +156,7 @@ class FakeBank:
     """
 
     def __init__(self, accounts: int, balance: int) -> None:
-        self.balances = dict.fromkeys(range(1, accounts + 1), balance)
+        self.balances = _Balances.fromkeys(range(1, accounts + 1), balance)
         self.versions = dict.fromkeys(range(1, accounts + 1), 0)
         self.incarnation = 0
         self.origins: dict[int, Any] = {}

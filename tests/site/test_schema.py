@@ -119,6 +119,7 @@ async def test_every_reading_route_answers_as_declared(site, document, checked, 
             await site.get(path.format(**examples))
     for url in (
         "transactions/?account=1",
+        "accounts/balances/?ids=1,60",
         "audit/?totals=1",
         "nodes/1/db/?limit=1",
         "transactions/by-key/?kind=bulk&key=populated",

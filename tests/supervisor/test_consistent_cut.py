@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
+from consensus.core.bank import audit
 from consensus.protocol import topology_file
+from consensus.supervisor import consistent_cut
 from consensus.supervisor.consistent_cut import CutError, take_cut
 
 
@@ -37,6 +39,33 @@ async def test_a_silent_cluster_is_named_with_the_remedy() -> None:
     topology = topology_file.generate(clusters=2, nodes=1, accounts=4, balance=1)
     with pytest.raises(CutError, match=r"clusters 1 and 2 .*majority.*try again"):
         await take_cut(topology, ask, lambda cluster: cluster.members, timeout_s=0)
+
+
+async def test_accounts_are_passed_on_in_order_while_they_are_read(monkeypatch) -> None:
+    monkeypatch.setattr(consistent_cut, "ROWS_PER_REQUEST", 10)
+    owned = {1: range(1, 201, 2), 2: range(2, 201, 2), 3: range(201, 301)}
+    read, received, held = [], [], []
+
+    async def ask(node: int, name: str, number: int = 0, after: int = 0, limit: int = 0) -> Any:
+        ids = [id for id in owned[node] if id > after]
+        read.extend(ids[:limit])
+        return status(node, "leader") | {
+            "last": 0,
+            "report": audit.to_document(audit.AuditReport(number, node, 1, 100, 100, [], [])),
+            "accounts": [[id, 1, 0, 0, ""] for id in ids[:limit]],
+            "next": ids[limit - 1] if ids[limit:] else None,
+            "arriving": [],
+            "repeated": [],
+        }
+
+    async def receive(pages) -> None:
+        async for page in pages:
+            held.append(len(read) - len(received))
+            received.extend(row.id for row in page)
+
+    topology = topology_file.generate(clusters=3, nodes=1, accounts=300, balance=1)
+    await take_cut(topology, ask, lambda cluster: cluster.members, receive=receive)
+    assert received == list(range(1, 301)) and max(held) <= 3 * 10
 
 
 class Numbered(Exception):

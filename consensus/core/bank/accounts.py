@@ -6,7 +6,9 @@ change thousands of balances in one array operation. Code that is not in a hurry
 
 from __future__ import annotations
 
+import math
 from array import array
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, KeysView, Mapping
 from typing import Any
 
@@ -30,6 +32,7 @@ class Accounts(Mapping[AccountId, "Account"]):
         """Whether a prepared packed bulk has locked the account."""
         self.place_table: Any = None
         """``places`` as ``bulk_arrays.py`` has cached it; None after an account has come or gone."""
+        self._places_by_id: array[int] | None = None
         self._vacant: list[int] = []
         self._removed: list[AccountId] = []
 
@@ -48,8 +51,20 @@ class Accounts(Mapping[AccountId, "Account"]):
     def keys(self) -> KeysView[AccountId]:
         return self.places.keys()
 
+    def places_between(self, first: AccountId, last: float = math.inf) -> memoryview:
+        """The places of the accounts ``first`` to ``last``, in the order of their ids.
+
+        Only the first call after an account has come or gone sorts them.
+        """
+        if self._places_by_id is None:
+            self._places_by_id = array("q", map(self.places.__getitem__, sorted(self.places)))
+        start, stop = (
+            bisect_right(self._places_by_id, id, key=self.ids.__getitem__) for id in (first - 1, last)
+        )
+        return memoryview(self._places_by_id)[start:stop]
+
     def add(self, id: AccountId, balance: int, version: int, epoch: int) -> None:
-        self.place_table = None
+        self.place_table = self._places_by_id = None
         if self._vacant:
             place = self.places[id] = self._vacant.pop()
             self._write(place, id, balance, version, epoch)
@@ -64,7 +79,7 @@ class Accounts(Mapping[AccountId, "Account"]):
         self.is_held.append(False)
 
     def remove(self, id: AccountId) -> None:
-        self.place_table = None
+        self.place_table = self._places_by_id = None
         place = self.places.pop(id)
         self._write(place, 0, 0, 0, 0)
         self.is_touched[place] = False

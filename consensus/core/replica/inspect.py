@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_right
-from itertools import compress, islice
+from itertools import islice
 from typing import Any, Final
 
 from msgspec import Struct
@@ -114,16 +113,11 @@ def accounts(
             "next": None,
         }
     limit = max(1, min(limit, ACCOUNTS_MAX))
-    if changed:
-        sorted_ids = sorted(id for id in compress(state.accounts.ids, state.accounts.versions) if id > after)
-        start = 0
-    else:
-        sorted_ids = sorted(state.accounts)
-        start = bisect_right(sorted_ids, after)
-    page_ids = sorted_ids[start : start + limit]
-    has_more = len(sorted_ids) > start + limit
-    rows = [_account_row(state, state.accounts[account]) for account in page_ids]
-    return {"applied": state.slot, "accounts": rows, "next": page_ids[-1] if has_more else None}
+    places = state.accounts.places_between(after + 1)
+    wanted = filter(state.accounts.versions.__getitem__, places) if changed else places
+    found = [state.accounts.ids[place] for place in islice(wanted, limit + 1)]
+    rows = [_account_row(state, state.accounts[account]) for account in found[:limit]]
+    return {"applied": state.slot, "accounts": rows, "next": found[limit - 1] if len(found) > limit else None}
 
 
 def _account_row(state: BankState, account: Account) -> list[int]:
@@ -132,8 +126,10 @@ def _account_row(state: BankState, account: Account) -> list[int]:
 
 def summary(replica: Replica, first: AccountId, last: AccountId) -> dict[str, Any]:
     state = replica.machine.state
-    column, places, undo = state.accounts.balances, state.accounts.places, dict(state.cross.undo)
-    balances = [column[place] - undo.get(id, 0) for id, place in places.items() if first <= id <= last]
+    ids, column, undo = state.accounts.ids, state.accounts.balances, dict(state.cross.undo)
+    balances = [
+        column[place] - undo.get(ids[place], 0) for place in state.accounts.places_between(first, last)
+    ]
     return {
         "applied": state.slot,
         "count": len(balances),

@@ -76,6 +76,22 @@ def test_pages_are_full_and_hold_each_row_once(limit):
     assert [inspect.shard_map(node.replica, 0, size)["next"] for size in (1, 2)] == [11, None]
 
 
+def test_pages_sort_the_accounts_only_after_one_has_come_or_gone(monkeypatch):
+    node, sorts = LeaderHarness(), []
+    monkeypatch.setattr("builtins.sorted", lambda ids, sort=sorted: sorts.append(1) or sort(ids))
+    accounts = node.replica.machine.state.accounts
+
+    def listed(after):
+        return [row[0] for row in inspect.accounts(node.replica, after=after, limit=2)["accounts"]]
+
+    assert [listed(0), listed(2), listed(9), listed(10)] == [[1, 2], [3, 4], [10], []]
+    accounts.remove(3)
+    assert listed(2) == [4, 5]
+    accounts.add(15, 7, 0, 1)  # in the place of account 3
+    assert [listed(2), listed(9), inspect.summary(node.replica, 10, 15)["total"]] == [[4, 5], [10, 15], 107]
+    assert len(sorts) == 3
+
+
 def test_status_and_log_show_slots_that_are_open_missing_or_unreadable(monkeypatch):
     node = LeaderHarness(Limits(batch_transactions=1, window_slots=2))
     node.followers_reply = False
