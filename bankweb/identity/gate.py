@@ -98,6 +98,8 @@ class Gate:
         sign_in_url = f"{reverse('sign-in')}?{urlencode({'next': _url_after_sign_in(request, view)})}"
         if request.headers.get("HX-Request"):
             # After a normal redirect, htmx would insert the whole sign-in page where a fragment belongs.
+            fragment = request.headers.get("HX-Current-URL", "").partition("#")[2]
+            sign_in_url += f"#{fragment}" if fragment else ""
             return HttpResponse(status=401, headers={"HX-Redirect": sign_in_url})
         return redirect(sign_in_url)
 

@@ -168,9 +168,9 @@ async def test_static_files_need_no_sign_in(site: Site) -> None:
 
 
 async def test_htmx_request_without_a_session_redirects_the_whole_page_to_sign_in(site: Site) -> None:
-    htmx_headers = {"HX-Request": "true", "HX-Current-URL": "http://localhost/lab/?seed=7"}
+    htmx_headers = {"HX-Request": "true", "HX-Current-URL": "http://localhost/lab/?seed=7#at=3"}
     answer = await site.get("/", token=None, headers=htmx_headers)
-    assert (answer.status, answer.headers["hx-redirect"]) == (401, "/sign-in/?next=%2Flab%2F%3Fseed%3D7")
+    assert (answer.status, answer.headers["hx-redirect"]) == (401, "/sign-in/?next=%2Flab%2F%3Fseed%3D7#at=3")
 
 
 @pytest.mark.parametrize(

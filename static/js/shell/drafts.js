@@ -79,7 +79,12 @@ export function startDrafts(isSignedOut, showToast) {
     }
   }
   const signInLink = find("#signed-out a");
-  signInLink?.addEventListener("click", () => saveDraft(true));
+  signInLink?.addEventListener("click", () => {
+    saveDraft(true);
+    // The address has changed with what the page shows.
+    signInLink.search = new URLSearchParams({ next: currentUrl() });
+    signInLink.hash = location.hash;
+  });
   document.addEventListener("submit", (event) => {
     if (event.target.method === "dialog") return;
     if (!isSignedOut() || !signInLink) {
