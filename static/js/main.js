@@ -12,6 +12,7 @@ import { withCurrentLevel, startLevels } from "./shell/level.js";
 import { RECORDED_MARKS_MAX } from "./feed/landmarks.js";
 import { PlaybackControls, numberParam } from "./feed/playback.js";
 import { withNodeNames, narrator, notability } from "./feed/narrate.js";
+import { startCopy } from "./shell/copy.js";
 import { startCorrections } from "./shell/corrections.js";
 import { startDrafts } from "./shell/drafts.js";
 import { watchDrained } from "./shell/drained.js";
@@ -21,6 +22,7 @@ import { present, showBadge, showChecks, showDisks, showFaults, showHeld, startF
 import { FreshParts } from "./shell/fresh.js";
 import { startKeyboard } from "./shell/keyboard.js";
 import { startPending } from "./shell/pending.js";
+import { startSwaps } from "./shell/swaps.js";
 import { startTheme } from "./shell/theme.js";
 import { startTerms } from "./shell/terms.js";
 import { startToasts, toast } from "./shell/toasts.js";
@@ -155,12 +157,9 @@ function startActions() {
   return actions;
 }
 
-async function startCopy() {
-  if (find("[data-copy]")) (await import("bank/shell/copy.js")).startCopy();
-}
-
 async function start() {
   const freshParts = new FreshParts();
+  startSwaps();
   startFrame();
   startToasts();
   startErrors();
@@ -169,7 +168,6 @@ async function start() {
   startTheme(() => themeListeners.forEach((listener) => listener()));
   startDrafts(() => live?.status() === "signed-out", toast);
   startCopy();
-  document.addEventListener("htmx:afterSwap", startCopy);
   const actions = startActions();
   if (!livePath && !replayUrl) return;
   const [{ Why }, { TimeBar }, { showExperiments }, { narrate, isNotable }, pageModule, connection] = await Promise.all([

@@ -113,7 +113,7 @@ def test_without_a_connection_nothing_moves_and_its_errors_go_when_it_is_back(vi
     expect(page.locator("[data-checks-chip]")).to_have_text("spot checks hold")
     expect(page.locator(".toast")).to_have_count(0)
     expect(page.locator(".dots").first).to_be_attached()
-    forget_problems(visitor, "ERR_FAILED", "htmx:")
+    forget_problems(visitor, "ERR_FAILED")
 
 
 def test_an_outcome_goes_with_the_next_transfer_and_with_a_reset(visit: Visit) -> None:

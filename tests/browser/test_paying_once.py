@@ -116,7 +116,7 @@ def test_after_a_lost_answer_the_outcome_comes_and_another_transfer_is_sent(visi
     expect(page.locator(".toast-warning")).to_contain_text(f"from {sender} to {receiver} is committed")
     expect(page.locator("[data-result=committed]")).to_contain_text(other)
     assert (payments_to(page, receiver), payments_to(page, other)) == (1, 1)
-    forget_problems(visitor, "ERR_FAILED", "htmx:")
+    forget_problems(visitor, "ERR_FAILED")
 
 
 def test_a_lost_answer_outlasts_a_reload_and_send_repeats_it(visit: Visit) -> None:
@@ -137,7 +137,7 @@ def test_a_lost_answer_outlasts_a_reload_and_send_repeats_it(visit: Visit) -> No
     assert payments_to(page, receiver) == 1
     visitor.open_live_page()
     expect(page.locator("[data-result]")).to_have_count(0)
-    forget_problems(visitor, "ERR_FAILED", "htmx:")
+    forget_problems(visitor, "ERR_FAILED")
 
 
 def test_a_double_click_kills_one_leader(visit: Visit) -> None:

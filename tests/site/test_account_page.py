@@ -145,7 +145,7 @@ async def test_gaps_and_bulks_are_rows_that_add_up(site: Site, nodes: Workers, b
         "Opening balance 85",
     ]
     assert page.count("balance-gap") == 2 and "between 10 and 100" in page and "Not complete" in page
-    assert "load delay" in page, "it asks again for what cannot be reached"
+    assert "every 5s" in page, "it asks again for what cannot be reached"
 
 
 async def test_bulks_of_one_request_are_one_row(site: Site, nodes: Workers, bank: FakeBank) -> None:

@@ -56,6 +56,12 @@ test("no two scripts have the same name", () => {
   assert.deepEqual(names.filter((name, index) => names.indexOf(name) !== index), []);
 });
 
+test("no template has htmx replace an element that it could morph", () => {
+  for (const path of filesUnder(join(root, "templates"))) {
+    assert.doesNotMatch(readFileSync(path, "utf8"), /hx-swap(-oob)?="(outerHTML|true)|hx-preserve/, path);
+  }
+});
+
 test("templates have no inline styles, inline handlers or external URLs", () => {
   for (const path of filesUnder(join(root, "templates"))) {
     const source = readFileSync(path, "utf8");

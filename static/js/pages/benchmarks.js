@@ -95,7 +95,7 @@ async function draw() {
 
 /** @param {{onTheme: (listener: () => void) => void}} shell */
 export function start({ onTheme }) {
-  for (const name of ["htmx:afterSettle", "refreshed"]) document.addEventListener(name, ({ target }) => target.id === "runs" && draw());
+  document.addEventListener("refreshed", ({ target }) => target.id === "runs" && draw());
   onTheme(draw);
   // The type grows with the window.
   addEventListener("resize", draw);

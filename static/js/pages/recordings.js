@@ -53,7 +53,7 @@ export function start() {
     button.disabled = false;
   });
   // Open the uploaded recording as soon as it is ready. A visitor who has left the page finds it in the list later.
-  uploadList.addEventListener("htmx:afterSettle", () => {
+  uploadList.addEventListener("refreshed", () => {
     const row = uploadKey && find(`[data-upload-key="${uploadKey}"]`, uploadList);
     if (row?.dataset.recording) location.assign(`/?recording=${encodeURIComponent(row.dataset.recording)}&play=1`);
   });

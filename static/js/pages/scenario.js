@@ -95,23 +95,17 @@ class ScenarioPage {
     root.addEventListener("submit", ({ submitter }) => {
       this.byItself = submitter?.value === "rest";
     }, { capture: true });
-    root.addEventListener("htmx:beforeSwap", () => {
-      this.hadFocus = root.contains(document.activeElement);
-      this.scrollTop = find("[data-in-view] .story-text", root)?.scrollTop ?? 0;
-    });
-    // The stage gets a new panel before htmx restores the focus, which a hidden button could not take.
-    new MutationObserver(() => this.#onPanel()).observe(root, { childList: true });
+    root.addEventListener("refreshed", ({ detail }) => this.#onPanel(detail));
     this.#open(this.index);
   }
 
-  #onPanel() {
+  #onPanel({ hadFocus }) {
     const wasAtNow = this.index === this.roundCount;
     const hasNewRound = views().length - 1 > this.roundCount;
     this.roundCount = views().length - 1;
     if (wasAtNow) this.#open(this.index, hasNewRound);
     else this.#draw();
-    if (!wasAtNow) find("[data-in-view] .story-text").scrollTop = this.scrollTop;
-    if (this.hadFocus && !panel().contains(document.activeElement)) this.#focusMain();
+    if (hadFocus && !find(":focus", panel())?.checkVisibility()) this.#focusMain();
   }
 
   #onClick(target) {

@@ -65,8 +65,13 @@ class TestSetPage {
       this.#play(section.id, findAll("[data-command]", section).indexOf(button), "playSet" in button.dataset);
       find("#stage").scrollIntoView({ block: "nearest" });
     });
-    root.addEventListener("htmx:beforeSwap", () => (this.wasOnButtons = Boolean(find(".run-next .buttons:focus-within"))));
-    root.addEventListener("htmx:afterSwap", ({ target }) => target === root && this.#onRun());
+    root.addEventListener("refreshed", ({ target, detail }) => {
+      if (target !== root) return;
+      this.#onRun();
+      // Skip and Stop take turns.
+      if (detail.hadFocus && !find(":focus", root)?.checkVisibility()) this.#focusNext();
+    });
+    find("#run-result").addEventListener("refreshed", () => this.#showResult());
     this.newest = find("[data-set]")?.id;
     addEventListener("hashchange", () => this.#onAddress());
     this.#onRun(0);
@@ -119,8 +124,6 @@ class TestSetPage {
     this.newest = newest;
     this.#showResult();
     this.#markCommand();
-    // Skip and Stop take turns.
-    if (this.wasOnButtons && !find(".run-next :focus")?.checkVisibility()) this.#focusNext();
   }
 
   /** The nodes as the next set will begin with them, and the first accounts of its transfers. */

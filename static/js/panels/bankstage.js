@@ -9,6 +9,7 @@
 import { VERBS } from "../base/declared.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, show } from "../base/dom.js";
+import { afterPress } from "../base/morph.js";
 import { Paced } from "../base/paced.js";
 import { rangeWords } from "../feed/select.js";
 import { Awaited, recordedBeats } from "../stage/awaited.js";
@@ -62,7 +63,7 @@ export class BankStage {
     Object.assign(shell.actions, replayActions(this.stage));
     if (!rests) return;
     this.store.ask("slots");
-    this.paced = new Paced(() => this.#rest(), REST_MS);
+    this.paced = new Paced(() => afterPress(this.root, () => this.#rest()), REST_MS);
     this.changes = new Paced((view) => this.paced.update(view, true), CHANGE_MS);
     this.player.addEventListener("close", () => this.close());
     this.store.subscribe((view) => this.#onView(view));

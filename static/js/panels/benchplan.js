@@ -5,6 +5,7 @@
  */
 
 import { find, show, text } from "../base/dom.js";
+import { morph } from "../base/morph.js";
 
 const DEBOUNCE_MS = 250;
 /** Show a notice if reading a file takes longer than this. */
@@ -32,18 +33,6 @@ function showDefaults(form, values) {
   }
 }
 
-/** Show the file's summary without moving the focus, or losing what has been typed since the request. */
-function showFile(filePart) {
-  const { id, type, value, selectionStart, selectionEnd } = document.activeElement;
-  find("#plan-file").replaceWith(filePart);
-  const field = id && document.activeElement?.id !== id && document.getElementById(id);
-  if (!field) return;
-  field.focus();
-  if (type !== "text") return;
-  field.value = value;
-  field.setSelectionRange(selectionStart, selectionEnd);
-}
-
 function start(form) {
   const { preset: presetField, shown_for: shownPresetField, replay: fileField } = form.elements;
   const readingNotice = find("[data-reading]", form);
@@ -62,12 +51,12 @@ function start(form) {
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       if (requestNumber !== latestRequest) return;
       const plan = find("#plan", page);
-      if (find("#plan").innerHTML !== plan.innerHTML) find("#plan").replaceChildren(...plan.childNodes);
+      morph(find("#plan"), plan.childNodes);
       const filePart = find("#plan-file", page);
       // A file replaces the preset.
       if (filePart.dataset.kind) presetField.value = "";
       // Redraw the file's section only after a change to how the file is read.
-      if (isNewFile || changedField.closest?.("#plan-file :is(select, [name=where])")) showFile(filePart);
+      if (isNewFile || changedField.closest?.("#plan-file :is(select, [name=where])")) morph(find("#plan-file"), [filePart], "outerHTML");
       showDefaults(form, JSON.parse(plan.dataset.values));
     } catch (error) {
       if (!isSubmitting) text(find("#plan"), `The site did not describe this load: ${error.message}.`);

@@ -6,6 +6,7 @@
 import { FAULTS, RETURNS } from "../base/declared.js";
 import { find, findAll, icon, make, show } from "../base/dom.js";
 import { count, timeOfDay } from "../base/format.js";
+import { afterPress } from "../base/morph.js";
 import { Paced } from "../base/paced.js";
 import { followWordOf } from "../stage/address.js";
 import { markTerms } from "../shell/terms.js";
@@ -112,7 +113,7 @@ export class Feed {
     this.filter = "all";
     this.rowByKey = new Map();
     this.view = null;
-    this.redrawThrottle = new Paced((view) => this.#draw(view), REDRAW_MS);
+    this.redrawThrottle = new Paced((view) => afterPress(this.list, () => this.#draw(view)), REDRAW_MS);
     for (const button of findAll("[data-feed]")) {
       button.addEventListener("click", () => this.#setFilter(button));
     }

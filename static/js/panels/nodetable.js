@@ -3,6 +3,7 @@
 import { FIGURES } from "../base/declared.js";
 import { attribute, fields, findAll, show, text } from "../base/dom.js";
 import { ballot, count } from "../base/format.js";
+import { afterPress } from "../base/morph.js";
 import { actionsFor, lagOf, leaderSentence, rangeWords, stateWord } from "../feed/select.js";
 
 const ORDER = ["fail", "kill", "pause", "recover", "restart", "resume"];
@@ -35,7 +36,7 @@ function showNode(view, node, { element, parts, forms }) {
   text(parts.follows, node.leader ? `n${node.leader}` : "no node");
   for (const name of FIGURES) text(parts[name], count(name === "lag" ? lagOf(view, node) : (node[name] ?? 0)));
   parts.watermark.style.setProperty("--share", node.watermark / Math.max(1, node.watermark, view.clusters[node.cluster].watermark));
-  if (hasChanged) showActions(node, element, forms);
+  if (hasChanged) afterPress(element, () => showActions(node, element, forms));
 }
 
 /** What brings a node back stands first, and then the faults. */

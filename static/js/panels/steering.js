@@ -32,7 +32,7 @@ export class MoveForm {
     this.groupButton = find("[data-pick-group]", this.details);
     card.element.append(this.details);
     this.details.addEventListener("toggle", () => this.#onPick());
-    this.form.addEventListener("htmx:afterSwap", () => {
+    this.form.addEventListener("refreshed", () => {
       this.ranges = JSON.parse(find("[data-ranges]", this.form)?.dataset.ranges ?? "[]");
       this.#mark();
     });

@@ -1,6 +1,7 @@
 /** One transaction's steps as a waterfall chart, which stays in sync with the page's time bar. */
 
 import { find, show, text } from "../base/dom.js";
+import { afterPress } from "../base/morph.js";
 import { waterfall } from "../charts/lanes.js";
 import { Waterfall } from "../charts/waterfall.js";
 
@@ -32,7 +33,7 @@ export class Steps {
   /** Show a transaction's known steps; returns the computed chart. */
   update(steps, clusters) {
     this.chart = waterfall(steps, clusters);
-    this.waterfall.update(this.chart);
+    afterPress(this.root, () => this.redrawText());
     this.startedAt = Math.min(...steps.map(({ ts }) => ts));
     const clock = this.store.held ? this.store.timeline.clock : -Infinity;
     const endedAt = this.startedAt + 1_000 * this.chart.span; // `span` is in ms

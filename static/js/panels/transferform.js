@@ -47,8 +47,8 @@ export function startTransferForm(store) {
   });
   on("htmx:sendError", () => showUnanswered(sent));
   on("htmx:responseError", ({ xhr }) => xhr.status >= 500 && showUnanswered(sent));
-  find("#transfer").addEventListener("htmx:afterSwap", () => form().matches("[data-open]") || forget());
-  find("#outcome").addEventListener("htmx:afterSwap", () => find("#outcome [data-result]:not([hx-get])") && forget());
+  find("#transfer").addEventListener("refreshed", () => form().matches("[data-open]") || forget());
+  find("#outcome").addEventListener("refreshed", () => find("#outcome [data-result]:not([hx-get])") && forget());
   document.addEventListener("recovered", dropRefusal);
 
   // A reset undoes the last transfer.

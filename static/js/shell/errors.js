@@ -23,6 +23,10 @@ export function startErrors() {
     if (isFromUser(event)) toast(`${cause} ${effect}`, "bad");
     else if (!failedUpdate?.isConnected) failedUpdate = toast(`${cause} This page may be out of date.`, "bad");
   };
+  // htmx would log a request that a newer one has replaced as an error. The browser itself logs those that fail.
+  document.addEventListener("htmx:beforeRequest", ({ detail }) => {
+    detail.error = null;
+  });
   document.addEventListener("htmx:responseError", (event) => {
     const { status } = event.detail.xhr;
     report(

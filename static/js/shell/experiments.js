@@ -1,6 +1,7 @@
 /** The banner that lists running experiments. An experiment, such as a scenario, has exclusive use of the bank. */
 
 import { find, findAll, make, show, text } from "../base/dom.js";
+import { morph } from "../base/morph.js";
 
 /**
  * @param {object} view the displayed state
@@ -19,7 +20,7 @@ export function showExperiments(view, isLive) {
   const key = running.map(({ path, title }) => `${path} ${title}`).join("|");
   if (list.dataset.shown === key) return;
   list.dataset.shown = key;
-  list.replaceChildren(...running.map((experiment) =>
+  morph(list, running.map((experiment) =>
     make("li", {}, make("a", { href: experiment.path }, experiment.title), isLive ? endButton(experiment) : "")));
 }
 

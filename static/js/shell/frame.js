@@ -3,6 +3,7 @@
 import { OUT_STATES } from "../base/declared.js";
 import { attribute, find, icon, make, show, text } from "../base/dom.js";
 import { age, ago, count } from "../base/format.js";
+import { morph } from "../base/morph.js";
 import { activeFaults, hasMajority } from "../feed/select.js";
 import { isDrained } from "./drained.js";
 
@@ -140,7 +141,7 @@ export function showFaults(view, isLive) {
   if (line === list.title) return;
   list.title = line;
   text(find("[data-fault-count]"), `${faults.length} fault${faults.length === 1 ? "" : "s"}`);
-  for (const one of [list, find("#fault-list")]) one.replaceChildren(...faults.map((fault) => make("li", {}, fault)));
+  for (const one of [list, find("#fault-list")]) morph(one, faults.map((fault) => make("li", {}, fault)));
 }
 
 /** Update the banner that lists full disks. */
@@ -151,7 +152,7 @@ export function showDisks(view) {
   if (!check || list.dataset.shown === check.detail) return;
   list.dataset.shown = check.detail;
   show(find("#disks"), !check.ok);
-  list.replaceChildren(...check.detail.split("\n").map((line) => make("li", {}, line)));
+  morph(list, check.detail.split("\n").map((line) => make("li", {}, line)));
 }
 
 /** One row for each invariant, and one more if a cluster has no majority. */
@@ -180,15 +181,13 @@ export function showChecks(store) {
   const key = JSON.stringify(rows);
   if (list.dataset.shown === key) return;
   list.dataset.shown = key;
-  list.replaceChildren(...rows.map(({ name, state, label, meaning, detail }) =>
+  morph(list, rows.map(({ name, state, label, meaning, detail }) =>
     make("li", { "data-check": name, "data-state": state }, make("strong", {}, icon(ICONS[state]), ` ${label}`),
       make("p", {}, meaning ?? ""), make("p", { class: "muted" }, detail ?? ""))));
   const { state, label } = rows.find((row) => row.state === "broken") ?? rows.find((row) => row.state === "stalled")
     ?? { state: "holds", label: "spot checks hold" };
   const chip = find("[data-checks-chip]");
   show(chip, rows.some((row) => row.state !== "unchecked"));
-  // Replacing its content between press and release would swallow a click.
-  if (chip.textContent === label) return;
   chip.dataset.state = state;
-  chip.replaceChildren(icon(ICONS[state]), label);
+  morph(chip, [icon(ICONS[state]), label]);
 }

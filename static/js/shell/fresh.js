@@ -5,18 +5,17 @@
  * only when the bank has gained a cluster, and one with `data-fresh="reset"` only with a reset or a restore.
  */
 
-import { find, findAll } from "../base/dom.js";
+import { findAll } from "../base/dom.js";
+import { morph } from "../base/morph.js";
 import { repeat } from "../base/rest.js";
 
 const PAUSE_MS = 2_000;
 /** The pause is at least this many times as long as the last fetch took, to spare a busy site. */
 const PAUSE_FACTOR = 5;
-const CONTROLS = "a[href], button, input, select, summary";
 
 /** Django masks the CSRF token anew in each response. */
 const contentOf = (part) => part.innerHTML.replaceAll(/name="csrfmiddlewaretoken" value="\w+"/g, "");
 const addressNow = () => location.pathname + location.search;
-const wordsOf = (control) => `${control.id} ${control.getAttribute("href")} ${control.textContent}`;
 
 const statesOf = ({ nodes }) =>
   Object.values(nodes)
@@ -28,17 +27,9 @@ function isInSight(part) {
   return part.checkVisibility() && height > 0 && bottom > 0 && top < innerHeight;
 }
 
-/** Dispatches "refreshed" on the part. The focus stays on its control, if that is still there. */
 function fill(part, fresh) {
-  const focused = part.contains(document.activeElement) && wordsOf(document.activeElement);
-  part.replaceChildren(...fresh.cloneNode(true).childNodes);
   if (fresh.hasAttribute("viewBox")) part.setAttribute("viewBox", fresh.getAttribute("viewBox"));
-  globalThis.htmx?.process(part);
-  if (focused)
-    findAll(CONTROLS, part)
-      .find((control) => wordsOf(control) === focused)
-      ?.focus({ preventScroll: true });
-  part.dispatchEvent(new Event("refreshed", { bubbles: true }));
+  morph(part, fresh.cloneNode(true).childNodes);
 }
 
 export class FreshParts {
@@ -77,8 +68,7 @@ export class FreshParts {
     if (!response.ok) throw new Error(`the site answered ${response.status}`);
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     this.tookMs = performance.now() - began;
-    // Replacing a control between press and release would swallow the click.
-    if (address !== addressNow() || find("[data-fresh] :active")) return;
+    if (address !== addressNow()) return;
     this.shown = bank;
     for (const fresh of parts().flatMap(({ id }) => page.getElementById(id) ?? [])) {
       const content = contentOf(fresh);

@@ -48,7 +48,8 @@ function endWaiting() {
 /** Whether a click leads to another page of the site. URLs below /api/ are downloads: the page stays. */
 function leavesPage(event) {
   const link = event.target.closest?.("a[href]");
-  if (!link || link.target || event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0) return false;
+  if (!link || link.matches("[target], [download]")) return false;
+  if (event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0) return false;
   const { origin, pathname, search } = new URL(link.href);
   return origin === location.origin && !/^\/api\/(?!docs)/.test(pathname)
     && (pathname !== location.pathname || search !== location.search);

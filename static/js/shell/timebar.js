@@ -7,6 +7,7 @@
 
 import { attribute, findAll, iconAddress, make, show, text } from "../base/dom.js";
 import { count, moment, pace, timeOfDay } from "../base/format.js";
+import { afterPress } from "../base/morph.js";
 import { MARK_WORDS } from "../feed/landmarks.js";
 import { speedOf } from "../feed/stretch.js";
 import { axisOf, layOutMarks } from "./timemarks.js";
@@ -142,6 +143,6 @@ export class TimeBar {
       return at(make("i", { class: `time-mark mark-of-${kind}`, title, "data-t": event.ts, "data-q": event.q }), x);
     });
     const labelElements = labels.map(({ words, x, side }) => at(make("span", { class: "time-label", "data-side": side }, words), x));
-    this.parts.marks.replaceChildren(...markElements, ...labelElements);
+    afterPress(this.parts.marks, () => this.parts.marks.replaceChildren(...markElements, ...labelElements));
   }
 }

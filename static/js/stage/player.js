@@ -126,20 +126,20 @@ export class BeatPlayer extends EventTarget {
     this.phaseStarts = this.beats.flatMap(({ phase }, index) =>
       phase && phase !== this.beats[index - 1]?.phase ? [index] : [],
     );
-    const key = this.phaseStarts.map((index) => `${index} ${this.beats[index].phase}`).join();
-    if (key === this.listedPhases) return;
-    this.listedPhases = key;
-    this.parts.phases.replaceChildren(
-      ...this.phaseStarts.map((index) => {
-        const button = make(
-          "button",
-          { type: "button", "data-phase": "", title: this.beats[index].phase },
-          this.beats[index].phase,
-        );
-        button.addEventListener("click", () => this.step(index, 0));
-        return button;
-      }),
-    );
+    // The buttons stay while the beats grow, since one of them may be in use.
+    const { phases } = this.parts;
+    for (const button of [...phases.children].slice(this.phaseStarts.length)) button.remove();
+    for (const [position, index] of this.phaseStarts.entries()) {
+      const button = phases.children[position] ?? phases.appendChild(this.#phaseButton(position));
+      text(button, this.beats[index].phase);
+      attribute(button, "title", this.beats[index].phase);
+    }
+  }
+
+  #phaseButton(position) {
+    const button = make("button", { type: "button", "data-phase": "" });
+    button.addEventListener("click", () => this.step(this.phaseStarts[position], 0));
+    return button;
   }
 
   #showControls() {

@@ -1,0 +1,197 @@
+"""A refresh takes nothing from the visitor: no click, focus, selection, scroll position or open section."""
+
+from __future__ import annotations
+
+import itertools
+import re
+from collections.abc import Callable, Iterator
+
+import pytest
+from playwright.sync_api import Page, Route, expect
+
+from tests.browser.conftest import Visitor
+from tests.browser.test_consensus import api_post, auth_headers
+
+Visit = Callable[..., Visitor]
+
+WATCH_JS = """
+const later = setTimeout;
+window.setTimeout = (task, ms, ...rest) => later(task, ms >= 400 && ms <= 10_000 ? 100 : ms, ...rest);
+window.answers = 0;
+const fetchNow = fetch;
+window.fetch = (url, options) => fetchNow(url, options).finally(() => {
+  if (options?.headers?.["X-Refresh"]) later(() => window.answers++, 30);
+});
+addEventListener("htmx:afterOnLoad", () => window.answers++);
+addEventListener("click", (event) => {
+  if (!window.pressed) return;
+  window.clicked = event.target;
+  window.clickedAs = window.nameOf(window.pressed);
+  event.preventDefault();
+  event.stopImmediatePropagation();
+}, true);
+window.nameOf = (control) => [
+  control.id, control.getAttribute("href"), control.form?.getAttribute("action"), control.textContent.trim(),
+].join();
+"""
+"""Shortens the pauses between refreshes, and counts the answers. A click on ``pressed`` is only noted."""
+
+CONTROLS_JS = """(parts) => {
+  const controls = document.querySelectorAll(`:is(${parts}) :is(a[href], button, summary, input:enabled)`);
+  const kindOf = (control) => nameOf(control).replaceAll(/[0-9a-f]*[0-9][0-9a-f]*/g, "");
+  const shown = [...controls].filter((one) => one.checkVisibility() && one.getClientRects().length === 1);
+  return [...new Map(shown.toReversed().map((control) => [kindOf(control), control])).values()];
+}"""
+"""One of each kind of control, since the rows of a list are alike."""
+
+PART_START = re.compile(r"<(?:div|section)\b[^>]*\sdata-fresh(?:\s[^>]*)?>")
+FIRST_TAG = re.compile(r"<\w[^>]*>")
+
+
+def keep_changing(page: Page) -> None:
+    """Make each refresh of the next page differ from the one before, by a line that pushes the rest down.
+
+    The site's first answer is repeated, so that work which runs does not end meanwhile.
+    """
+    turns, answers = itertools.count(1), {}
+
+    def answer(route: Route) -> None:
+        request = route.request
+        is_of_parts = "x-refresh" in request.headers
+        if "part=" in request.url or not (is_of_parts or "hx-request" in request.headers):
+            route.fallback()
+            return
+        if is_of_parts not in answers:
+            answers[is_of_parts] = route.fetch(url=re.sub(r"seen=[^&]*", "", request.url)).text()
+        lines = "<p>news</p>" * (1 + next(turns) % 3)
+        start = PART_START if is_of_parts else FIRST_TAG
+        body = start.sub(rf"\g<0>{lines}", answers[is_of_parts], count=0 if is_of_parts else 1)
+        route.fulfill(body=body, content_type="text/html")
+
+    page.unroute_all(behavior="ignoreErrors")
+    page.goto("about:blank")
+    page.route(re.compile(r"//[^/]+/(?!static/|api/)"), answer)
+
+
+def await_refresh(page: Page) -> None:
+    page.wait_for_function("(count) => answers > count", arg=page.evaluate("answers"))
+
+
+def hold_each_control(page: Page, parts: str) -> list[str]:
+    """Press each control in ``parts`` across a refresh, and return their names."""
+    expect(page.locator(parts).get_by_text("news").first).to_be_attached()
+    names = []
+    for control in page.evaluate_handle(CONTROLS_JS, parts).get_properties().values():
+        name = control.evaluate("(control) => nameOf(window.pressed = control)")
+        # A refresh may move the control between finding its place and pressing.
+        while not control.evaluate("(control) => control.matches(':active')"):
+            page.mouse.up()
+            assert control.evaluate("(control) => control.isConnected"), f"{name} was replaced"
+            control.evaluate("(control) => control.scrollIntoView({ block: 'center' })")
+            box = control.as_element().bounding_box()
+            page.mouse.move(box["x"] + box["width"] / 2, box["y"] + box["height"] / 2)
+            page.mouse.down()
+        page.evaluate("window.clicked = null")
+        await_refresh(page)
+        page.mouse.up()
+        assert page.evaluate("pressed.contains(clicked) && clickedAs") == name, (
+            f"the click on {name} was lost"
+        )
+        await_refresh(page)
+        assert page.evaluate("document.activeElement === pressed && nameOf(pressed)") == name, (
+            f"{name} lost the focus"
+        )
+        names.append(name)
+    page.evaluate("window.pressed = null")
+    return names
+
+
+@pytest.fixture
+def visitor(visit: Visit) -> Iterator[Visitor]:
+    visitor = visit()
+    visitor.page.add_init_script(WATCH_JS)
+    yield visitor
+    visitor.page.unroute_all(behavior="ignoreErrors")
+
+
+@pytest.fixture
+def load(visitor: Visitor) -> Iterator[int]:
+    """The id of a benchmark that runs on the live bank."""
+    run = api_post(visitor, "/api/benchmarks/", bank="shown", duration=600, rate=1, read_only=100)
+    yield run["id"]
+    assert visitor.context.request.delete(f"/api/benchmarks/{run['id']}/", headers=auth_headers(visitor)).ok
+
+
+def test_a_click_that_spans_a_refresh_arrives_on_every_page(visitor: Visitor, load: int) -> None:
+    page = visitor.page
+    api_post(visitor, "/api/transactions/", sender=2811, receiver=2812, amount=1)
+    plan = api_post(visitor, "/api/redistributions/", dry_run=True)
+    scenario = api_post(visitor, "/api/scenarios/", name="first-transfer", bank="shown", by_step=True)
+    for path, parts, expected in [
+        (f"/benchmarks/{load}/", "#bench-state", "Cancel"),
+        ("/benchmarks/", "#runs", f"run-{load}"),
+        (f"/lab/{scenario['id']}/", "#scenario-panel", "Cancel"),
+        ("/lab/scenarios/", "#verdicts", f"verdict-{scenario['id']}"),
+        ("/transactions/", "#rows", "Play"),
+        ("/shards/", "#plans", f"/redistributions/{plan['id']}/"),
+    ]:
+        keep_changing(page)
+        visitor.open_live_page(path).locator(parts).scroll_into_view_if_needed()
+        assert expected in " ".join(hold_each_control(page, parts)), path
+    assert visitor.context.request.delete(
+        f"/api/verdicts/{scenario['id']}/", headers=auth_headers(visitor)
+    ).ok
+
+    run = api_post(visitor, "/api/testsets/", file="one-node.csv")
+    keep_changing(page)
+    page.goto(f"/testsets/{run['id']}/")
+    page.locator("#next-set").click()
+    assert "Stop" in " ".join(hold_each_control(page, "#run"))
+
+
+def test_a_list_that_grows_keeps_its_scroll_position_selection_and_focus(visitor: Visitor) -> None:
+    for sender in range(2820, 2845):
+        api_post(visitor, "/api/transactions/", sender=sender, receiver=2819, amount=1)
+    visitor.page.set_viewport_size({"width": 390, "height": 844})  # here the list scrolls within the page
+    page = visitor.open_live_page("/transactions/")
+    link, rows = page.get_by_role("link", name="2830", exact=True).first, page.locator("#rows .table-wrap")
+    link.select_text()
+    link.focus()
+    rows.evaluate("(rows) => { rows.scrollTop = 150; }")
+    api_post(visitor, "/api/transactions/", sender=2818, receiver=2819, amount=1)
+    expect(rows.locator("tbody tr").first).to_contain_text("2818")
+    expect(link).to_be_focused()
+    assert page.evaluate("getSelection().toString()") == "2830"
+    assert rows.evaluate("(rows) => rows.scrollTop") >= 150
+
+
+def test_a_refresh_keeps_an_open_section_and_what_is_typed_in_it(visitor: Visitor) -> None:
+    run = api_post(visitor, "/api/testsets/", file="one-node.csv")
+    page = visitor.page
+    page.goto(f"/testsets/{run['id']}/")
+    page.locator("#next-set").click()
+    page.get_by_label("Show all results").check()
+    page.get_by_text("Print what the bank holds now").click()
+    field = page.get_by_label("Account, range or node")
+    field.fill("1..3")
+    page.evaluate("htmx.ajax('GET', location.pathname, '#run')")
+    expect(field).to_be_visible()
+    expect(field).to_be_focused()
+    expect(field).to_have_value("1..3")
+
+
+def test_a_request_that_a_newer_one_replaces_is_no_error(visit: Visit) -> None:
+    page = visit().open_live_page("/accounts/1/")
+    page.route("**/shards/move/effect/", lambda route: None)
+    with page.expect_request("**/shards/move/effect/"):
+        page.locator("#move summary").click()
+    with page.expect_event("requestfailed"):
+        page.locator("#move [name=accounts]").fill("2")
+
+
+def test_a_download_is_not_waited_for(visitor: Visitor) -> None:
+    page = visitor.open_live_page("/lab/scenarios/")
+    with page.expect_download():
+        page.get_by_role("link", name="Take an example").click()
+    page.evaluate("new Promise((resolve) => setTimeout(resolve, 500))")  # the notice's own delay
+    assert page.locator("[data-pending]").inner_text() == ""
