@@ -1,4 +1,4 @@
-"""The placements that compute an account's cluster by a rule, and the figures that judge any placement.
+"""The placements that compute an account's cluster by a rule.
 
 ``bench --epochs`` and the chapter of Learn on sharding both use them. Clusters are numbered from 0.
 """
@@ -51,9 +51,3 @@ def by_ring(names: Sequence[str], ring: Sequence[RingPoint], seed: int) -> list[
     """Consistent hashing: a name belongs to the first point at or after its hash, going round."""
     positions = [point.position for point in ring]
     return [ring[bisect_left(positions, hash_of(name, seed)) % len(ring)].cluster for name in names]
-
-
-def shares(cross_share: float, accesses: Sequence[int]) -> dict[str, float]:
-    """The share across and the imbalance, from the ``accesses`` to each cluster."""
-    imbalance = max(accesses) * len(accesses) / max(sum(accesses), 1) - 1
-    return {"cross_shard_pct": round(100 * cross_share, 2), "load_imbalance_pct": round(100 * imbalance, 2)}

@@ -27,7 +27,7 @@ NUMPY_PIN: Final = (
     "numpy==2.6.0 --hash=sha256:25d2d483a1f15de63ea4a840f2ba0995bcf6e752a51394d67d3460632022a7fc"
 )
 ON_DEMAND: Final = "numpy.zip"
-"""The worker loads this only when the planner is to divide a graph."""
+"""The worker loads this only when the planner is to divide a graph, or a small map."""
 NOTICE: Final = """This folder holds Paxos Bank (MIT) and parts of:
 
 Pyodide {pyodide}, under the Mozilla Public License 2.0. Source: https://github.com/pyodide/pyodide

@@ -12,7 +12,7 @@ import msgspec
 from django.utils.text import slugify
 
 from consensus.files import read_start
-from consensus.sandbox.exercises.exercise import GRAPH, warnings_on
+from consensus.sandbox.exercises.exercise import GRAPH, SETUP, warnings_on
 from consensus.sandbox.exercises.files import FILE_BYTES_MAX, entries_in, exercises_in, is_exercise
 from consensus.sandbox.play import Request, play
 from consensus.sandbox.stories import Story
@@ -22,8 +22,7 @@ EMPTY_BANK: Final = Request().bank
 OWN_CHAPTER: Final = "own"
 COURSE_CHAPTER: Final = "course"
 _YAML_START: Final = re.compile(rb"^(?:\xef\xbb\xbf)?[-\s\[{]{0,20}(?:name|title): ", re.MULTILINE)
-_SETUP: Final = ("bank", "one", "rule", "variant")
-_LINKED: Final = (*_SETUP, "title", "about", "moves", "captions", "questions")
+_LINKED: Final = (*SETUP, "title", "about", "moves", "captions", "questions")
 
 
 def own_stories(file: Path) -> list[dict[str, Any]]:
@@ -92,7 +91,8 @@ def _of_links(text: str) -> list[dict[str, Any]]:
                 "name": f"own-{slugify(link['title'], allow_unicode=True)}",
                 "title": link["title"],
                 "about": link.get("about", ""),
-                "bank": "" if "one" in link else link.get("bank", EMPTY_BANK),
+                "bank": "" if link.keys() & {"one", "map"} else link.get("bank", EMPTY_BANK),
+                "map": link.get("map", ""),
                 "one": link.get("one", ""),
                 "rule": link.get("rule", ""),
                 "variant": link.get("variant", ""),
@@ -106,7 +106,7 @@ def _of_links(text: str) -> list[dict[str, Any]]:
 
 
 def _check(story: Story) -> None:
-    answer = play(Request(story.bank, tuple(story.moves), story.rule, one=story.one, variant=story.variant))
+    answer = play(Request(moves=tuple(story.moves), **{name: getattr(story, name) for name in SETUP}))
     beyond = [
         beat for beat in (story.card, *story.captions, *story.questions) if not 0 <= beat < len(answer.beats)
     ]
@@ -121,7 +121,7 @@ def _check(story: Story) -> None:
 
 
 def _request_of(story: dict[str, Any]) -> dict[str, Any]:
-    return {name: story[name] for name in _SETUP if story[name]} | {"moves": story["moves"]}
+    return {name: story[name] for name in SETUP if story[name]} | {"moves": story["moves"]}
 
 
 def _of_the_sandbox(entries: list[dict[str, Any]]) -> list[dict[str, Any]]:
@@ -143,7 +143,7 @@ def opening_requests() -> Iterator[dict[str, Any]]:
 
 def exercise_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:
     for exercise in _of_the_sandbox(shelf["exercises"] + shelf["puzzles"]):
-        setup = {name: exercise[name] for name in (*_SETUP, "start", "allowed", "goal")}
+        setup = {name: exercise[name] for name in (*SETUP, "start", "allowed", "goal")}
         moves = exercise.get("opening", exercise["start"])
         yield {name: value for name, value in setup.items() if value != ""} | {"moves": moves}
 

@@ -10,10 +10,11 @@ from django.urls import reverse
 
 from consensus.files.small_graph import graph_of
 from consensus.sandbox.boards.rules import RULES as BANK_RULES
+from consensus.sandbox.exercises.exercise import Exercise
 from consensus.sandbox.exercises.files import exercises, opening_of, puzzles
 from consensus.sandbox.fm.stories import graph_stories
 from consensus.sandbox.one_value.rules import RULES
-from consensus.sandbox.stories import CHAPTERS, chapter_of, one_value_stories, stories
+from consensus.sandbox.stories import CHAPTERS, chapter_of, one_value_stories, sharding_stories, stories
 from consensus.sandbox.variants import VARIANTS
 
 FIRST_PATH: Final = ("agreeing", "one-round", "leader-dies", "plain-commit", "across-clusters", "plain-move")
@@ -36,7 +37,7 @@ def shelf() -> dict[str, Any]:
         msgspec.to_builtins(story, str_keys=True)
         | {"chapter": name, "query": story.query, "asks": story.asks}
         for name in CHAPTERS
-        for story in (*one_value_stories(), *stories())
+        for story in (*one_value_stories(), *stories(), *sharding_stories())
         if story.chapter == name
     ]
     for story in listed:
@@ -58,7 +59,7 @@ def shelf() -> dict[str, Any]:
             msgspec.to_builtins(each.published())
             | {"chapter": chapter, "number": number, "shows_disks": chapter == "wal"}
             for number, each in enumerate(exercises(), 1)
-            for chapter in ["partitioner" if each.nets else chapter_of(each.bank, each.start, each.name)]
+            for chapter in [_chapter_of(each)]
         ],
         "puzzles": [
             msgspec.to_builtins(each)
@@ -73,6 +74,12 @@ def shelf() -> dict[str, Any]:
         "one_value_rules": {name: rule._asdict() for name, rule in RULES.items()},
     }
     return with_leads(offered)
+
+
+def _chapter_of(exercise: Exercise) -> str:
+    if exercise.nets:
+        return "partitioner"
+    return "sharding" if exercise.map else chapter_of(exercise.bank, exercise.start, exercise.name)
 
 
 def with_leads(offered: dict[str, Any]) -> dict[str, Any]:

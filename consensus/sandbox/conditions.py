@@ -21,6 +21,7 @@ from consensus.sandbox.one_value.outlook import may_be_chosen
 from consensus.sandbox.one_value.world import Event, World
 from consensus.sandbox.scene import Deed, deeds_of, letter_of
 from consensus.sandbox.shape import RefusedError, Shape
+from consensus.sandbox.sharding.small_map import SmallMap
 
 BROKEN: Final = "safety is broken"
 
@@ -30,7 +31,7 @@ class BankAtBeat(NamedTuple):
     end: str
 
 
-State = World | BankAtBeat | Pass
+State = World | BankAtBeat | Pass | SmallMap
 
 
 class _Kind(NamedTuple):
@@ -291,6 +292,16 @@ _OF_A_PASS: Final = (
 )
 
 
+# --- a small map -----------------------------------------------------------------------------
+
+_OF_A_MAP: Final = (
+    _Kind("at most 3 transfers cross", lambda state, count: state.across <= count),
+    _Kind("at most 3 accounts have moved", lambda state, count: state.moved <= count),
+    _Kind("each cluster has at most 3 accounts", lambda state, count: max(state.sizes) <= count),
+    _Kind("each cluster has at most 3 accesses", lambda state, count: max(state.loads) <= count),
+)
+
+
 # --- reading ---------------------------------------------------------------------------------
 
 _COUNTS: Final = {"one": "1", "two": "2", "three": "3", "four": "4", "five": "5"}
@@ -300,6 +311,7 @@ _PLACES: Final = {
     "n1": "n(?P<node>[0-9]{1,3})",
     "3 nodes": "(?P<count>[0-9]{1,2}) nodes?",
     "3 moves are": "(?P<count>[0-9]{1,2}) (?:moves are|move is)",
+    "at most 3": "at most (?P<count>[0-9]{1,2})",
     "account 1": "account (?P<account>[0-9]{1,10})",
     "cluster 2": "cluster (?P<cluster>[0-9]{1,3})",
 }
@@ -334,6 +346,10 @@ def condition_of(text: str, shape: Shape, is_one_value: bool) -> Condition:
 
 def condition_of_a_pass(text: str) -> Condition:
     return Condition(text, [], [_claim_of(part, _OF_A_PASS) for part in text.split(" and ")])
+
+
+def condition_of_a_map(text: str) -> Condition:
+    return Condition(text, [], [_claim_of(part, _OF_A_MAP) for part in text.split(" and ")])
 
 
 def _claim_of(text: str, kinds: tuple[_Kind, ...]) -> Claim:

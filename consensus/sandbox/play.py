@@ -20,7 +20,13 @@ from consensus.protocol.vocabulary import MESSAGES
 from consensus.sandbox import moves, scene
 from consensus.sandbox.bank import Bank
 from consensus.sandbox.boards import rules
-from consensus.sandbox.conditions import BankAtBeat, State, condition_of, condition_of_a_pass
+from consensus.sandbox.conditions import (
+    BankAtBeat,
+    State,
+    condition_of,
+    condition_of_a_map,
+    condition_of_a_pass,
+)
 from consensus.sandbox.damage import Damage, DamageError
 from consensus.sandbox.ending import check_at_rest, ending_of, is_at_rest
 from consensus.sandbox.facts import Fact, fact
@@ -31,6 +37,7 @@ from consensus.sandbox.one_value import play as one_value
 from consensus.sandbox.picture import scene_of
 from consensus.sandbox.referee import PASS, Referee
 from consensus.sandbox.shape import RefusedError, Shape, one_cluster, shape_of
+from consensus.sandbox.sharding import play as sharding
 from consensus.simulation.invariants import Violation
 
 MOVES_MAX: Final = 100
@@ -62,6 +69,7 @@ class Request(msgspec.Struct, frozen=True):
         variant: those of two-phase commit that are on, with commas between them.
         nets: with ``sides`` and ``limit``, a hypergraph on which the moves are a pass of FM, without a bank.
         blind: in that pass, tell neither gains nor cuts, nor whether a move is right.
+        map: the traffic with which a small map begins. Its moves place accounts, without a bank.
     """
 
     bank: str = "2x3"
@@ -81,6 +89,7 @@ class Request(msgspec.Struct, frozen=True):
     sides: str = ""
     limit: str = ""
     blind: bool = False
+    map: str = ""
 
 
 class Beat(msgspec.Struct, omit_defaults=True):
@@ -197,6 +206,8 @@ def shape_for(request: Request) -> Shape:
 def _check_limits(request: Request) -> None:
     if request.rule and request.rule not in rules.RULES and not request.one:
         raise RefusedError(f"There is no rule “{request.rule[:40]}”. A bank has {', '.join(rules.RULES)}.")
+    if request.map and (request.one or request.nets or request.rule or request.variant):
+        raise RefusedError("A small map has no nodes, so it has neither rules nor variants.")
     if request.variant and (request.one or request.nets):
         raise RefusedError("One value and the partitioner have no variants of two-phase commit.")
     for listed in (request.moves, request.start + request.solution):
@@ -211,6 +222,11 @@ def _beats(request: Request, shown: int = 0) -> Generator[tuple[Beat, State]]:
     if request.nets:
         for each in practice.steps(request.nets, request.sides, request.limit, request.moves, request.blind):
             yield Beat(each.caption, 0, msgspec.to_builtins(each.scene), each.move, end=each.end), each.state
+        return
+    if request.map:
+        for move, state in sharding.steps(request.map, request.moves):
+            caption, marks = sharding.caption_of(state), sharding.scene_of(state, move)
+            yield Beat(caption, 0, marks, move, end=f"{state.across} across"), state
         return
     if not request.one:
         with rules.switched_off(request.rule):
@@ -230,6 +246,8 @@ def _beats(request: Request, shown: int = 0) -> Generator[tuple[Beat, State]]:
 def _referee_of(request: Request) -> Referee:
     if request.nets:
         return Referee(request.start, (), [condition_of_a_pass(text) for text in request.goal])
+    if request.map:
+        return Referee(request.start, request.allowed, [condition_of_a_map(text) for text in request.goal])
     opening = Request(request.bank, request.start, request.rule, _UNDRAWN, ahead=0, one=request.one)
     start = _path_of(msgspec.structs.replace(opening, variant=request.variant))
     goal = [condition_of(text, shape_for(request), bool(request.one)) for text in request.goal]

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from consensus.sandbox.conditions import BankAtBeat, Claim, Condition, State
+from consensus.sandbox.one_value.world import World
 from consensus.sandbox.shape import RefusedError
 
 PASS: Final = "1"
@@ -49,7 +50,7 @@ class Referee:
     def see(self, move: str, state: State) -> None:
         """To be called at every beat. Raises ``RefusedError`` if the exercise does not permit its move."""
         if self._state is not None:
-            self._admit(" ".join(move.split()) or PASS, is_one_value=not isinstance(state, BankAtBeat))
+            self._admit(" ".join(move.split()) or PASS, is_one_value=isinstance(state, World))
         self._state = state
         if not self.has_begun or self.is_solved:
             return

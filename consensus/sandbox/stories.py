@@ -27,7 +27,7 @@ class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """A story of a ``bank``, or of ``one`` value on that many nodes, where a ``rule`` may be off.
+    """A story of a ``bank``, a small ``map``, or ``one`` value on so many nodes with a ``rule`` off or none.
 
     ``card`` is the beat that its card shows, and ``scenario`` one that does the same on real processes.
     ``answers`` lists the questions of a syllabus that it answers, by which Learn's filter finds it.
@@ -38,6 +38,7 @@ class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     about: str
     bank: str = ""
     one: str = ""
+    map: str = ""
     rule: str = ""
     variant: str = ""
     moves: list[str]
@@ -48,14 +49,14 @@ class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     answers: list[str] = []
 
     def __post_init__(self) -> None:
-        if bool(self.bank) == bool(self.one):
-            raise ValueError("a story needs either `bank` or `one`")
-        if self.rule and self.bank:
+        if sum(map(bool, (self.bank, self.one, self.map))) != 1:
+            raise ValueError("a story needs either `bank` or `one`, or `map`")
+        if self.rule and not self.one:
             raise ValueError("only a story of one value can have a `rule`")
 
     @property
     def chapter(self) -> str:
-        return chapter_of(self.bank, self.moves, self.name)
+        return "sharding" if self.map else chapter_of(self.bank, self.moves, self.name)
 
     @property
     def asks(self) -> str:
@@ -90,6 +91,9 @@ CHAPTERS: Final = {
         "Write-ahead log and locks",
         "Recovery and concurrency control: what a crash takes, and what keeps transactions apart.",
     ),
+    "sharding": Chapter(
+        "Sharding", "Placement: which cluster gets an account, how a client finds it, and what that costs."
+    ),
     "moving": Chapter("Moving accounts", "Resharding: accounts that pay each other belong in one shard."),
     "partitioner": Chapter(
         "The partitioner",
@@ -121,6 +125,10 @@ def stories() -> list[Story]:
 
 def one_value_stories() -> list[Story]:
     return _stories_in("one_value/stories.yaml")
+
+
+def sharding_stories() -> list[Story]:
+    return _stories_in("sharding/stories.yaml")
 
 
 @cache

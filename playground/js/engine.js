@@ -37,7 +37,7 @@ export class PythonWorker {
   }
 
   ask(request) {
-    this.needsNumpy ||= Boolean(request.steps);
+    this.needsNumpy ||= Boolean(request.steps || request.moves?.includes("learn"));
     return this.#send(request.steps ? { toStep: JSON.stringify(request) } : JSON.stringify(request));
   }
 

@@ -51,7 +51,6 @@ async function start() {
   const pyodide = await loadPyodide({ createPyodideModule, ...options });
   pyodide.unpackArchive(packages, "zip");
   pyodide.runPython(`
-from importlib import invalidate_caches
 from consensus.sandbox.play import play_json
 
 def play(request):
@@ -62,7 +61,6 @@ def mark(request, on_progress):
     return mark_json(request, on_progress).decode()
 
 def step(request):
-    invalidate_caches()
     from consensus.redistribution.partitioner.stepped import steps_json
     return steps_json(request).decode()`);
   return pyodide;
@@ -81,14 +79,22 @@ const announced = (loading) =>
 const started = announced(start());
 let numpy = null;
 
+/** On a small map, the planner makes the move `learn`, which any answer to an exercise there may have. */
+const mayPlan = (request) =>
+  request.toStep || (request.toMark ? /"map":"\w/.test(request.toMark) : request.includes('"learn"'));
+
+async function loadNumpy(pyodide) {
+  pyodide.unpackArchive(await download("numpy.zip"), "zip");
+  pyodide.runPython("import importlib; importlib.invalidate_caches()");
+}
+
 async function answerTo(request) {
   const { toMark, toStep } = request;
   const pyodide = await started;
   const call = (name, ...given) => pyodide.globals.get(name)(...given);
+  if (mayPlan(request)) await (numpy ??= announced(loadNumpy(pyodide)));
   if (toMark) return call("mark", toMark, (done, total) => postMessage({ marked: done / total }));
-  if (!toStep) return call("play", request);
-  await (numpy ??= announced(download("numpy.zip").then((archive) => pyodide.unpackArchive(archive, "zip"))));
-  return call("step", toStep);
+  return toStep ? call("step", toStep) : call("play", request);
 }
 
 /** The answers leave in the order of the requests. */

@@ -28,6 +28,7 @@ def compiled(source: bytes, name: str) -> bytes:
 
 def main() -> None:
     play_json('{"moves": ["pay 1 1-6 5"]}')  # for what is imported on first use
+    play_json('{"map": "groups", "moves": ["place directory", "learn"]}')
     steps_json('{"nets": "A-B,B-C-D,E-F,G-H", "sides": "01010101"}')
     import_module("consensus.course.mark.page")
     decode("é".encode())

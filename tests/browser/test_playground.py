@@ -26,7 +26,7 @@ from consensus.redistribution.partitioner.small import step
 from consensus.sandbox.exercises.files import built_in
 from consensus.sandbox.fm.stories import graph_stories
 from consensus.sandbox.play import play_json
-from consensus.sandbox.stories import one_value_stories, stories
+from consensus.sandbox.stories import one_value_stories, sharding_stories, stories
 from tests.browser.accessibility import serious_violations
 from tests.browser.stage import choose, draw_every_card, play_to_the_end, settled
 from tests.browser.test_exercise_page import copied_answer, deliver
@@ -111,6 +111,7 @@ def test_the_browsers_engine_and_planner_answer_exactly_as_native_python(page, s
         requests[-1] | {"kept": True},
         requests[-1] | hint,
         {"moves": ["kill 99"]},
+        *({"map": story.map, "moves": story.moves} for story in sharding_stories()),
     ]
     texts = [json.dumps(request) for request in requests]
     graphs = [random_graph(seed, sizes=(4, 7, 12, 30)) for seed in range(0, 12, stride)]
@@ -151,7 +152,10 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
     expect(page.locator("[data-memory]")).to_be_visible()
 
     page.goto(".")
-    assert draw_every_card(page) == len(one_value_stories()) + len(stories()) + len(graph_stories()) + 1
+    assert (
+        draw_every_card(page)
+        == len([*one_value_stories(), *stories(), *sharding_stories(), *graph_stories()]) + 1
+    )
     expect(page.locator(".hand .net:not(.is-hull)").first).to_have_css("fill", "none")
     page.locator("[data-story=one-round]").click()
     settled(page)

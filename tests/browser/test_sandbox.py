@@ -17,7 +17,7 @@ from playwright.sync_api import Page, expect
 from consensus.sandbox.boards.rules import RULES, SOLUTIONS
 from consensus.sandbox.exercises.files import WATCH, built_in
 from consensus.sandbox.fm.stories import graph_stories
-from consensus.sandbox.stories import CHAPTERS, one_value_stories, stories
+from consensus.sandbox.stories import CHAPTERS, one_value_stories, sharding_stories, stories
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.stage import choose, draw_every_card, play_to_the_end, settled, start_transfer, step_to
@@ -251,7 +251,9 @@ def test_a_link_that_cannot_be_played_says_why(visit: Visit) -> None:
 @pytest.mark.controls
 def test_learn_draws_its_cards_asks_questions_and_remembers_what_was_seen(visit: Visit, axe: str) -> None:
     page = visit().open_live_page("/lab/")
-    assert draw_every_card(page) == len(one_value_stories()) + len(stories()) + len(graph_stories())
+    assert draw_every_card(page) == len(
+        [*one_value_stories(), *stories(), *sharding_stories(), *graph_stories()]
+    )
     page.locator("[data-story=leader-dies]").click()
     page.get_by_role("button", name="The next in line").click()
     expect(page.locator("[data-choice=right]")).to_contain_text("times out first")
@@ -297,7 +299,7 @@ def test_an_arrow_of_the_diagram_says_what_it_is(visit):
 
 
 @pytest.mark.controls
-def test_learn_has_six_chapters_and_leads_on_to_the_map_and_to_real_processes(visit: Visit) -> None:
+def test_learn_has_its_chapters_and_leads_on_to_the_map_and_to_real_processes(visit: Visit) -> None:
     page = visit().page
     for name, path in (
         ("Propose a value", "/lab/step/#one=3"),

@@ -35,7 +35,7 @@ def test_learns_index_leads_to_each_chapter_and_counts_its_puzzles(visit):
     page.evaluate("localStorage.setItem('paxos-bank seen', 'plain-move frozen outcomes-move once')")
     page.reload()
     index = page.get_by_role("navigation", name="Chapters")
-    expect(index.locator(".muted")).to_contain_text(["0 of", "1 of", "0 of", "0 of", "3 of", "0 of"])
+    expect(index.locator(".muted")).to_contain_text(["0 of", "1 of", "0 of", "0 of", "0 of", "3 of", "0 of"])
     for name, chapter in reversed(CHAPTERS.items()):
         index.get_by_role("link", name=re.compile(f"^{chapter.title}")).click()
         heading = page.locator(f"#chapter-{name}")

@@ -20,7 +20,9 @@ from consensus.sandbox.one_value.play import SIZES, steps
 from consensus.sandbox.one_value.rules import RULES
 from consensus.sandbox.play import Request, Run
 from consensus.sandbox.shape import RefusedError
-from consensus.sandbox.stories import one_value_stories, stories
+from consensus.sandbox.sharding import play as sharding
+from consensus.sandbox.sharding.small_map import TRAFFIC
+from consensus.sandbox.stories import one_value_stories, sharding_stories, stories
 from consensus.sandbox.variants import VARIANTS
 from tests.sandbox.one_value.runs import random_move
 from tests.sandbox.sandbox_moves import (
@@ -67,7 +69,11 @@ def beats_of(bank, switches, moves, count=None):
     """Three hexadecimal digits for each beat. In One value, ``bank`` is a size such as 5 or 3p2.
 
     In a student's pass of FM, it is the graph's nets, sides and limit, with spaces between them.
+    On a small map, it is the first traffic.
     """
+    if bank in TRAFFIC:
+        made = islice(sharding.steps(bank, moves.split(",")), count)
+        return [digest((state.owners, state.copy, state.transfers)) for _, state in made]
     if " " in bank:
         made = practice.steps(*bank.split(" "), moves.split(","), is_blind=False)
         return [digest((each.state.sides, each.state.cut, each.end)) for each in islice(made, count)]
@@ -107,8 +113,11 @@ def read(path):
 if __name__ == "__main__":
     links = [(story.bank, story.rule or story.variant, ",".join(story.moves)) for story in stories()]
     links += [(story.one, story.rule, ",".join(story.moves)) for story in one_value_stories()]
+    links += [
+        (story.map, "", ",".join(story.moves)) for story in sharding_stories() if "learn" not in story.moves
+    ]
     for each in built_in().values():
-        bank = f"{each.nets} {each.sides} {each.limit}" if each.nets else each.one or each.bank
+        bank = f"{each.nets} {each.sides} {each.limit}" if each.nets else each.one or each.map or each.bank
         answers = [each.solution, *each.must_pass, *each.must_fail] if each.nets else [each.solution]
         switches = each.rule or each.variant
         links += [(bank, switches, ",".join([*each.start, *answer])) for answer in answers]

@@ -13,6 +13,7 @@ from typing import Any, Final
 import numpy as np
 
 from consensus.benchmark.epochs.rows import Rows
+from consensus.benchmark.epochs.sorting import shares
 from consensus.benchmark.metrics import Latencies, RunMetrics
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.replay.name_book import NameBook
@@ -21,7 +22,6 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient, age_now_us
 from consensus.client.errors import OperatorError
 from consensus.client.results import ABORTED, COMMITTED, STATUS_NAMES
-from consensus.placements import shares
 from consensus.protocol.types import ClusterId
 from consensus.redistribution.mover import AccountMove, BankResetError, MoveBatch, Mover
 from consensus.redistribution.next_epoch.newcomers import UNPLACED

@@ -82,9 +82,7 @@ class Sorting:
             "transfers": sample.count,
             "newcomers": int(opened.sum()),
             "unseen_pct": round(100 * float(is_new[sample.accounts].reshape(-1, 2).any(axis=1).mean()), 2),
-            **placements.shares(
-                cross_pct / 100, np.bincount(self.owners[sample.accounts], minlength=k).tolist()
-            ),
+            **shares(cross_pct / 100, np.bincount(self.owners[sample.accounts], minlength=k).tolist()),
             "least_imbalance_pct": round(100 * max(k * hub_share - 1, 0.0), 2),
             "predicted_pct": predicted and predicted.cross_shard_pct,
             "predicted_low_pct": predicted and predicted.low_pct,
@@ -150,3 +148,9 @@ class Sorting:
         target = owners.copy()
         target[active[moving]] = part[moving]
         return target
+
+
+def shares(cross_share: float, accesses: Sequence[int]) -> dict[str, float]:
+    """An epoch's two figures of placement, from the ``accesses`` to each cluster."""
+    imbalance = max(accesses) * len(accesses) / max(sum(accesses), 1) - 1
+    return {"cross_shard_pct": round(100 * cross_share, 2), "load_imbalance_pct": round(100 * imbalance, 2)}

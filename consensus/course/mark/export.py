@@ -155,7 +155,9 @@ def _moves_by_exercise(groups: dict[str, list[int]], links: _Links) -> list[_Mov
     for stem, columns in groups.items():
         for row, found in (cell for column in columns for cell in links[column].items()):
             for fields in (link.fields for link in found):
-                name = next((fields[key] for key in ("exercise", "rule", "one", "bank") if key in fields), "")
+                name = next(
+                    (fields[key] for key in ("exercise", "rule", "one", "bank", "map") if key in fields), ""
+                )
                 exercises[name].setdefault(stem, {}).setdefault(row, set()).add(fields.get("moves", ""))
     return list(exercises.values())
 

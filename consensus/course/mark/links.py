@@ -13,7 +13,7 @@ from urllib.parse import parse_qsl, unquote
 CELL_CHARS_MAX: Final = 100_000
 """The rest of a longer cell is not searched. A link with six branches of 100 moves has a fifth of this."""
 _ESCAPES_MAX: Final = 3
-_FIELDS: Final = "exercise|one|bank|nets|rule|story|moves|title|at"
+_FIELDS: Final = "exercise|one|bank|map|nets|rule|story|moves|title|at"
 _HREF: Final = re.compile(r"""href\s*=\s*(?:"([^"]*)"|'([^']*)')""", re.IGNORECASE)
 _INVISIBLE: Final = re.compile(r"</?(?:wbr|span|b|i|u|em|strong)\b[^<>]*>|[\u00ad\u200b]", re.IGNORECASE)
 _BREAK: Final = re.compile(r"<br ?/?>\n?", re.IGNORECASE)

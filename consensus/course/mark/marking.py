@@ -15,11 +15,13 @@ from consensus.course.mark.export import Export, Submission
 from consensus.course.mark.links import Link
 from consensus.course.mark.results import Mark, Marks, Student, rounded
 from consensus.course.mark.table import one_line
-from consensus.sandbox.exercises.exercise import GRAPH, Exercise, fragment_of
+from consensus.sandbox.exercises.exercise import GRAPH, SETUP, Exercise, fragment_of
 from consensus.sandbox.play import BEATS_MAX, MOVES_MAX, Attempt, Request, attempt
 
 LOCAL_SANDBOX: Final = "http://127.0.0.1:8000/lab/step/"
 _LINK_CHARS_MAX: Final = 60 * MOVES_MAX
+_PLAYED: Final = ("map", "one", "bank")
+"""Of these fields of a link, the sandbox plays the first."""
 _BY_HAND: Final = "so mark them by hand."
 _attempt = lru_cache(maxsize=1_024)(attempt)
 """In a large class, many students find the same moves."""
@@ -115,9 +117,7 @@ def _mark(exercise: Exercise, link: Link, blank: Mark, sandbox: str) -> Mark:
     if link.is_cut:
         return row("The link is damaged: a part of its moves was cut off.", {})
     theirs: dict[str, str] = {
-        name: link.fields[name]
-        for name in ("story", "one", "bank", "rule", "variant", *GRAPH, "moves")
-        if name in link.fields
+        name: link.fields[name] for name in ("story", *SETUP, *GRAPH, "moves") if name in link.fields
     }
     name = link.fields.get("exercise", exercise.name)
     if not link.fields or (not theirs and name != exercise.name and exercise.name.startswith(name)):
@@ -125,8 +125,8 @@ def _mark(exercise: Exercise, link: Link, blank: Mark, sandbox: str) -> Mark:
     if name != exercise.name:
         return row(f"The link is for another exercise, “{name[:60]}”.", {"exercise": name} | theirs)
     # Without the exercise around them, the moves show what the student did instead.
-    if not link.fields.keys() & {"story", "one", "bank", "nets"} and "exercise" in link.fields:
-        theirs = {key: getattr(exercise, key) for key in ("one", "bank", "rule", "variant", *GRAPH)} | theirs
+    if not link.fields.keys() & {"story", "one", "bank", "map", "nets"} and "exercise" in link.fields:
+        theirs = {key: getattr(exercise, key) for key in (*SETUP, *GRAPH)} | theirs
     if difference := _difference(exercise, link):
         return row(difference, theirs)
     moves, at = link.listed("moves") or exercise.start, link.fields.get("at", "")
@@ -161,9 +161,9 @@ def _difference(exercise: Exercise, link: Link) -> str:
         return difference
     if exercise.nets or "nets" in fields:
         return _difference_of_graphs(exercise, link)
-    wanted = f"one={exercise.one}" if exercise.one else f"bank={exercise.bank}"
+    wanted = next(f"{name}={value}" for name in _PLAYED if (value := getattr(exercise, name)))
     implied = wanted if fields.keys() & {"exercise", "rule"} else f"bank={Request().bank}"
-    given = next((f"{name}={fields[name]}" for name in ("one", "bank") if name in fields), implied)
+    given = next((f"{name}={fields[name]}" for name in _PLAYED if name in fields), implied)
     return "" if given == wanted else f"The link changes the start: it has {given[:40]} instead of {wanted}."
 
 
@@ -181,7 +181,7 @@ def _difference_of_graphs(exercise: Exercise, link: Link) -> str:
     fields = link.fields
     if not exercise.nets:
         return "The link is that of the partitioner."
-    if fields.keys() & {"one", "bank"} or not fields.keys() & {"exercise", "nets"}:
+    if fields.keys() & _PLAYED or not fields.keys() & {"exercise", "nets"}:
         return "The link is not that of the partitioner."
     changed = [key for key in GRAPH if fields.get(key, getattr(exercise, key)) != getattr(exercise, key)]
     return f"The link changes the {changed[0]} of the hypergraph." if changed else ""

@@ -13,9 +13,12 @@ from consensus.sandbox import moves as bank_moves
 from consensus.sandbox.one_value import moves as one_value_moves
 from consensus.sandbox.play import BEATS_MAX, Request, attempt, play, shape_for
 from consensus.sandbox.shape import RefusedError
+from consensus.sandbox.sharding import small_map
 
 _CHARS_MAX: Final = {"name": 60, "title": 60, "task": 200, "level": 20}
 HINT_CHARS_MAX: Final = 200
+SETUP: Final = ("one", "bank", "map", "rule", "variant")
+"""The keys that say what the sandbox plays."""
 GRAPH: Final = ("nets", "sides", "limit")
 """The keys of an exercise on a pass of FM."""
 
@@ -32,6 +35,7 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     level: str = ""
     bank: str = ""
     one: str = ""
+    map: str = ""
     nets: str = ""
     sides: str = ""
     limit: str = ""
@@ -55,6 +59,7 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
             self.rule,
             ahead=0 if self.one else BEATS_MAX + 1,
             one=self.one,
+            map=self.map,
             start=self.start,
             allowed=self.allowed,
             goal=self.goal,
@@ -71,7 +76,7 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
 
     def link_fields(self) -> dict[str, str]:
         """All but the hints and the solution. Such a link opens in any playground."""
-        words = {name: getattr(self, name) for name in ("one", "bank", "rule", "variant", "title", "task")}
+        words = {name: getattr(self, name) for name in (*SETUP, "title", "task")}
         lists = {name: ",".join(getattr(self, name)) for name in ("start", "allowed", "goal")}
         graph = {name: getattr(self, name) for name in GRAPH} | {"homework": "1" * self.homework}
         return {"exercise": self.name} | (graph if self.nets else {}) | words | lists
@@ -87,9 +92,9 @@ def check(exercise: Exercise) -> None:
     _check_kind(exercise)
     if not exercise.goal:
         raise RefusedError("goal: It needs a condition.")
-    request = Request(exercise.bank, one=exercise.one, ahead=0)
+    request = Request(exercise.bank, one=exercise.one, map=exercise.map, ahead=0)
     request = msgspec.structs.replace(request, **{key: getattr(exercise, key) for key in GRAPH})
-    _check_plays(next(key for key in ("one", "bank", "nets") if getattr(exercise, key)), request)
+    _check_plays(next(key for key in ("one", "bank", "map", "nets") if getattr(exercise, key)), request)
     request = msgspec.structs.replace(request, rule=exercise.rule)
     _check_plays("rule", request)
     request = msgspec.structs.replace(request, variant=exercise.variant)
@@ -136,8 +141,8 @@ def _check_answers(exercise: Exercise) -> None:
 
 
 def _check_kind(exercise: Exercise) -> None:
-    if sum(map(bool, (exercise.one, exercise.bank, exercise.nets))) != 1:
-        raise RefusedError("It needs either `one`, such as 5, or `bank`, such as 2x3, or `nets`.")
+    if sum(map(bool, (exercise.one, exercise.bank, exercise.map, exercise.nets))) != 1:
+        raise RefusedError("It needs either `one`, such as 5, or `bank`, such as 2x3, or `nets` or `map`.")
     foreign = ("rule", "variant", "allowed") if exercise.nets else GRAPH
     if key := next((key for key in foreign if getattr(exercise, key)), ""):
         raise RefusedError(f"{key}: An exercise {'with' if exercise.nets else 'without'} `nets` has none.")
@@ -161,6 +166,11 @@ def _check_plays(key: str, request: Request) -> None:
 
 def _check_allowed(exercise: Exercise) -> None:
     if not exercise.allowed:
+        return
+    if exercise.map:
+        if kind := next((kind for kind in exercise.allowed if kind not in small_map.VERBS), ""):
+            kinds = ", ".join(small_map.VERBS)
+            raise RefusedError(f"allowed: “{kind[:40]}” is no kind of move. The kinds are {kinds}.")
         return
     moves = one_value_moves if exercise.one else bank_moves
     nodes = shape_for(exercise.request(())).topology.cluster_by_node

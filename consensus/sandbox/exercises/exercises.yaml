@@ -271,6 +271,44 @@
     - [pay 2 7-2 3]
     - [4, pay 2 7-1 3]
 
+- name: cool-it
+  title: Cool it
+  level: easy
+  task: Cluster 3 is hot. Move accounts until the load is even, but let few transfers cross.
+  map: newest
+  start: [place directory]
+  allowed: [move]
+  goal: [each cluster has at most 8 accesses and at most 7 transfers cross]
+  hints:
+    - A large dot has many accesses. Two of the four must leave cluster 3, for different clusters.
+    - Each busy account also has one quiet partner. Move it to that partner’s cluster.
+  solution: [move 9 1, move 11 2]
+  must_pass:
+    - [move 12 2, move 10 1]
+  must_fail:
+    - [move 9 2, move 11 1]
+    - [move 9 1, move 10 1]
+    - [move 9 1]
+
+- name: fill-the-fourth
+  title: Fill the fourth
+  level: medium
+  task: A fourth cluster is empty. Give it its share with the fewest moves, and keep neighbours together.
+  map: neighbours
+  start: [place directory, add]
+  allowed: [move]
+  goal: [each cluster has at most 3 accounts and at most 3 accounts have moved and at most 5 transfers cross]
+  hints:
+    - Each old cluster must give up one account. One from the end of a range cuts fewer transfers.
+    - Two of the three can be neighbours, although they come from different clusters.
+  solution: [move 4 4, move 5 4, move 9 4]
+  must_pass:
+    - [move 2 4, move 2 1, move 12 4, move 1 4, move 8 4]
+  must_fail:
+    - [move 4 4, move 8 4, move 12 4]
+    - [move 4 4, move 5 4]
+    - [move 4 2, move 7.8 3, move 10.11.12 4]
+
 - name: last-act
   title: The old owner dies
   level: medium

@@ -7,6 +7,7 @@ import { engineAt } from "../sandbox/engine.js";
 import { searchIn } from "../sandbox/filter.js";
 import { oneValueCardOf } from "../sandbox/onevalue/blackboard.js";
 import { seenNames, shownName } from "../sandbox/progress.js";
+import { smallMapCardOf } from "../sandbox/sharding/smallmap.js";
 import { drawingOf } from "../stage/drawing.js";
 import { patch } from "../stage/patch.js";
 
@@ -108,19 +109,29 @@ async function drawGraph(card) {
 }
 
 /** A playground has each card's beat `prepared` in a file. */
-function requestOf({ prepared, bank, one, rule, variant, moves, card }) {
+function requestOf({ prepared, bank, one, map, rule, variant, moves, card }) {
   if (prepared) return { apart: prepared };
-  return { bank, one, rule, variant, moves: moves.split(",").filter(Boolean), first: Number(card), last: Number(card) };
+  return {
+    bank,
+    one,
+    map,
+    rule,
+    variant,
+    moves: moves.split(",").filter(Boolean),
+    first: Number(card),
+    last: Number(card),
+  };
 }
 
 async function draw(engine, card) {
-  const { one } = card.dataset;
+  const { one, map } = card.dataset;
   const { beats } = await engine(requestOf(card.dataset));
   const [{ scene }] = beats;
   const [width, height] = one ? [ONE_SCALE * WIDTH, ONE_SCALE * HEIGHT] : [WIDTH, HEIGHT];
   const picture = svg("svg", { viewBox: `0 0 ${width} ${height}`, "aria-hidden": "true" });
   const miniature = card.closest("[data-chapter=wal]") ? storageMiniatureOf : miniatureOf;
-  patch(picture, one ? oneValueCardOf(scene, width, height) : drawingOf(miniature(scene), width, height));
+  const own = (one && oneValueCardOf) || (map && smallMapCardOf);
+  patch(picture, own ? own(scene, width, height) : drawingOf(miniature(scene), width, height));
   find(".stage-picture", card).append(picture);
   // Pills may stack above the clusters.
   const top = Math.min(0, picture.getBBox().y);

@@ -8,17 +8,29 @@ import { PASS, movesOf, pathOf } from "./branches.js";
 import { noteHelp, wasHelped } from "./progress.js";
 
 /** What a link needs to open the same exercise. */
-const LINKED = ["exercise", "one", "bank", "rule", "variant", "title", "task", "start", "allowed", "goal"];
+const LINKED = ["exercise", "one", "map", "bank", "rule", "variant", "title", "task", "start", "allowed", "goal"];
 
 /** The exercise that a link holds, or names. A puzzle is named by its rule. */
 export function exerciseOf(link, { exercises, puzzles, board }) {
   if (board) return puzzles.find(({ name }) => name === board.rule);
   if (link.exercise && link.goal) {
-    const { exercise: name, one, bank, rule, variant, title = "", task = "", start = [], allowed = [], goal } = link;
-    return { name, one, bank, rule, variant, title, task, start, allowed, goal, hints: [], solution: [] };
+    const {
+      exercise: name,
+      one,
+      map,
+      bank,
+      rule,
+      variant,
+      title = "",
+      task = "",
+      start = [],
+      allowed = [],
+      goal,
+    } = link;
+    return { name, one, map, bank, rule, variant, title, task, start, allowed, goal, hints: [], solution: [] };
   }
   if (link.exercise) return [...exercises, ...puzzles].find(({ name }) => name === link.exercise);
-  return link.one || link.story ? undefined : puzzleOf(link, puzzles);
+  return link.one || link.map || link.story ? undefined : puzzleOf(link, puzzles);
 }
 
 /** A puzzle's link may also have a bank or a first move of its own, to which the solution does not apply. */

@@ -10,7 +10,20 @@
 
 import { mendedFields } from "./mend.js";
 
-const WORDS = ["exercise", "one", "story", "bank", "rule", "variant", "title", "task", "about", "reenacts", "kept"];
+const WORDS = [
+  "exercise",
+  "one",
+  "map",
+  "story",
+  "bank",
+  "rule",
+  "variant",
+  "title",
+  "task",
+  "about",
+  "reenacts",
+  "kept",
+];
 const OF_EXERCISE = ["start", "allowed", "goal"];
 const LISTS = ["moves", "told", "tried", ...OF_EXERCISE];
 /** The fields that hold a person's sentences, whose punctuation is part of them. */

@@ -20,6 +20,7 @@ import { oneValueOf } from "./onevalue/blackboard.js";
 import { noteAnswer, noteNewAttempt, noteSolved, noteWatched } from "./progress.js";
 import { Sandbox } from "./sandbox.js";
 import { SetupForms } from "./setup.js";
+import { smallMapOf } from "./sharding/smallmap.js";
 import { Telling } from "./telling.js";
 
 const DEFAULT_BANK = "2x3";
@@ -138,7 +139,7 @@ export class SandboxPage {
   /** An attempt that is reloaded or begun again keeps the view that the student has chosen. */
   #chooseViewFor(exercise, link, scene) {
     const isNew = exercise && exercise.name !== this.exercise?.name && !link.moves;
-    if (isNew && isUnreplicated(scene)) this.chooseMessages(!exercise.shows_disks);
+    if (isNew && !exercise.map && isUnreplicated(scene)) this.chooseMessages(!exercise.shows_disks);
   }
 
   #begin(branches, shown, isTold) {
@@ -172,9 +173,7 @@ export class SandboxPage {
     if (!exercise) return [story ?? link, pathOf(branch.beats)];
     const turn = firstTurnIn(branch);
     const isWatching = branch.beats[turn + 1]?.move === WATCH;
-    const how = exercise.one
-      ? "a node to let it propose, or a + to deliver a message"
-      : `${thingsToClick(exercise, !isUnreplicated(branch.beats[0].scene))}, or go forward`;
+    const how = howToActIn(exercise, branch.beats[0].scene);
     const last = turn + Number(isWatching);
     const pause = isWatching ? " The run pauses when a message leaves before its record is on disk." : "";
     const captions = { 0: "The exercise’s start follows.", [last]: `Your turn. Click ${how}.${pause}` };
@@ -205,8 +204,9 @@ export class SandboxPage {
     text(parts.about, about);
     document.title = `${title || "Sandbox"} · Paxos Bank`;
     parts.title.classList.toggle("unseen", this.forms.show(sandbox.setup, Boolean(title)));
-    show(parts.heal, !shelf.board && !sandbox.setup.one && isAllowed("heal", sandbox.setup));
-    show(parts.messages, !sandbox.setup.one);
+    const hasBank = !sandbox.setup.one && !sandbox.setup.map;
+    show(parts.heal, !shelf.board && hasBank && isAllowed("heal", sandbox.setup));
+    show(parts.messages, hasBank);
     show(parts.write, !shelf.board && !this.exercise);
     show(parts.copy, !sandbox.setup.goal);
     for (const part of [parts.answer, parts.again]) show(part, Boolean(sandbox.setup.goal));
@@ -319,6 +319,7 @@ export class SandboxPage {
       ...(isOwn && {
         bank: setup.bank,
         one: setup.one,
+        map: setup.map,
         rule: setup.rule,
         variant: setup.variant,
         title: telling.title,
@@ -345,6 +346,10 @@ export class SandboxPage {
     player.play(false);
     const { openSlides } = await import("../stage/slides.js");
     const title = this.#heading()[0].replace(/^\d+ +/, "");
+    if (setup.map) {
+      const options = { drawing: smallMapOf, entry: "../sandbox/sharding/savedmap.js", styles: ["smallmap"] };
+      return openSlides(this.root, player, title || "Sharding", options);
+    }
     if (!setup.one) return openSlides(this.root, player, title, { styles: ["storage"] });
     // What Play would add is left out, unless it has been played.
     const last = Math.max(player.index, lastBeatOf([], branches.current));
@@ -371,19 +376,26 @@ function subjectOf(link, shelf) {
   const exercise = exerciseOf(link, shelf);
   if (shelf.board) return { exercise, given: shelf.board, setup: {} };
   if (exercise) {
-    const { one, bank, rule, variant, start, allowed, goal, opening = start } = exercise;
-    const setup = { one, bank, rule, variant, ...(link.kept ? { kept: true } : { start, allowed, goal }) };
+    const { one, map, bank, rule, variant, start, allowed, goal, opening = start } = exercise;
+    const setup = { one, map, bank, rule, variant, ...(link.kept ? { kept: true } : { start, allowed, goal }) };
     return { exercise, given: { moves: opening }, setup };
   }
   const story = shelf.stories.find(({ name }) => name === link.story);
-  const { one, rule } = story ?? link;
-  if (one) return { story, given: story ?? { moves: [] }, setup: { one, rule } };
+  const { one, map, rule } = story ?? link;
+  if (one || map) return { story, given: story ?? { moves: [] }, setup: { one, map, rule } };
   const given = story ?? { bank: DEFAULT_BANK, moves: [] };
   const { bank, variant } = { ...given, ...link };
   return { story, given, setup: { bank, variant, rule: link.rule, kept: Boolean(link.kept) } };
 }
 
-function noteOn({ state, ms, waited_s: waited = {} }, { one, variant }) {
+function howToActIn(exercise, scene) {
+  if (exercise.one) return "a node to let it propose, or a + to deliver a message";
+  if (exercise.map) return "an account";
+  return `${thingsToClick(exercise, !isUnreplicated(scene))}, or go forward`;
+}
+
+function noteOn({ state, ms, waited_s: waited = {} }, { one, map, variant }) {
+  if (map) return "a small map";
   if (one) return "one value";
   const ahead = Object.entries(waited).map(([node, seconds]) => `, +${seconds} s at ${node}`);
   return state

@@ -9,10 +9,21 @@ import { Menu, TransferForm } from "./menu.js";
 import { offersOn, pointedAt } from "./offers.js";
 import { oneValueOf } from "./onevalue/blackboard.js";
 import { menuOf, pointedInOneValue } from "./onevalue/choices.js";
+import { mapBeatsOf, menuOf as menuOnMap, pointedOnMap } from "./sharding/choices.js";
+import { smallMapOf } from "./sharding/smallmap.js";
 import { TimeLine } from "./timeline.js";
 
 /** What follows a move is asked for after this long, so that it does not hold up a second move. */
 const LOOK_AHEAD_MS = 120;
+const ONE_VALUE = { drawing: oneValueOf, menuOf, pointed: pointedInOneValue };
+const SMALL_MAP = {
+  drawing: smallMapOf,
+  menuOf: menuOnMap,
+  pointed: pointedOnMap,
+  subject: "The accounts, their clusters and their transfers",
+};
+/** The picture of a setup without a bank. */
+const ownPictureOf = ({ one, map } = {}) => (one && ONE_VALUE) || (map && SMALL_MAP) || undefined;
 
 export class Sandbox extends EventTarget {
   /**
@@ -23,12 +34,13 @@ export class Sandbox extends EventTarget {
   constructor(root, engine, onProblem) {
     super();
     Object.assign(this, { root, engine, onProblem });
-    const kinds = ["node", "link", "arc", "message", "account", "fate"];
+    const kinds = ["node", "link", "arc", "message", "account", "fate", "choice"];
     const picks = Object.fromEntries(kinds.map((kind) => [kind, (id, element) => this.offer(kind, id, element)]));
     this.stage = new Stage(root, {
       ...picks,
       adder: (_, element) => this.#offerTransfer(element),
       slot: (_, element) => this.stage.picture.tip.show(element),
+      deed: (move) => this.make(move),
       offer: (id) => this.make(`deliver ${id}`),
       crash: (id) => this.make(`restart ${id}`),
     });
@@ -68,7 +80,7 @@ export class Sandbox extends EventTarget {
   }
 
   /**
-   * @param {{bank?: string, one?: string, rule?: string, kept?: boolean}} setup and an exercise's `start`, `allowed` and `goal`
+   * @param {{bank?: string, one?: string, map?: string, rule?: string, kept?: boolean}} setup and an exercise's `start`, `allowed` and `goal`
    * @param {string[][]} lists the moves of each branch
    * @returns {Promise<object[] | null>} the branches; null if another opening has overtaken this one
    */
@@ -94,19 +106,21 @@ export class Sandbox extends EventTarget {
     this.player.say(reason);
   }
 
-  /** Draw a bank in another way from now on, or as a ring again. One value keeps its own picture. */
+  /** Draw a bank in another way from now on, or as a ring again. Other setups keep their own picture. */
   drawBankWith(drawing) {
     this.bankDrawing = drawing;
-    if (!this.setup?.one) this.stage.picture.drawWith(drawing);
+    if (!ownPictureOf(this.setup)) this.stage.picture.drawWith(drawing);
   }
 
   #clearPicture() {
     this.stage.picture.scene = null;
-    this.stage.picture.drawWith(this.setup.one ? oneValueOf : this.bankDrawing);
+    const { drawing = this.bankDrawing, subject } = ownPictureOf(this.setup) ?? {};
+    this.stage.picture.drawWith(drawing);
+    this.stage.picture.name(subject);
   }
 
   #setUp(setup) {
-    const isOtherMode = Boolean(setup.one) !== Boolean(this.setup?.one);
+    const isOtherMode = ownPictureOf(setup) !== ownPictureOf(this.setup);
     this.setup = setup;
     attribute(this.stage.picture.root, "data-chosen", null);
     if (isOtherMode) this.#clearPicture();
@@ -122,6 +136,7 @@ export class Sandbox extends EventTarget {
   #beats() {
     const { beats } = this.branches.current;
     if (this.setup.one) return this.tell(beats.map((beat) => ({ ...beat, kind: "sandbox" })));
+    if (this.setup.map) return mapBeatsOf(this.tell(beats), this.setup);
     const scenes = dressed(beats.map(({ scene }) => scene));
     const canAdd =
       allowsTransfers(this.setup) && !beats[0].offers && beats[0].scene.clusters.flatMap(({ owns }) => owns).length > 1;
@@ -130,7 +145,7 @@ export class Sandbox extends EventTarget {
 
   /** Mark the thing that offers `move`, until the next beat. */
   point(move) {
-    const pointed = this.setup.one ? pointedInOneValue : pointedAt;
+    const pointed = ownPictureOf(this.setup)?.pointed ?? pointedAt;
     this.stage.picture.show(pointed(this.player.beats[this.player.index].scene, move));
   }
 
@@ -139,7 +154,7 @@ export class Sandbox extends EventTarget {
     // While messages land, the picture still has things of the beat before.
     if (this.stage.picture.settle() && !element.isConnected) return;
     const { beat, setup } = this;
-    const offers = setup.one ? menuOf(beat.scene, kind, id) : offersOn(beat, kind, id, Boolean(setup.rule));
+    const offers = ownPictureOf(setup)?.menuOf(beat.scene, kind, id) ?? offersOn(beat, kind, id, Boolean(setup.rule));
     const allowed = allowedOffers(offers, setup);
     if (allowed.length > 0) this.menu.open(allowed, element);
     else if (offers.length > 0) this.onProblem("The exercise allows no move on this.");

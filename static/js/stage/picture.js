@@ -24,10 +24,8 @@ export class Picture {
   constructor(root, onPick) {
     this.root = root;
     this.onPick = { cluster: (id) => this.toggle(Number(id)), tip: (_, element) => this.tip.show(element), ...onPick };
-    this.svg = svg("svg", {
-      role: "group",
-      "aria-label": "The nodes, their messages and their logs. The arrow keys go from one thing to the next.",
-    });
+    this.svg = svg("svg", { role: "group" });
+    this.name();
     this.tip = new Tip(root);
     this.scene = null;
     this.drawing = drawingOf;
@@ -88,6 +86,10 @@ export class Picture {
     this.drawing = drawing;
     this.svg.replaceChildren();
     this.#draw(false);
+  }
+
+  name(subject = "The nodes, their messages and their logs") {
+    attribute(this.svg, "aria-label", `${subject}. The arrow keys go from one thing to the next.`);
   }
 
   /** Open a cluster large, or go back to all. */

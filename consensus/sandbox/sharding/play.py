@@ -1,0 +1,119 @@
+"""From moves to captions and scenes. Each move is one beat, and nothing happens by itself."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from consensus import placements
+from consensus.sandbox.sharding.small_map import ACCOUNTS, CLUSTERS_MAX, MIGRATIONS, SEED, SmallMap
+
+HOT_SHARE: Final = 0.5
+"""A cluster with this share of all accesses is marked as hot."""
+_PLACEMENTS: Final = {
+    "ranges": "Each cluster has a range of numbers.",
+    "hash": "The hash of an account, modulo the number of clusters, picks its cluster.",
+    "ring": "Each account belongs to the next point on the ring.",
+    "directory": "A directory lists where each account is. Click one to move it, or let the planner learn.",
+}
+_TRAFFIC: Final = {
+    "neighbours": "Each account pays the next.",
+    "groups": "Accounts pay within groups, whatever their numbers.",
+    "newest": "The newest accounts are the busiest.",
+    "shop": "Everybody pays one shop.",
+}
+
+
+def steps(traffic: str, moves: Sequence[str]) -> Iterator[tuple[str, SmallMap]]:
+    """Each beat's move. The map is as that beat shows it only until the next one is asked for."""
+    state = SmallMap(traffic)
+    yield "", state
+    for move in moves:
+        state.make(move)
+        yield move, state
+
+
+def figures_of(state: SmallMap) -> dict[str, int]:
+    """What the picture shows. A story's caption names them as in ``{across}``."""
+    figures = {
+        "accounts": len(ACCOUNTS),
+        "transfers": len(state.transfers),
+        "across": state.across,
+        "accesses": sum(state.loads),
+        "busiest": max(state.loads),
+        "stale": sum(state.copy[account] != state.owners[account] for account in ACCOUNTS),
+    }
+    if state.verb in MIGRATIONS:
+        figures["moved"] = state.moved
+    if state.lookup:
+        account, cluster, hint = state.lookup
+        hashed = placements.hash_of(str(account), SEED)
+        figures |= {"remainder": hashed % state.clusters, "asked": cluster}
+        figures |= {"hint": hint} if hint else {}
+    return figures
+
+
+def caption_of(state: SmallMap) -> str:
+    if state.lookup:
+        account, cluster, hint = state.lookup
+        answer = f"That refuses, and names cluster {hint}, to which it has gone." if hint else "It is there."
+        return f"The client looks up account {account}, and asks cluster {cluster}. {answer}"
+    moved = {0: "No account has", 1: "One account has"}.get(state.moved, f"{state.moved} accounts have")
+    opening = {
+        "": "Change the placement or the traffic, or click an account.",
+        "place": _PLACEMENTS[state.placement],
+        "traffic": _TRAFFIC[state.traffic],
+        "add": f"A cluster is added. {moved} moved.",
+        "remove": f"A cluster is removed. {moved} moved.",
+        "move": f"{moved} moved.",
+        "learn": f"The planner has read the traffic. {moved} moved.",
+    }[state.verb]
+    if state.verb == "learn" and any(_heat(state)):
+        opening += " It keeps a busy account’s partners with it, even in a hot cluster."
+    return (
+        f"{opening} Of {len(state.transfers)} transfers, {state.across} cross{'es' * (state.across == 1)}, "
+        f"and the busiest cluster has {max(state.loads)} of {sum(state.loads)} accesses."
+    )
+
+
+def scene_of(state: SmallMap, move: str) -> dict[str, Any]:
+    """static/js/sandbox/sharding/smallmap.js describes it."""
+    accounts = [
+        {
+            "id": account,
+            "cluster": state.owners[account],
+            "before": state.before[account],
+            "copy": state.copy[account],
+            "hash": placements.hash_of(str(account), SEED),
+            "load": sum(account in pair for pair in state.transfers),
+        }
+        for account in ACCOUNTS
+    ]
+    return {
+        "placement": state.placement,
+        "traffic": state.traffic,
+        "accounts": accounts,
+        "clusters": [
+            {"id": cluster, "load": load, "isHot": is_hot}
+            for cluster, (load, is_hot) in enumerate(zip(state.loads, _heat(state), strict=True), 1)
+        ],
+        "canGrow": state.clusters < CLUSTERS_MAX,
+        "transfers": state.transfers,
+        "points": [{"hash": position, "cluster": block + 1} for position, block in state.ring],
+        "lookup": state.lookup and state.lookup._asdict(),
+        "figures": figures_of(state),
+        "deed": move.split()[-1] if state.verb in ("place", "traffic") else _short(move),
+    }
+
+
+def _heat(state: SmallMap) -> list[bool]:
+    return [load >= HOT_SHARE * sum(state.loads) for load in state.loads]
+
+
+def _short(move: str) -> str:
+    """For the time line."""
+    match move.split():
+        case ["move", accounts, cluster]:
+            return f"{accounts.replace('.', ', ')} → {cluster}"
+        case _:
+            return move

@@ -1,0 +1,146 @@
+/**
+ * The picture of Learn's chapter on sharding: how a client finds an account, the clusters with their accounts and
+ * transfers, and the figures.
+ *
+ * @typedef {object} Scene from consensus/sandbox/sharding/play.py
+ * @property {"ranges" | "hash" | "ring" | "directory"} placement
+ * @property {{id: number, cluster: number, before: number, copy: number, hash: number, load: number}[]} accounts each was
+ *   in the cluster `before` until the last move, and the client believes it to be in `copy`
+ * @property {{id: number, load: number, isHot: boolean}[]} clusters
+ * @property {[number, number][]} transfers those of the `traffic`
+ * @property {{hash: number, cluster: number}[]} points those of the ring, in its order
+ * @property {{account: number, cluster: number, hint: number | null} | null} lookup whom the client has asked. A cluster
+ *   that refuses gives a `hint`
+ * @property {Record<string, number>} figures
+ */
+
+import { pickerOf } from "../../stage/drawing.js";
+import { box, classes, group, mark, round, widthOf, words } from "../../stage/marks.js";
+import { PLACEMENTS, TRAFFIC } from "./choices.js";
+import { clustersOf } from "./clusters.js";
+import { lookupOf } from "./lookup.js";
+
+const PHONE_WIDTH = 700;
+/** In a lower room, all is drawn smaller. */
+const HEIGHT_MIN = { wide: 380, phone: 440 };
+const GAP = 12;
+
+function roomsOf(width, height, { placement }) {
+  if (width >= PHONE_WIDTH) {
+    const [y, lookup, figures] = [60, Math.max(250, 0.28 * width), Math.max(130, 0.13 * width)];
+    const column = (x, its) => ({ x, y, width: its, height: height - y });
+    return {
+      lookup: column(0, lookup),
+      map: column(lookup + 2 * GAP, width - lookup - figures - 4 * GAP),
+      figures: column(width - figures, figures),
+    };
+  }
+  const [y, lookup, figures] = [38, placement === "ring" ? 128 : 104, 42];
+  const row = (top, its) => ({ x: 0, y: top, width, height: its });
+  return {
+    isPhone: true,
+    lookup: row(y, lookup),
+    map: row(y + lookup + 6, height - y - lookup - figures - 8),
+    figures: row(height - figures, figures),
+  };
+}
+
+/** What is chosen, as two buttons that open menus. */
+function choosersOf(scene, { isPhone }, pick) {
+  const [size, height, y] = isPhone ? [13.5, 32, 0] : [17, 40, 8];
+  let x = 0;
+  return [
+    ["placement", `Placement: ${PLACEMENTS[scene.placement].short}`],
+    ["traffic", `Traffic: ${TRAFFIC[scene.traffic].short}`],
+  ].map(([id, label]) => {
+    const attributes = scene.isFixed ? {} : pick("choice", id, label);
+    const width = widthOf(label, size) + (attributes.role ? 36 : 18);
+    const chooser = group(
+      id,
+      { x, y },
+      { class: "shard-chooser", ...attributes },
+      box("body", 0, 0, width, height, 8, "body"),
+      words("label", 10, height / 2 + 0.35 * size, label, "strong", size),
+      attributes.role && mark("path", "sign", { d: `M${round(width - 21)} ${height / 2 - 2}l5 5l5 -5` }),
+    );
+    x += width + 8;
+    return chooser;
+  });
+}
+
+function figuresOf({ figures }, { figures: room, isPhone }) {
+  const { across, transfers, busiest, accesses, moved, accounts } = figures;
+  return [
+    ["across", `${across} of ${transfers}`, "transfers cross"],
+    ["busiest", `${busiest} of ${accesses}`, "highest load"],
+    ["moved", moved === undefined ? "–" : `${moved} of ${accounts}`, "accounts moved"],
+  ].map(([name, value, label], index) =>
+    group(
+      name,
+      isPhone
+        ? { x: (room.width * (index + 0.5)) / 3, y: room.y + 21 }
+        : { x: room.x + room.width / 2, y: room.y + (room.height * (index + 0.5)) / 3 },
+      { class: classes("shard-figure centred", { "is-zero": !figures[name] }), "data-figure": name },
+      words("value", 0, 0, value, "value", isPhone ? 20 : 32),
+      words("label", 0, isPhone ? 17 : 24, label, "note", isPhone ? 13 : 16),
+    ),
+  );
+}
+
+/** The client's request, from its line of the lookup to the place where it expects the account. */
+function requestOf({ account, cluster, hint }, from, seatOf, { map, isPhone }) {
+  const seat = seatOf(account, cluster);
+  const bend = isPhone ? { x: from.x, y: (from.y + seat.y) / 2 } : { x: (from.x + seat.x) / 2, y: from.y };
+  const angle = Math.atan2(seat.y - bend.y, seat.x - bend.x);
+  const end = { x: seat.x - (seat.r + 4) * Math.cos(angle), y: seat.y - (seat.r + 4) * Math.sin(angle) };
+  const [answer, size] = [`Not here. Ask cluster ${hint}.`, isPhone ? 13 : 16];
+  const width = widthOf(answer, size) + 12;
+  const x = Math.max(map.x, Math.min(map.x + map.width - width, seat.x - width / 2));
+  const y = seat.y + seat.r + 5;
+  const part = (key, ...marks) => mark("g", `${key} ${account} ${cluster}`, { class: "shard-request" }, marks);
+  const turned = `translate(${round(end.x)} ${round(end.y)}) rotate(${round((180 * angle) / Math.PI)})`;
+  return {
+    way: part(
+      "way",
+      mark("path", "line", { d: `M${round(from.x)} ${round(from.y)}Q${[bend.x, bend.y, end.x, end.y].map(round)}` }),
+      mark("path", "head", { d: "M1 0l-12 -6v12z", class: "head", transform: turned }),
+    ),
+    answer:
+      hint &&
+      part(
+        "answer",
+        box("box", x, y, width, size + 10, 6),
+        words("words", x + width / 2, y + size + 3, answer, "centred strong", size),
+      ),
+  };
+}
+
+export function smallMapOf(scene, width, height, { picks = new Set() } = {}) {
+  const scale = Math.min(1, height / HEIGHT_MIN[width >= PHONE_WIDTH ? "wide" : "phone"]);
+  const [rooms, pick] = [roomsOf(width / scale, height / scale, scene), pickerOf(picks)];
+  const lookup = lookupOf(scene, rooms.lookup, rooms.isPhone);
+  const { below, dots, seatOf } = clustersOf(scene, rooms.map, pick);
+  const { way, answer } = scene.lookup ? requestOf(scene.lookup, lookup.exit, seatOf, rooms) : {};
+  return [
+    group(
+      "shards",
+      { x: 0, y: 0, scale },
+      { class: "shards" },
+      choosersOf(scene, rooms, pick),
+      lookup.marks,
+      below,
+      way,
+      dots,
+      figuresOf(scene, rooms),
+      answer,
+    ),
+  ];
+}
+
+/** For a card of Learn: the ring if there is one, and else the clusters. */
+export function smallMapCardOf(scene, width, height) {
+  const room = { x: 0, y: 0, width, height };
+  const { below, dots } = clustersOf(scene, room, () => ({}));
+  const marks = scene.placement === "ring" ? lookupOf(scene, room, true).marks : [...below, dots];
+  return [mark("g", "shards", { class: "shards" }, marks)];
+}
