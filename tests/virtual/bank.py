@@ -232,12 +232,13 @@ class Bank:
         await until(lambda: all(map(is_level, self.nodes.values())), every_s=0.005)
 
     async def healthy(self):
-        """Wait until every node votes, and has a leader and a connection from each other node."""
+        """Wait until all nodes vote in one incarnation, have a leader, and are connected to each other."""
 
         def is_healthy():
             count = len(self.topology.nodes)
             return (
                 sum(not node.replica.acceptor.learner for node in self.nodes.values()) == count
+                and len({node.incarnation for node in self.nodes.values()}) == 1
                 and all(len(node._server.peers) == count - 1 for node in self.nodes.values())
                 and all(map(self.leader, self.topology.cluster_by_id))
             )
