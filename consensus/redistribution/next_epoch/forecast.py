@@ -65,7 +65,7 @@ def forecast(epochs: Sequence[Sample], fade: float, length: int, *, newcomers: b
         returning = np.r_[returning, inherited]
         load = rate * load + np.bincount(heir, (1 - rate) * load, len(rate))
     active = np.flatnonzero(accesses.any(axis=0))
-    index = np.zeros(len(rate), dtype=np.int64)
+    index = np.zeros(len(rate), dtype=np.intp)
     index[active] = np.arange(len(active))
     tails, heads = index[np.minimum(firsts, others)], index[np.maximum(firsts, others)]
     unmerged = Ties(tails, heads, np.ceil(returning).astype(np.int64), np.zeros_like(active))
@@ -84,7 +84,7 @@ def _heirs(firsts: Ints, others: Ints, rate: Floats, is_passing: np.ndarray) -> 
 def return_rates(epochs: Sequence[Sample], fade: float) -> Floats:
     """For each account, the share of its past rate of transactions that is likely to go on."""
     vertices, kinds = epochs[0].vertices, SIGHTINGS_MAX + 2
-    sightings, all_uses, kind = np.zeros((3, vertices), dtype=np.int64)
+    sightings, all_uses, kind = np.zeros((3, vertices), dtype=np.intp)
     faded_uses, faded_count = np.zeros(vertices), 0.0
     expected, returned = np.full((2, kinds), PRIOR_ACCESSES)
     for epoch in epochs:

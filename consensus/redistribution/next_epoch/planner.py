@@ -164,7 +164,7 @@ class _Placer:
         if options.k == 1 or not any(epoch.count for epoch in epochs):
             return owners
         traffic = forecast(epochs, options.fade, self.length, newcomers=options.newcomers)
-        current, rng = owners[traffic.active].astype(np.int64), np.random.default_rng(options.seed)
+        current, rng = owners[traffic.active].astype(np.intp), np.random.default_rng(options.seed)
         # An account whose ties together are worth less than a move stays, which shrinks the search.
         at_stake = np.bincount(traffic.ties.tails, traffic.ties.weights, len(current))
         is_free = (at_stake > SCALE * options.price) & ~np.isin(traffic.active, self.locked)

@@ -93,7 +93,7 @@ def renumbered(part: Ints, pull: Floats) -> Ints:
     k = pull.shape[1]
     overlap = np.zeros((k, k))
     np.add.at(overlap, part, pull)
-    number = np.zeros(k, dtype=np.int64)
+    number = np.zeros(k, dtype=np.intp)
     for _ in range(k):
         old, new = divmod(int(overlap.argmax()), k)
         number[old] = new
@@ -173,7 +173,7 @@ def _grown(problem: Problem, rng: np.random.Generator) -> Ints:
     """A random start: the vertices are dealt out in runs of equal load."""
     order = rng.permutation(len(problem.weight))
     load = problem.weight[order, 0]
-    part = np.zeros(len(order), dtype=np.int64)
+    part = np.zeros(len(order), dtype=np.intp)
     part[order] = (np.cumsum(load) - load / 2) * len(problem.room) // (load.sum() + 1)
     return renumbered(refine(problem._replace(pull=np.zeros_like(problem.pull)), part), problem.pull)
 

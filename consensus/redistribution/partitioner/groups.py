@@ -53,7 +53,7 @@ def pairs_of(sample: Sample) -> tuple[Ints, Ints]:
     is_other = np.ones(len(sample.accounts), dtype=np.bool_)
     is_other[sample.start[:-1]] = False
     firsts = np.repeat(sample.accounts[sample.start[:-1]], np.diff(sample.start) - 1)
-    return firsts.astype(np.int64), sample.accounts[is_other].astype(np.int64)
+    return firsts.astype(np.intp), sample.accounts[is_other].astype(np.intp)
 
 
 def ties_of(sample: Sample, vertices: Ints) -> Ties:

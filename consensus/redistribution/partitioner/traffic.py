@@ -65,7 +65,7 @@ class Sample:
     def of(cls, vertices: int, transactions: Iterable[Sequence[int]]) -> Sample:
         """The reverse of :meth:`transactions`."""
         rows = list(transactions)
-        start = np.cumsum([0, *map(len, rows)], dtype=np.int64)
+        start = np.cumsum([0, *map(len, rows)], dtype=np.intp)
         accounts = np.array([account - 1 for row in rows for account in row], dtype=np.int32)
         return cls(vertices, start, accounts, np.zeros(vertices, dtype=np.int64))
 
