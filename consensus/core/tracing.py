@@ -6,7 +6,7 @@ The protocol tells its :class:`Tracer` about every slot and transaction, and the
 * at level 1, a sample of the others, the same on all nodes;
 * the convoys that have such a member;
 * the slots that hold such a transaction or begin a term, which the leader flags in its Accept;
-* at level 1, the slots of some migrations;
+* the slots of every migration, which nodes only hold (``node/held_trace.py``), but some of them at level 1;
 * at level 1 with ``all_slots``, every slot;
 * at level 1 with ``all_aborts``, every abort.
 
@@ -34,6 +34,7 @@ from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.client import Status, reason_name
 from consensus.protocol.messages.migration import STEP_NAMES
 from consensus.protocol.messages.packed import Flat
+from consensus.protocol.messages.paxos import HELD, TRACED, UNTRACED
 from consensus.protocol.messages.txn import VoteRow
 from consensus.protocol.types import (
     KEPT_PREFIX,
@@ -59,6 +60,7 @@ ACCOUNTS_MAX: Final = 64
 """How many accounts the event of an applied slot describes."""
 _PHASE_NAMES: Final = {Phase.MIGRATING: "frozen", Phase.FLIPPED: "flipped", Phase.ROLLED_BACK: "rolled back"}
 _BATCH_ENTRIES: Final = (entries.MoveReserve, entries.MoveInstall, entries.MoveFlip, entries.MoveActivate)
+_MOVE_ENTRIES: Final = frozenset((*_BATCH_ENTRIES, entries.MovePrepare, entries.MoveRollback, entries.MoveDrop))
 
 
 class TxReference(Protocol):
@@ -103,7 +105,7 @@ def id_traced_like(rows: Sequence[TxReference], session: SessionId, serial: int)
 
 
 def is_traced_batch(number: int) -> bool:
-    """Whether a migration's slots and messages are traced even in heavy traffic."""
+    """Whether a migration's slots and messages are reported even in heavy traffic."""
     return number % 8 == 1
 
 
@@ -183,10 +185,14 @@ class Tracer:
     def _may_include(self, session: SessionId) -> bool:
         return self._is_sampling or session.startswith(KEPT_PREFIX)
 
-    def includes_proposal(self, batch: entries.Batch | None) -> bool:
-        """Whether all nodes trace the slot of ``batch``. None stands for a slot that begins a term."""
-        if batch is None:
-            return True
+    def includes_proposal(self, batch: entries.Batch | None) -> int:
+        """How all nodes trace the slot of ``batch``. None stands for a slot that begins a term."""
+        if batch is None or self._is_reported(batch):
+            return TRACED
+        is_held = self.level >= 0 and not _MOVE_ENTRIES.isdisjoint(map(type, batch.entries))
+        return HELD if is_held else UNTRACED
+
+    def _is_reported(self, batch: entries.Batch) -> bool:
         for entry in batch.entries:
             if isinstance(entry, (entries.Transact, entries.CrossPrepare)):
                 if self._included_items(entry.session, entry.items):
@@ -250,7 +256,7 @@ class Tracer:
 
     # --- slots -----------------------------------------------------------------------------
 
-    def accepted(self, slot: Slot, ballot: Ballot, value: bytes, flagged: bool) -> None:
+    def accepted(self, slot: Slot, ballot: Ballot, value: bytes, flagged: int) -> None:
         """``flagged`` is what :meth:`includes_proposal` said at the leader."""
         if not flagged and not self._includes_every_slot():
             return

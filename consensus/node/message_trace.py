@@ -22,7 +22,7 @@ from consensus.protocol.vocabulary import TRACED_NAMES
 from consensus.trace.electiontrace import ElectionTrace
 from consensus.trace.message_summary import ELECTION_KINDS, ELECTION_TAGS, batch_fields
 from consensus.trace.readtrace import ReadTrace
-from consensus.trace.slottrace import SlotTrace
+from consensus.trace.slottrace import HELD_LEVEL, SlotTrace
 
 _NAME_BY_TAG: Final[dict[Any, str]] = {
     message_type.__struct_config__.tag: name for message_type, name in TRACED_NAMES.items()
@@ -50,6 +50,7 @@ class MessageTrace:
     Args:
         node: this node's id.
         note: records an event, given its kind, the minimum watcher level, and its fields.
+        hold: the same, but the node also holds the event, even if no watcher gets it.
         admit_kept: returns whether the rate limit allows another event of a kept transaction.
 
     Attributes:
@@ -61,6 +62,7 @@ class MessageTrace:
         self,
         node: NodeId,
         note: Callable[[str, int, Mapping[str, Any]], int],
+        hold: Callable[[str, int, Mapping[str, Any]], int],
         admit_kept: Callable[[str], bool],
         slots: SlotTrace,
         elections: ElectionTrace,
@@ -68,6 +70,7 @@ class MessageTrace:
         self.level = -1
         self._node = node
         self._record_event = note
+        self._hold_event = hold
         self._admit_kept = admit_kept
         self._slot_trace = slots
         self._election_trace = elections
@@ -130,7 +133,7 @@ class MessageTrace:
                 fields = self._sent_fields(to, connection, index, message)
                 self._record_for_kept_txs("msg.send", kept_ids_in(_two_phase_decoder.decode(message)), fields)
                 recorded_indices.add(index)
-            elif tag in _MOVE_TAGS and self.level >= 1:
+            elif tag in _MOVE_TAGS:
                 fields = self._sent_fields(to, connection, index, message)
                 self._record_for_batches("msg.send", _move_decoder.decode(message), fields)
                 recorded_indices.add(index)
@@ -172,7 +175,7 @@ class MessageTrace:
                     "msg.recv", kept_txs, self._received_fields(sender, connection, index, message)
                 )
                 recorded_indices.add(index)
-            elif message_type in _MOVE_KINDS and self.level >= 1:
+            elif message_type in _MOVE_KINDS:
                 fields = self._received_fields(sender, connection, index, message)
                 self._record_for_batches("msg.recv", message, fields)
                 recorded_indices.add(index)
@@ -200,7 +203,7 @@ class MessageTrace:
         for number, own_fields in batch_fields(message).items():
             is_rollback = isinstance(message, migration.MoveRollback) or own_fields.get("step") == "dropped"
             is_traced = is_rollback or self._slot_trace.light_traffic or is_traced_batch(number)
-            self._record_event(event_kind, 1 if is_traced else 2, {**fields, **own_fields})
+            self._hold_event(event_kind, 1 if is_traced else HELD_LEVEL, {**fields, **own_fields})
 
     def _record_at_level_2(self, event_kind: str, fields: dict[str, Any]) -> None:
         """Record a message for watchers of level 2, unless it is in the trace already."""

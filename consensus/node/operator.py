@@ -204,6 +204,11 @@ class _MoveArgs(_Args):
     incarnation: Count = 0  # if it is given, no other incarnation starts the part
 
 
+class _HeldArgs(_Args):
+    span_ms: Annotated[float, msgspec.Meta(ge=0, le=1e12)]
+    after: Count = 0
+
+
 class _MapArgs(_Args):
     after: Count = 0
     limit: Annotated[int, msgspec.Meta(ge=1, le=inspect.MAP_MAX)] = inspect.MAP_MAX
@@ -283,6 +288,7 @@ class CommandHandler:
             "snapshot_rows": (_SnapshotRowsArgs, self._snapshot_rows),
             "restore": (_RestoreArgs, self._restore),
             "move": (_MoveArgs, self._move),
+            "held": (_HeldArgs, self._held),
             "move_room": (_Args, self._move_room),
             "batches": (_Args, lambda args, wire: inspect.batches(node.replica)),
             "map": (
@@ -522,6 +528,11 @@ class CommandHandler:
             "incarnation": replica.incarnation,
             **inspect.part(replica, plan, args.part),
         }
+
+    def _held(self, args: _HeldArgs, wire: Wire) -> dict[str, Any]:
+        """A watcher that asks has all other events of this node before it has the answer."""
+        self._node.telemetry.report_now(wire)
+        return self._node.telemetry.held.page(args.span_ms, args.after)
 
     def _move_room(self, args: _Args, wire: Wire) -> dict[str, Any]:
         replica = self._node.replica

@@ -6,6 +6,7 @@ from bisect import bisect_left
 from collections import Counter, deque
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
+from zlib import crc32
 
 from consensus.node.clock import read_us
 from consensus.node.sampling import SAMPLE_LEVEL, ClassLimits, Sampler, is_kept, level_of
@@ -23,6 +24,9 @@ SAMPLES_MIN: Final = 200
 """Number of latencies that are measured before the 99th percentile is recomputed."""
 QUANTILE: Final = 0.99
 """A reply is slow if it is slower than this share of the measured replies."""
+TURNED_AWAY_MAX: Final = 4_000
+"""So many transactions are reported for each of ``_MOVE_REFUSALS`` in a window."""
+_MOVE_REFUSALS: Final = (Refusal.MIGRATING, Refusal.WRONG_OWNER)
 
 
 class ReplyTrace:
@@ -51,6 +55,15 @@ class ReplyTrace:
         self._arrivals_by_session: dict[SessionId, dict[int, int]] = {}
         """Arrival times of the traced transactions that await a reply, by session and transaction number."""
         self._arrival_count = 0
+        self.turned_away: dict[str, set[int]] = {}
+        """By reason, a checksum of each transaction that a move has got refused in this window.
+
+        A count would not do, since a client sends a transaction again and again, and then to another cluster.
+        """
+
+    def take_turned_away(self) -> dict[str, list[int]] | None:
+        turned_away, self.turned_away = self.turned_away, {}
+        return {reason: list(checksums) for reason, checksums in turned_away.items()} or None
 
     @property
     def looks_for_slow(self) -> bool:
@@ -110,6 +123,10 @@ class ReplyTrace:
 
     def refused(self, message: Refused) -> None:
         """Record refusals of traced transactions, and others that a migrating account has caused."""
+        if self.level >= 0 and message.reason in _MOVE_REFUSALS:
+            checksums = self.turned_away.setdefault(Refusal(message.reason).name.lower(), set())
+            of_session, room = crc32(message.session), TURNED_AWAY_MAX - len(checksums)
+            checksums.update(crc32(b"%d" % number, of_session) for number in message.numbers[:room])
         arrivals_by_number = self._arrivals_by_session.get(message.session, {})
         has_classes = self.level >= SAMPLE_LEVEL and not self._sampler.is_thin
         is_migrating = has_classes and message.reason == Refusal.MIGRATING

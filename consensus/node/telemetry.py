@@ -17,6 +17,7 @@ from typing import Any, Final
 from consensus.core.step_io import Event
 from consensus.net.wire import LamportClock, Wire
 from consensus.node.access_stats import Heat
+from consensus.node.held_trace import HeldTrace
 from consensus.node.message_trace import MessageTrace
 from consensus.node.reply_trace import ReplyTrace
 from consensus.node.sampling import SAMPLE_LEVEL, ClassLimits, KeptLimit, Sampler, class_of, is_kept, level_of
@@ -134,11 +135,12 @@ class Telemetry:
         self._sampler = Sampler(applied, lambda every: on_sample(*self.sample))
         self._kept_limit = KeptLimit()
         self._class_limits = ClassLimits()
-        self._slot_trace = SlotTrace(node, others, self._record_event, self._count_dropped)
+        self.held = HeldTrace()
+        self._slot_trace = SlotTrace(node, others, self._hold_event, self._count_dropped)
         self._election_trace = ElectionTrace(node, self._record_event, self._count_dropped)
         self.replies = ReplyTrace(self._sampler, self._class_limits, self._record_event, self._count_dropped)
         self.messages = MessageTrace(
-            node, self._record_event, self._admit_kept, self._slot_trace, self._election_trace
+            node, self._record_event, self._hold_event, self._admit_kept, self._slot_trace, self._election_trace
         )
 
     # --- watchers ------------------------------------------------------------------
@@ -170,6 +172,7 @@ class Telemetry:
 
     def set_incarnation(self, incarnation: int) -> None:
         self.incarnation = incarnation
+        self.held.clear()
         self._slot_trace.forget()
 
     def forget(self, wire: Wire) -> None:
@@ -225,6 +228,13 @@ class Telemetry:
         for start in range(0, max(1, len(events)), MESSAGE_EVENTS_MAX):
             watcher.send(status, events[start : start + MESSAGE_EVENTS_MAX], dropped)
             dropped = 0
+
+    def report_now(self, wire: Wire) -> None:
+        """Send what waits for the watcher on ``wire``, if there is one."""
+        watcher = self._watchers.get(wire)
+        if watcher is not None and watcher.timer is not None:
+            watcher.timer.cancel()
+            self._send_report(watcher)
 
     def _report_on_time(self, watcher: Watcher) -> None:
         assert watcher.timer is not None
@@ -309,8 +319,20 @@ class Telemetry:
         """
         if self.level < min_level:
             return 0
+        self._queue(self._new_event(kind, fields, ts), min_level)
+        return self._event_count
+
+    def _hold_event(self, kind: str, min_level: int, fields: Mapping[str, Any], ts: int = 0) -> int:
+        """Like :meth:`_record_event`, but the event is also held, whatever the watchers' levels."""
+        event = self._new_event(kind, fields, ts)
+        self.held.add(event)
+        if self.level >= min_level:
+            self._queue(event, min_level)
+        return self._event_count
+
+    def _new_event(self, kind: str, fields: Mapping[str, Any], ts: int) -> dict[str, Any]:
         self._event_count += 1
-        event = {
+        return {
             "k": kind,
             "n": self._node,
             "cl": self._cluster,
@@ -320,16 +342,17 @@ class Telemetry:
             "ts": ts or time.time_ns() // 1_000,
             **{name: value for name, value in fields.items() if value is not None},
         }
+
+    def _queue(self, event: dict[str, Any], min_level: int) -> None:
         for watcher in self._watchers.values():
             if watcher.level < min_level:
                 continue
-            if watcher.is_put_off and not _is_routine(fields.get("m", kind), min_level):
+            if watcher.is_put_off and not _is_routine(event.get("m", event["k"]), min_level):
                 self._report_on_time(watcher)
             if len(watcher.events) < BUFFER_EVENTS_MAX:
                 watcher.events.append(event)
             else:
                 watcher.dropped += 1
-        return self._event_count
 
     def count_latency(self, bucket: int) -> None:
         if self.level < 0:
@@ -351,7 +374,7 @@ class Telemetry:
 
         Otherwise they would pile up, and be counted as the traffic of the next window.
         """
-        if self._read_totals() == self._totals_at_window_start:
+        if self._read_totals() == self._totals_at_window_start and not self.replies.turned_away:
             self._window_started_s = time.monotonic()
         else:
             self._close_window()
@@ -375,7 +398,7 @@ class Telemetry:
             name: round(_counter_increase(self._totals_at_window_start.get(name, 0), value))
             for name, value in totals.items()
         }
-        has_transactions = bool(self._latency_histogram or any(tx_counts.values()))
+        has_transactions = bool(self._latency_histogram or self.replies.turned_away or any(tx_counts.values()))
         has_traffic = has_transactions or self.messages.has_counts
         # Account usage has its own, longer window, which is closed early when the traffic stops.
         account_usage = self._heat.collect(time.time_ns() // 1_000, ending=not has_traffic)
@@ -399,9 +422,8 @@ class Telemetry:
         histogram = {str(bucket): count for bucket, count in sorted(self._latency_histogram.items())}
         self._latency_histogram.clear()
         window_ms = max(1, round(1e3 * (time.monotonic() - self._window_started_s)))
-        self._record_event(
-            "agg", 0, {"window": window_ms, "links": link_counts or None, "tx": tx_counts, "hist": histogram}
-        )
+        counts = {"links": link_counts or None, "tx": tx_counts, "hist": histogram}
+        self._record_event("agg", 0, {"window": window_ms, **counts, "turned": self.replies.take_turned_away()})
 
 
 def _is_routine(name: str, min_level: int) -> bool:

@@ -242,6 +242,7 @@ KINDS: Final[dict[str, Kind]] = {
             "hist": "map",
             "heat": "map",
             "topk": "list",
+            "turned": "map",
         },
         step=True,
     ),
@@ -272,6 +273,7 @@ AGG_FIELDS: Final = {
     "hist": 'leader latency (arrival to reply), {"<bucket>": count}; bucket bounds: hist_bound_us',
     "heat": 'accesses at this node, by range of accounts: {"<bin>": count}; see heat_bins',
     "topk": "the accounts used most in the same window: [[account, count], …], most used first",
+    "turned": 'checksums of the transactions refused as `migrating` or `wrong_owner`: {"migrating": [7, 9]}',
 }
 
 HEAT_WINDOW_US: Final = 2_000_000

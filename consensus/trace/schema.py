@@ -153,6 +153,7 @@ _STRICTER_TYPES: Final[dict[tuple[str, str], Any]] = {
     ("map", "nodes"): dict[Digits, NodeStatus],
     ("map", "hist"): Bins,
     ("map", "heat"): Bins,
+    ("map", "turned"): dict[Word, list[Int]],
     ("map", "args"): Arguments,
 }
 """Stricter types for some fields, keyed by (rough type, field name)."""

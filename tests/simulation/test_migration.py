@@ -499,7 +499,7 @@ def test_a_restarted_destination_knows_its_accounts_and_asks_about_its_open_batc
     clusters, asked = create_three_clusters(), []
     start_move(clusters, 1)
     clusters.run(100)
-    assert 1 in clusters.replica(SOURCE).source.unavailable_ms
+    assert 1 in clusters.replica(SOURCE).source.freezes
 
     def without_decisions(flight: Flight) -> bool:
         asked.extend(flight.message.numbers if isinstance(flight.message, MoveResolve) else ())

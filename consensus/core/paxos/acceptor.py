@@ -156,7 +156,7 @@ class Acceptor:
         entry = self.log.get(slot)
         return entry.ballot if entry is not None and entry.chosen and entry.ballot > ballot else None
 
-    def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: bool = False) -> Position:
+    def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: int = 0) -> Position:
         """Returns the journal position that must be synced before the acceptance counts."""
         assert ballot >= self.promised and not self.learner
         log = self.log

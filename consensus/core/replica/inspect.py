@@ -294,6 +294,7 @@ def part(replica: Replica, plan: bytes, number: int) -> dict[str, Any]:
     * ``taken``: the accounts in the batch.
     * ``over``: whether the destination has activated or dropped the batch.
     * ``out_ms``: how long the accounts were unavailable. It is None if another leader started the batch.
+    * ``frozen_us``, ``phases_ms``: with ``out_ms``, when that time began, and its parts.
     """
     moves = replica.machine.state.moves
     progress = moves.parts.get((plan, number))
@@ -301,12 +302,14 @@ def part(replica: Replica, plan: bytes, number: int) -> dict[str, Any]:
         return {"batch": None, "phase": "unknown", "taken": [], "over": False, "out_ms": None}
     batch_number = progress.number
     is_over = batch_number not in moves.batches
+    freeze = replica.source.freezes.get(batch_number)
     return {
         "batch": batch_number,
         "phase": PHASES[progress.phase],
         "taken": list(progress.taken),
         "over": is_over,
-        "out_ms": replica.source.unavailable_ms.get(batch_number),
+        "out_ms": round(sum(freeze.phases_ms), 3) if freeze else None,
+        **({"frozen_us": freeze.wall_us, "phases_ms": list(freeze.phases_ms)} if freeze else {}),
     }
 
 

@@ -74,17 +74,21 @@ class NewViewNotice(Message, tag=5):
     last: Slot
 
 
+UNTRACED, TRACED, HELD = 0, 1, 2
+"""What the nodes do with the trace events of a slot: emit none, report them, or hold them until asked."""
+
+
 class Accept(Message, tag=6):
     """Phase 2a. It also announces that every slot up to ``watermark`` is chosen.
 
-    ``traced`` tells all nodes to emit trace events for this slot, because it holds a traced transaction.
+    With ``traced``, all nodes trace the same slots: those with a traced transaction or a migration's step.
     """
 
     ballot: Ballot
     slot: Slot
     watermark: Slot
     value: bytes
-    traced: bool = False
+    traced: int = UNTRACED
 
 
 class Accepted(Message, tag=7):

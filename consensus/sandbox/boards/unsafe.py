@@ -101,7 +101,7 @@ def accepted_is_chosen(patch: Patch) -> None:
     original_accept = Acceptor.accept
 
     def accept_as_chosen(
-        self: Acceptor, ballot: Ballot, slot: int, value: bytes, traced: bool = False
+        self: Acceptor, ballot: Ballot, slot: int, value: bytes, traced: int = 0
     ) -> int:
         journal_position = original_accept(self, ballot, slot, value, traced)
         entry = self.log.get(slot)

@@ -47,7 +47,7 @@ class _NoBank:
 class _Acceptor(Acceptor):
     raises_promise = True
 
-    def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: bool = False) -> Position:
+    def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: int = 0) -> Position:
         """Without the rule ``accepted-ballot`` or ``fresh-ballot``, another value may have this ballot."""
         if entry := self.log.get(slot):
             entry.ballot = BALLOT_NONE

@@ -249,7 +249,7 @@ def test_idle_leaders_keep_nothing_for_the_work_that_is_done():
     assert len(bank.outcomes(CONNECTION, ALICE)) == 26 and not select(1, "paxos.applied", "s")
     bank.disconnect(1, CONNECTION)
     bank.run(600)  # unanswered queries are remembered for twopc_ms
-    bounded = {"_finished_below", "_sessions_installed_slot", "unavailable_ms"}
+    bounded = {"_finished_below", "_sessions_installed_slot", "freezes"}
     assert leftovers(bank.replica(1)) | leftovers(bank.replica(2)) <= bounded
 
 

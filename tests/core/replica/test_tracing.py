@@ -12,6 +12,7 @@ from consensus.core.context import Context
 from consensus.core.tracing import SAMPLE_RUN, Tracer, in_sample
 from consensus.protocol.messages.client import Submit
 from consensus.protocol.messages.entries import Batch, Item, MoveDrop, MoveFlip, MoveRollback
+from consensus.protocol.messages.paxos import HELD, TRACED, UNTRACED
 from consensus.protocol.types import KEPT_PREFIX, TxId
 from consensus.simulation.config import topology_of
 from consensus.simulation.manual_cluster import ManualCluster
@@ -153,12 +154,14 @@ def test_thin_sample_has_the_kept_transactions_whole_and_no_further_aborts(every
     assert traced_numbers(node, KEPT_SESSION, "tx.apply") == list(range(TX_COUNT))
 
 
-def test_every_rollback_is_traced_but_only_some_flips() -> None:
+def test_every_rollback_is_reported_but_most_flips_are_only_held() -> None:
     tracer = Tracer(1, print)
     tracer.level = 1
     steps = (MoveFlip(1), MoveFlip(2), MoveRollback(2), MoveDrop(2, 2, 0))
     traced = [tracer.includes_proposal(Batch((1, 1), 0, [step])) for step in steps]
-    assert traced == [True, False, True, True]
+    assert traced == [TRACED, HELD, TRACED, TRACED]
+    for tracer.level, expected in ((0, HELD), (-1, UNTRACED)):
+        assert {tracer.includes_proposal(Batch((1, 1), 0, [step])) for step in steps} == {expected}
 
 
 def test_former_leader_does_not_report_its_predecessor_as_silent():
