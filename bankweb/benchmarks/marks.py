@@ -1,11 +1,10 @@
-"""Notices the faults, elections and redistributions of the live bank while a benchmark runs on it."""
+"""Notices the faults, elections and redistributions of the live bank during a benchmark or a move."""
 
 from __future__ import annotations
 
 import time
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
-from bankweb.benchmarks.course import Course
 from bankweb.benchmarks.schemas import MarkKind
 from bankweb.orchestration import faults, processes
 from bankweb.orchestration.node_connections import Listener, connections
@@ -20,14 +19,20 @@ REPORT_DELAY_MAX_S: Final = 3.0
 """An event that seems older when it arrives has its time from a wrong clock."""
 
 
-class Marker(Listener):
-    """Begins with the faults that the bank already has. A run that redistributes marks its own plan."""
+class Marked(Protocol):
+    def mark(self, at: float, kind: MarkKind, text: str) -> None: ...
 
-    def __init__(self, course: Course, *, marks_plans: bool = True) -> None:
+
+class Marker(Listener):
+    """With ``marks_present``, it begins with the faults that the bank already has."""
+
+    def __init__(self, course: Marked, *, marks_plans: bool = True, marks_present: bool = True) -> None:
         self._course = course
         self._marks_plans = marks_plans
         self._latest: dict[object, str] = {}
         """The latest text about each node, link, ballot and step of a plan."""
+        if not marks_present:
+            return
         for node in connections().nodes:
             self._node_is(node, state_of(node))
         for link in faults.links():

@@ -46,6 +46,8 @@ import asyncio
 import logging
 import secrets
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import cache
 from typing import Any, Final
 
@@ -107,6 +109,7 @@ class LiveFeed(Listener):
         self._new_statuses: dict[NodeId, dict[str, Any]] = {}
         self._published_statuses: dict[NodeId, dict[str, Any]] = {}
         self._browsers: set[Browser] = set()
+        self._followers: list[Callable[[list[dict[str, Any]]], None]] = []
         self._ticker: asyncio.Task[None] | None = None
         self._monitor_tasks: list[asyncio.Task[None]] = []
         """The tasks that check invariants, disks and overload while a browser is connected."""
@@ -251,10 +254,21 @@ class LiveFeed(Listener):
         except (KeyError, TypeError, ValueError, AttributeError) as error:
             _log.warning("an event does not match the schema: %r; checking its batch event by event", error)
             numbered_events = self._fold_one_by_one(numbered_events)
+        for follower in self._followers:
+            follower(numbered_events)
         lines = lines_of(numbered_events)
         if self.recording is not None:
             self.recording.offer(numbered_events, lines, self.state)
         return len(numbered_events), lines
+
+    @contextmanager
+    def followed_by(self, follower: Callable[[list[dict[str, Any]]], None]) -> Iterator[None]:
+        """Meanwhile, ``follower`` gets the events that lead on from the present ``state``."""
+        self._followers.append(follower)
+        try:
+            yield
+        finally:
+            self._followers.remove(follower)
 
     def _fold_one_by_one(self, numbered_events: list[dict[str, Any]]) -> list[dict[str, Any]]:
         valid_events = []

@@ -37,7 +37,7 @@ from consensus.client.rest import SCENARIO_HEADER
 from consensus.client.sealing import NoQuorumError, Sealing, UnconfirmedError
 from consensus.protocol.faults import ENDING, NODE_ACTIONS, LinkFault, NodeAction
 from consensus.protocol.seals import next_number
-from consensus.protocol.types import NodeId
+from consensus.protocol.types import ClusterId, NodeId
 
 _log = logging.getLogger(__name__)
 
@@ -146,17 +146,23 @@ class LinkFaultsAtConnection(Listener):
                 connections().on_event(_link_event(link, _now_us()))
 
 
-async def heal(actor: str, scenario: str = "") -> str:
-    """End every fault: heal links, and recover, resume or restart the nodes that need it."""
+async def heal(actor: str, scenario: str = "", cluster: ClusterId | None = None) -> str:
+    """End every fault, or those of the nodes of ``cluster``: heal links, and recover, resume or restart."""
     await processes.refresh()
-    await run_logged(actor, "heal", {}, _heal, scenario)
-    return "Every fault is healed."
+    if cluster is None:
+        await run_logged(actor, "heal", {}, partial(_heal, connections().nodes), scenario)
+        return "Every fault is healed."
+    if cluster not in topology().cluster_by_id:
+        raise Problem("not_found", f"there is no cluster {cluster}")
+    members = topology().cluster_by_id[cluster].members
+    await run_logged(actor, "heal", {"cluster": cluster}, partial(_heal, members), scenario)
+    return f"Cluster {cluster} is healed."
 
 
-async def _heal() -> None:
+async def _heal(nodes: Iterable[NodeId]) -> None:
     repairs: list[Awaitable[Any]] = []
     nodes_with_link_faults = {link.source for link in faults.links()}
-    for node in connections().nodes:
+    for node in nodes:
         state = state_of(node)
         ending = ENDING.get(state)
         if ending is not None and ending.is_on_process:

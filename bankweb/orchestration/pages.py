@@ -47,8 +47,8 @@ async def link_fault(request: HttpRequest) -> HttpResponse:
 
 
 @require_POST
-async def heal(request: HttpRequest) -> HttpResponse:
-    return await _act(request, actions.heal(actor_of(request)))
+async def heal(request: HttpRequest, cluster: int | None = None) -> HttpResponse:
+    return await _act(request, actions.heal(actor_of(request), cluster=cluster))
 
 
 @require_http_methods(["GET", "HEAD", "POST"])

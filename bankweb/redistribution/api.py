@@ -7,7 +7,7 @@ from drf_spectacular.types import OpenApiTypes
 
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.roles import is_admin
-from bankweb.redistribution import documents, exchange, map_now, pictures, records, schemas, steering
+from bankweb.redistribution import costs, documents, exchange, map_now, pictures, records, schemas, steering
 from bankweb.redistribution.documents import CELLS_MAX
 from bankweb.redistribution.models import Trigger
 from bankweb.redistribution.reasons import explain_move
@@ -179,6 +179,13 @@ class RedistributionBatches(BankView):
         """Which dots of its picture have moved, and when."""
         after = read_query(request, AFTER)["after"]
         return await pictures.batches(await records.find(redistribution), after)
+
+
+class RedistributionTimeline(BankView):
+    @documented("The time line of a redistribution", errors=(404,))
+    async def get(self, request: HttpRequest, redistribution: str) -> schemas.Timeline:
+        """The latency of transfers, the faults and the elections during its `batches/`."""
+        return await costs.timeline(await records.find(redistribution))
 
 
 class Map(BankView):

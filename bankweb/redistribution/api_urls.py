@@ -45,6 +45,11 @@ urlpatterns = [
         open_to_viewers(api.RedistributionBatches.as_view()),
         name="api-redistribution-batches",
     ),
+    path(
+        f"{DETAIL_PATH}timeline/",
+        open_to_viewers(api.RedistributionTimeline.as_view()),
+        name="api-redistribution-timeline",
+    ),
     path(DETAIL_PATH, open_to_viewers(api.RedistributionDetail.as_view()), name="api-redistribution"),
     path(
         f"{DETAIL_PATH}moves/",

@@ -55,6 +55,7 @@ def summary(row: Redistribution) -> schemas.Redistribution:
         predicted=figures.predicted,
         observed=figures.observed,
         speedup=ascribed_speedup(row.before, row.predicted, row.observed),
+        costs=figures.costs,
         state=state,
         step=step,
         continues=is_active and row.status == PLANNED,

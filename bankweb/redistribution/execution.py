@@ -13,8 +13,11 @@ from bankweb.decisions import write_until_stored
 from bankweb.ledger.undone import is_past
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experiments
+from bankweb.orchestration.node_connections import connections
 from bankweb.redistribution import records
+from bankweb.redistribution.batch_clips import BatchClips
 from bankweb.redistribution.conditions import conditions, measured_tps
+from bankweb.redistribution.costs import CostMeter
 from bankweb.redistribution.last_traffic import keeper
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
@@ -79,6 +82,8 @@ class Execution:
             topology(), row.key, moves, ask, self._save, stored_batches, watch().p99_ms, row.incarnation or 0,
             load="expected" if row.own_traffic else "unknown", drained=gatherer().emptied() - self._clusters,
         )  # fmt: skip
+        self._costs = CostMeter(row, stored_batches, lambda: self.mover.state == PAUSED and not self.moving)
+        self._clips = BatchClips(row, stored_batches, ask)
         if row.status == PAUSED:
             self.mover.pause()
         elif row.status == ABORTED:
@@ -127,16 +132,18 @@ class Execution:
                 self.start_load()
             if self.load.is_running:
                 await asyncio.sleep(LEAD_IN_S - self.load.counted_s)
-        async with asyncio.TaskGroup() as group:
+        async with self._costs.measuring(), self._clips.keeping(), asyncio.TaskGroup() as group:
             measuring_task = group.create_task(self._record_measurements())
             final_state = await mover.run()
             finished_ms = now_ms()
+            self._costs.end_moves()
             self.phase = "verify"
             is_measured = await self._has_effect_to_measure()
             if is_measured and final_state != ABORTED and mover.moved:
                 self.is_measuring = True
                 self.load.count_anew()
                 await asyncio.sleep(VERIFY_S)
+            await self._clips.settle(connections().connected())
             measuring_task.cancel()
         await gatherer().gather(fresh_s=0.0)
         measured = self._measured(finished_ms) if is_measured or self._transfers is not None else {}
@@ -180,6 +187,7 @@ class Execution:
         await self.load.stop()
         row, moved = self.row, len(self.mover.moved)
         values = {"status": status, "reason": reason, "moved": moved, "ended": records.now()}
+        values |= self._costs.fields()
         await write_until_stored(partial(records.change, row, **values, **measured, series=row.series))
         if status == DONE:
             trace("mig.done", row, moved=moved)
@@ -188,6 +196,8 @@ class Execution:
 
     async def _save(self, batch: MoveBatch) -> None:
         await write_until_stored(partial(records.save_part, self.row, batch))
+        self._costs.count(batch)
+        self._clips.note(batch)
         if batch.phase:  # it is over
             self.moving.pop(batch.number, None)
         else:
@@ -213,7 +223,8 @@ class Execution:
             moved = len(self.mover.moved)
             measurement = [elapsed_s, cross_shard_pct, moved, watch().tps(), watch().p99_ms()]
             series = [*row.series[-SERIES_MAX:], measurement]
-            await write_until_stored(partial(records.change, row, moved=moved, series=series))
+            costs = self._costs.fields()
+            await write_until_stored(partial(records.change, row, moved=moved, series=series, **costs))
             await asyncio.sleep(SAMPLE_S)
 
     def _measured(self, finished_ms: float) -> dict[str, Any]:

@@ -65,6 +65,10 @@ class Redistribution(models.Model):
     """A :class:`.schemas.EffectOnLastTraffic`."""
     series = models.JSONField(default=list)
     """Measurements over time, a row per second (see :class:`.schemas.RedistributionDetail`)."""
+    costs = models.JSONField(null=True)
+    """A :class:`.schemas.Costs`."""
+    timeline = models.BinaryField(null=True)
+    """What :mod:`.costs` has counted, packed like ``plan``."""
 
     def __str__(self) -> str:
         return f"{self.key} {self.status}"
@@ -97,12 +101,26 @@ class Part(models.Model):
     began_s = models.FloatField(default=0.0)
     """When the batch began, as a Unix time."""
     took_ms = models.FloatField(default=0.0)
+    frozen_s = models.FloatField(null=True)
+    phases_ms = models.JSONField(null=True)
 
     class Meta:
         constraints = (models.UniqueConstraint(fields=("redistribution", "number"), name="part_number"),)
 
     def __str__(self) -> str:
         return f"{self.redistribution_id}/{self.number} {self.phase or 'asked'}"
+
+
+class Clip(models.Model):
+    """The rounds of the batch ``number`` (see :mod:`.batch_clips`). A plan has one for each role."""
+
+    redistribution = models.ForeignKey(Redistribution, models.CASCADE)
+    number = models.IntegerField()
+    role = models.CharField(max_length=16)
+    data = models.BinaryField()
+
+    def __str__(self) -> str:
+        return f"{self.redistribution_id}/{self.number} {self.role}"
 
 
 class Trigger(models.Model):

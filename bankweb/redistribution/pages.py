@@ -298,6 +298,15 @@ async def _account_context(row: Redistribution, account_text: str) -> dict[str, 
         return {**context, "why_error": problem.detail}
 
 
+@require_safe
+async def batch_clip(request: HttpRequest, redistribution: str, number: int) -> HttpResponse:
+    """The clip from which the stage plays a batch (:mod:`.batch_clips`), or 204 if it has none."""
+    clip = await records.clip(await _get_or_404(redistribution), number)
+    if clip is None:
+        return HttpResponse(status=204)
+    return HttpResponse(clip, "application/json", headers={"Content-Encoding": "gzip"})
+
+
 @require_POST
 async def command(request: HttpRequest, redistribution: str, command: str) -> HttpResponse:
     """``/redistributions/<id>/<command>/``: runs a command of :data:`BUTTON_LABELS`.

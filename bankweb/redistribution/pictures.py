@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from bankweb.observatory.live import now_us
 from bankweb.orchestration.schemas import ClusterState
 from bankweb.redistribution import clusters, documents, map_now, records, schemas
 from bankweb.redistribution.models import Redistribution
@@ -145,6 +146,7 @@ async def of(row: Redistribution) -> schemas.StoredPicture:
 
 
 async def batches(row: Redistribution, after: int = 0) -> schemas.MoveBatches:
+    read_us = now_us()
     parts = await records.parts_of(row, after, BATCHES_MAX)
     dot_of = {account: dot for dot, account in enumerate((await of(row)).dots)} if parts else {}
     following = parts[-1].number + 1 if parts else after
@@ -159,9 +161,12 @@ async def batches(row: Redistribution, after: int = 0) -> schemas.MoveBatches:
                 dots=[dot_of[account] for account in part.moved or part.accounts if account in dot_of],
                 began_us=round(part.began_s * 1e6),
                 took_ms=part.took_ms,
+                frozen_us=None if part.frozen_s is None else round(part.frozen_s * 1e6),
+                phases_ms=list(part.phases_ms),
             )
             for part in parts
         ],
+        now_us=read_us,
         next=next((part.number for part in parts if not part.phase and row.ended is None), following),
         redistribution=documents.summary(row),
     )

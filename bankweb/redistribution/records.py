@@ -7,12 +7,20 @@ import zlib
 from typing import Any, Final
 
 import msgspec
-from django.db.models import Q
+from django.db.models import Max, Q
 
 from bankweb import store
 from bankweb.decisions import write_and_confirm
-from bankweb.redistribution.models import LastTraffic, Part, Redistribution, Reset, Trigger
-from bankweb.redistribution.schemas import EffectOnLastTraffic, Figures, OurFigures, Prediction
+from bankweb.redistribution.models import Clip, LastTraffic, Part, Redistribution, Reset, Trigger
+from bankweb.redistribution.schemas import (
+    BatchClip,
+    ClipRole,
+    Costs,
+    EffectOnLastTraffic,
+    Figures,
+    OurFigures,
+    Prediction,
+)
 from bankweb.runs.records import FINISHED, Quota, Records
 from consensus.protocol.types import AccountId
 from consensus.redistribution import mover
@@ -33,7 +41,8 @@ MOVE: Final = "move"
 DRAIN: Final = "drain"
 FILL: Final = "fill"
 
-LARGE_FIELDS: Final = ("plan", "events", "series", "picture")
+LARGE_FIELDS: Final = ("plan", "events", "series", "picture", "timeline")
+CLIPS_MAX: Final = 500
 
 AUTOMATIC: Final = Q(origin="automatic")
 _HAS_MOVED: Final = FINISHED & Q(moved__gt=0)
@@ -77,6 +86,7 @@ class StoredFigures(msgspec.Struct, frozen=True):
     observed: Figures | None
     ours: OurFigures | None
     last_traffic: EffectOnLastTraffic | None
+    costs: Costs | None
 
 
 def figures(row: Redistribution) -> StoredFigures:
@@ -173,7 +183,7 @@ async def parts_of(row: Redistribution, first: int = 0, limit: int | None = None
     return [
         mover.MoveBatch(
             part.number, part.source, part.target, tuple(part.accounts), part.phase, tuple(part.taken),
-            part.began_s, part.took_ms,
+            part.began_s, part.took_ms, part.frozen_s, tuple(part.phases_ms or ()),
         )
         for part in rows
     ]  # fmt: skip
@@ -200,9 +210,44 @@ def _save_parts(keyed_batches: list[tuple[int, mover.MoveBatch]]) -> list[None]:
             "taken": list(part.taken),
             "began_s": part.began_s,
             "took_ms": part.took_ms,
+            "frozen_s": part.frozen_s,
+            "phases_ms": list(part.phases_ms),
         }
         Part.objects.update_or_create(redistribution_id=pk, number=part.number, defaults=values)
     return [None] * len(keyed_batches)
+
+
+async def save_clip(row: Redistribution, number: int, role: ClipRole, data: bytes) -> None:
+    """Replace the clip that ``row`` has for ``role``."""
+    await store.writer().write(
+        _save_clips, Clip(redistribution_id=row.pk, number=number, role=role, data=data)
+    )
+
+
+def _save_clips(clips: list[Clip]) -> list[None]:
+    for clip in clips:
+        Clip.objects.filter(redistribution_id=clip.redistribution_id, role=clip.role).delete()
+        clip.save(force_insert=True)
+    store.keep_newest(Clip.objects.all(), CLIPS_MAX)
+    return [None] * len(clips)
+
+
+async def clips_of(row: Redistribution) -> list[BatchClip]:
+    """One that was the slowest only until a batch without a clip outlasted it is left out."""
+
+    def read() -> list[BatchClip]:
+        parts = Part.objects.filter(redistribution=row, phase__in=("flipped", "rolled_back"))
+        slowest = parts.filter(took_ms=parts.aggregate(ms=Max("took_ms"))["ms"] or 0).values("number")
+        clips = Clip.objects.filter(~Q(role="slowest") | Q(number__in=slowest), redistribution=row)
+        return [BatchClip(*clip) for clip in clips.order_by("number", "role").values_list("number", "role")]
+
+    return await store.read(read)
+
+
+async def clip(row: Redistribution, number: int) -> bytes | None:
+    clips = Clip.objects.filter(redistribution=row, number=number).values_list("data", flat=True)
+    data = await store.read(clips.first)
+    return None if data is None else bytes(data)
 
 
 async def last_reset() -> Reset | None:

@@ -6,6 +6,7 @@ from typing import Annotated, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType, field
 
+from bankweb.benchmarks.schemas import MarkKind
 from bankweb.orchestration.schemas import ClusterState
 from bankweb.rest.bodies import Body, Document, IsoTime, Page, RequestBody, about, example
 from bankweb.runs.records import Status
@@ -19,6 +20,7 @@ Purpose = Literal["plan", "move", "drain", "fill", "undo"]
 Source = Literal["own", "load", "ambient", "other", "none"]
 TrafficOrigin = Literal["trial", "load", "user"]
 Verdict = Literal["too_little", "few", "no_groups", "hubs", "together", "scattered"]
+ClipRole = Literal["first", "slowest", "rolled_back", "fault"]
 Subject = Literal["flowing", "last_traffic", "few", "ambient", "none"]
 
 
@@ -174,6 +176,21 @@ class EffectOnLastTraffic(Body):
     ) = UNSET
 
 
+class Costs(Body):
+    """What the moves have cost so far. A p99 is measured at the leaders, and is null below 50 samples."""
+
+    batches: Annotated[int, about("Those that are over.")]
+    rolled_back: int
+    frozen_median_ms: Annotated[float | None, about("Over each time that an account was frozen.")]
+    frozen_longest_ms: float | None
+    transfers: Annotated[int, about("Answered while accounts moved.")]
+    waited: Annotated[int, about("Transfers that were refused for a frozen account, and had to be resent.")]
+    rerouted: Annotated[int, about("Further ones that were refused by a cluster which was not the owner.")]
+    p99_before_ms: float | None
+    p99_during_ms: float | None
+    p99_after_ms: float | None
+
+
 class Redistribution(Body):
     id: str
     plan: Annotated[str, about("Digest of the moves.")]
@@ -196,6 +213,7 @@ class Redistribution(Body):
     speedup: Annotated[
         float | None, about("The throughput `observed` by that `before`; null unless the moves explain it.")
     ]
+    costs: Annotated[Costs | None, about("Null before the first move.")]
     state: Annotated[State, about("How far it has come.")]
     step: Step
     continues: Annotated[bool, about("It is planned, and is about to be applied without a request.")]
@@ -305,11 +323,42 @@ class MoveBatch(Body):
     count: Annotated[int, about("Its accounts; once it has flipped, only those that have moved.")]
     dots: Annotated[list[int], about("Those of them that have a dot, as indexes into the picture's `dots`.")]
     began_us: Annotated[int, about("UTC microseconds.")]
-    took_ms: float
+    took_ms: Annotated[float, about("How long its accounts were frozen; without `frozen_us`, at most.")]
+    frozen_us: Annotated[int | None, about("When that began; null if the source's leader changed.")]
+    phases_ms: Annotated[
+        list[float], about("With `frozen_us`: copy, flip and activation, or copy and rollback.")
+    ]
+
+
+class TimelineLatency(Body):
+    from_us: int
+    p50_ms: float
+    p99_ms: float
+
+
+class TimelineMark(Body):
+    at_us: int
+    kind: MarkKind
+    text: str
+
+
+class BatchClip(Body):
+    number: int
+    role: Annotated[ClipRole, about("Why it is kept. `fault`: the slowest that the latest fault has met.")]
+
+
+class Timeline(Body):
+    """What happened beside the batches. Times are UTC microseconds."""
+
+    span_us: Annotated[int, about("The time that an item of `latency` covers.")]
+    latency: list[TimelineLatency]
+    marks: Annotated[list[TimelineMark], about("Faults, recoveries and elections.")]
+    clips: Annotated[list[BatchClip], about("The batches that the stage can play.")]
 
 
 class MoveBatches(Body):
     batches: list[MoveBatch]
+    now_us: Annotated[int, about("The site's time, at which those that are `moving` were not over.")]
     next: Annotated[int, about("The first batch that is not over or not listed: ask for it as `after`.")]
     redistribution: Redistribution
 

@@ -22,8 +22,9 @@ from django.views.decorators.http import require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.request_keys import idempotency_key, owner_of
-from bankweb.orchestration import growth, processes
+from bankweb.orchestration import faults, growth, processes
 from bankweb.orchestration.bank import topology
+from bankweb.orchestration.nodes import cluster_row
 from bankweb.redistribution import clusters, map_now, records, steering
 from bankweb.redistribution.forms import MoveForm
 from bankweb.redistribution.models import Redistribution
@@ -33,6 +34,7 @@ from bankweb.rest.problems import Problem, to_response
 from bankweb.rest.snippets import post_snippets
 from bankweb.rest.views import answer
 from consensus.files import account_ranges
+from consensus.protocol.faults import ENDING
 from consensus.protocol.types import AccountId, ClusterId
 
 if TYPE_CHECKING:
@@ -188,8 +190,12 @@ async def cluster_menu(request: HttpRequest, cluster: ClusterId) -> HttpResponse
     standing = standings[cluster]
     active_count = sum(each.state == "active" for each in standings.values())
     command = "drain" if standing.state == "active" else "rejoin"
+    row = cluster_row(topology().cluster_by_id[cluster])
+    cut_nodes = {link.source for link in faults.links()}
     context = {
         "title": f"Cluster {cluster}",
+        "leader": row.leader,
+        "has_faults": any(node.state in ENDING or node.id in cut_nodes for node in row.nodes),
         "cluster": cluster,
         "standing": standing,
         "is_last": standing.state == "active" and active_count == 1,

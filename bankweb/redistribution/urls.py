@@ -42,6 +42,7 @@ urlpatterns = [
         name="partition-cancel",
     ),
     path(DETAIL_PATH, open_to_viewers(pages.redistribution), name="redistribution"),
+    path(f"{DETAIL_PATH}batches/<int:number>/clip", open_to_viewers(pages.batch_clip), name="batch-clip"),
     *(
         path(
             f"{DETAIL_PATH}{command}/",

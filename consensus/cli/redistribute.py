@@ -21,6 +21,7 @@ _JSON_FIELDS = (
     "speedup",
     "last_traffic",
     "progress",
+    "costs",
     "ours",
     "moves",
     "names",
@@ -126,6 +127,17 @@ def _print_progress(body: dict[str, Any]) -> None:
         to_stderr(f"  {doing}: {progress['moved']:,} of {progress['total']:,} moved")
 
 
+def _costs_in_words(costs: dict[str, Any]) -> str:
+    p99s = [(period, costs[f"p99_{period}_ms"]) for period in ("before", "during", "after")]
+    latency = ", ".join(f"{ms:,.1f} ms {period}" for period, ms in p99s if ms is not None)
+    return (
+        f"batches: {costs['batches']:,}, of which {costs['rolled_back']:,} rolled back\n"
+        f"frozen: median {costs['frozen_median_ms']:,.1f} ms, longest {costs['frozen_longest_ms']:,.1f} ms\n"
+        f"transfers: {costs['waited']:,} had to wait, {costs['rerouted']:,} more were rerouted\n"
+        f"p99: {latency or 'too few transfers'}"
+    )
+
+
 def _print(redistribution: dict[str, Any]) -> None:
     console = table_console()
     method = f" ({redistribution['method']})" if redistribution.get("method") else ""
@@ -141,6 +153,8 @@ def _print(redistribution: dict[str, Any]) -> None:
     if (effect := redistribution.get("last_traffic")) and not redistribution.get("observed"):
         before_pct, after_pct = effect.get("expected_pcts") or (effect["before_pct"], effect["after_pct"])
         console.print(f"with the moves made: {after_pct:.1f} % across clusters, from {before_pct:.1f} %")
+    if (costs := redistribution.get("costs")) and costs["frozen_longest_ms"] is not None:
+        console.print(_costs_in_words(costs))
     for remark in redistribution.get("remarks", ()):
         console.print(remark)
     if redistribution.get("ended") and redistribution["progress"]["moved"] < len(redistribution["moves"]):

@@ -86,7 +86,7 @@ def test_one_click_sorts_the_bank(visitor: Visitor, axe: str, tmp_path: Path) ->
     _step_through_the_states(page, sorted_owners)
     _ask_why(page, run["moves"][0][0])
     _look_at_the_search_and_the_charts(visitor, url)
-    _follow_a_batch(page, url, run["moves"][-1][0])
+    _follow_a_batch(visitor, url)
 
     click(page, "More")
     file = stage.save(page, tmp_path)
@@ -209,11 +209,43 @@ def _look_at_the_search_and_the_charts(visitor: Visitor, url: str) -> None:
     expect(page).to_have_url(re.compile("/moves/$"))
 
 
-def _follow_a_batch(page: Page, url: str, account: int) -> None:
+def _use_the_time_line(visitor: Visitor, batches: list[Any]) -> None:
+    """It has the focus after the way back from the stage, and that batch is chosen."""
+    page = visitor.page
+    chart, chosen = page.get_by_role("img", name="Time line"), page.locator(".timeline-batch")
+    expect(chart).to_be_focused()
+    played = chosen.inner_text()
+    chart.press("Enter")
+    page.get_by_role("link", name="Back to the time line").click()
+    expect(chosen).to_have_text(played)
+    expect(page.locator("#timeline h2")).to_contain_text(f"{len(batches)} batches")
+    lanes = Counter(f"{batch['from']} → {batch['to']}" for batch in batches)
+    for name, count in lanes.items():
+        expect(page.get_by_role("row", name=name).get_by_role("cell").first).to_have_text(str(count))
+    chart.press("End")
+    expect(chosen).to_contain_text(f"Batch {batches[-1]['number']}:")
+    zoom_out = page.get_by_role("button", name="Zoom out")
+    page.get_by_role("button", name="Zoom in").click()
+    zoom_out.click()
+    expect(zoom_out).to_be_disabled()
+
+
+def _follow_a_batch(visitor: Visitor, url: str) -> None:
+    page, batches = visitor.page, api_get(visitor, f"/api{urlsplit(url).path}batches/")["batches"]
     page.goto(url)
-    unfold(page, "Follow one batch")
-    expect(page.locator("#stage[data-following]")).to_be_visible()
-    page.goto(f"{url}?account={account}")
+    offers = page.locator(".timeline-clips").get_by_role("link")
+    expect(offers.first).to_be_visible()
+    for index in range(offers.count()):
+        number = (offers.nth(index).get_attribute("aria-label") or "").rpartition(" ")[2]
+        offers.nth(index).click()
+        expect(page.locator("#stage[data-following]")).to_contain_text(f"batch {number}")
+        expect(page.get_by_role("group", name="Phases")).to_contain_text("FreezeCopy")
+        page.get_by_role("link", name="Back to the time line").click()
+        expect(page.locator(".timeline-batch")).to_contain_text(f"Batch {number}:")
+    _use_the_time_line(visitor, batches)
+    dots = api_get(visitor, f"/api{urlsplit(url).path}picture/")["dots"]
+    kept = {clip["number"] for clip in api_get(visitor, f"/api{urlsplit(url).path}timeline/")["clips"]}
+    page.goto(f"{url}?account={dots[batches[min(kept)]['dots'][0]]}")
     page.get_by_role("link", name="Its batch").click()
     expect(page.locator("#stage[data-following]")).to_be_visible()
     page.goto(url)
@@ -269,7 +301,9 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     click(page, "Move them")
     expect(page.locator(".map-facts")).to_have_text(re.compile(r"^[1-9]\d* of"), timeout=WAIT_MS)
     leader = api_get(visitor, "/api/clusters/")["results"][1]["leader"]
-    api_post(visitor, f"/api/nodes/{leader}/kill/")
+    click(page, "Cluster 2")
+    click(page, f"Kill its leader, n{leader}")
+    expect(page.locator("#timeline")).to_contain_text(f"node {leader} down", timeout=WAIT_MS)
     assert expect_dots(page, lambda: shard_map(visitor)) not in (BY_NUMBER, planned)
     click(page, "Pause")
     expect(page.get_by_role("button", name="Resume")).to_be_visible()
@@ -277,7 +311,10 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     page.goto("/redistributions/")
     page.get_by_role("link", name="One is in progress").click()
     expect_state(page, "move")
-    visitor.heal()
+    for cluster in (2, 3):
+        click(page, f"Cluster {cluster}")
+        click(page, "Heal it")
+    until_blocking(lambda: not api_get(visitor, "/api/faults/")["results"])
     click(page, "Resume")
     expect_state(page, "result")
     assert expect_dots(page, planned) == shard_map(visitor)

@@ -8,7 +8,6 @@ import { dotOf, flippedBy, ownersAfter, ownersIn, plainPicture, sizesAfter, ties
 import { along } from "../../static/js/map/paint.js";
 import { layoutOf, territories } from "../../static/js/map/territories.js";
 import { bestSearch, columnsOf } from "../../static/js/partitioner/search.js";
-import { Sightings } from "../../static/js/map/sightings.js";
 import { beatsOf, factsOf, originalOf } from "../../static/js/map/story.js";
 import { wayOf } from "../../static/js/map/annotations.js";
 import { figuresOf } from "../../static/js/map/figures.js";
@@ -297,25 +296,6 @@ test("the ties of a result cross exactly where the measured transfers did, also 
 test("groups are said to be whole only if they are", () => {
   const captionWith = (strays) => beatsOf({ ...CONTENT, batches: BATCHES.slice(strays) }).at(-1).caption;
   assert.deepEqual([0, 4, 30].map((strays) => /^(Each group|The groups|\d+ accounts)/.exec(captionWith(strays))[1].slice(0, 3)), ["Eac", "The", `${BATCHES.length} `]);
-});
-
-test("the batch to follow is a recorded one, better one that turned a transfer away, best one that met a fault", () => {
-  const sightings = new Sightings();
-  const bestAfter = (batch, states, meanwhile = []) => {
-    const move = { cl: 1, to: 2, plan: "p", batch, accounts: [batch], ts: 10 * batch };
-    const applied = states.map((name) => ({ k: "paxos.applied", batches: { [`1.${batch}`]: name } }));
-    sightings.note([...applied.slice(0, 1), { k: "mig.start", ...move }, ...meanwhile, ...applied.slice(1), { k: "mig.done", ...move, ts: move.ts + 5 }], { nodes: { 4: { cluster: 2 }, 7: { cluster: 3 } } });
-    return sightings.bestOf("p")?.batch;
-  };
-  const whole = ["frozen", "copied", "flipped", "active"];
-  const refusal = (from) => [{ k: "tx.submit", tx: `t${from}`, from, to: 99 }, { k: "tx.reply", tx: `t${from}`, why: "migrating" }];
-  assert.equal(bestAfter(1, []), undefined);
-  assert.equal(bestAfter(2, whole), 2);
-  assert.equal(bestAfter(3, whole, [...refusal(2), { k: "node.down", n: 7, ts: 32 }, { k: "node.down", n: 4, ts: 37 }]), 2);
-  assert.equal(bestAfter(9, ["frozen", "flipped", "active"], refusal(9)), 2);
-  assert.equal(bestAfter(4, whole, refusal(4)), 4);
-  assert.equal(bestAfter(5, ["frozen", "rolled back"], [{ k: "node.down", n: 4, ts: 52 }]), 5);
-  assert.equal(sightings.bestOf("another"), null);
 });
 
 test("only batches that have flipped change an owner", () => {

@@ -58,7 +58,7 @@ export class TimeChart {
     const { fontSize, fontFamily } = getComputedStyle(this.root);
     const em = parseFloat(fontSize);
     const axis = {
-      stroke: colour("--muted"), font: `${fontSize} ${fontFamily}`,
+      stroke: colour("--muted"), font: `${Math.round(em)}px ${fontFamily}`, // uPlot scales only whole pixels
       grid: { stroke: colour("--line"), width: 1 }, ticks: { show: false },
     };
     this.plot = new globalThis.uPlot({

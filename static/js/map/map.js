@@ -105,6 +105,8 @@ export class BankMap {
     for (const name of host ? ["beat", "close"] : []) this.player.addEventListener(name, () => this.#onHostBeat());
     /** `{owners, frozen}` of the bank's present, or of the moment shown. Null if it shows the past. */
     this.present = null;
+    /** Is told the time up to which the moves are replayed, or Infinity. */
+    this.onMoment = null;
     this.ahead = make("span", { class: "map-ahead", "aria-hidden": "true" });
     this.slider = make("input", { type: "range", name: "moment", max: SLIDER_STEPS, "aria-label": "Moment of the move", hidden: "" });
     this.facts = make("span", { class: "map-facts" });
@@ -204,6 +206,7 @@ export class BankMap {
     const { picture, run, now, batches = [] } = content;
     const isAfter = state === "move" || state === "result";
     const time = replay ? replay.from + replay.share * (replay.to - replay.from) : Infinity;
+    this.onMoment?.(replay?.share < 1 ? time : Infinity);
     const flipped = this.#flippedBy(isAfter ? time : 0);
     const isPresent = present && !replay && (state === "move" || !run?.progress.total);
     const { owners, frozen } = isPresent ? present : {

@@ -1,9 +1,10 @@
-/** The page of one redistribution: the map, the partitioner's search as another view, and charts below. */
+/** The page of one redistribution: the map and its time line, the partitioner's search as another view, and charts below. */
 
 import { find, show, text } from "../base/dom.js";
 import { bestSearch, drawSearch } from "../partitioner/search.js";
 import { courseRows, measuredRows, moveCharts } from "../charts/movecharts.js";
 import { LiveMap } from "../panels/livemap.js";
+import { MoveTimeline } from "../panels/movetimeline.js";
 import { startViews } from "../panels/views.js";
 import { read, repeat } from "../base/rest.js";
 
@@ -64,6 +65,9 @@ function startCharts(live, onTheme) {
 export function start(shell) {
   const live = new LiveMap(shell);
   live.addEventListener("step", () => document.body.dispatchEvent(new Event("redistribution-step")));
+  const timeline = new MoveTimeline(find("#timeline"), shell.onTheme);
+  live.addEventListener("content", () => timeline.update(live.content));
+  live.map.onMoment = (time) => timeline.chart.showMoment(time);
   startSearch(live);
   startCharts(live, shell.onTheme);
 }

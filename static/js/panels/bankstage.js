@@ -3,20 +3,21 @@
  * beats when asked to, by a click on an element with `data-follow`, or by the URL's parameter `follow`. Both hold the
  * subject as a word: "tx:<id>", "slot:<cluster>.<slot>", "election:<cluster>.<round>.<node>", "node:<id>",
  * "cut:<cluster>", "heal:<cluster>", "move:<source>.<batch>" or "read:<id>", then "@" and any time at which the subject
- * is under way.
+ * is under way. "clip:<redistribution>.<batch>" is a batch that its redistribution has kept.
  */
 
 import { VERBS } from "../base/declared.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, show } from "../base/dom.js";
 import { afterPress } from "../base/morph.js";
+import { jsonOf } from "../base/json.js";
 import { Paced } from "../base/paced.js";
 import { rangeWords } from "../feed/select.js";
 import { Awaited, recordedBeats } from "../stage/awaited.js";
 import { clockOf } from "../stage/player.js";
 import { instantScene, restScene } from "../stage/scene.js";
 import { Stage } from "../stage/stage.js";
-import { followWordOf } from "../stage/address.js";
+import { followWordOf, parseClipWord } from "../stage/address.js";
 import { placeBeside, toggleDrawer } from "../shell/drawer.js";
 import { fallbackText, markSlowMotion } from "../shell/frame.js";
 import { replayActions } from "./replay.js";
@@ -37,6 +38,14 @@ const INSTANT_EVENTS = 600;
 const NEAR_US = 1_500_000;
 
 const loadBeats = async () => (await import("bank/stage/beats.js")).beatsOf;
+
+/** The beats of a batch that was kept (bankweb/redistribution/batch_clips.py). */
+async function clipBeats({ clip, number }, beatsOf) {
+  const response = await fetch(clip);
+  if (response.status !== 200) throw new Error("this batch is no longer kept");
+  const { state, events, move } = await jsonOf(response);
+  return beatsOf(state, events, { move, called: number });
+}
 
 /** The cards of a batch or a bulk stand for many accounts. */
 const openStatement = (id) => location.assign(/^\d+$/.test(id) ? `/accounts/${id}/` : "/accounts/");
@@ -89,8 +98,15 @@ export class BankStage {
     this.pending = null;
     this.player.close();
     markSlowMotion(null);
+    this.#leadBackTo("");
     writeToUrl({ follow: "" });
     this.#rest();
+  }
+
+  #leadBackTo(address) {
+    const link = find("[data-back]", this.root);
+    show(link, Boolean(address));
+    if (address) attribute(link, "href", address);
   }
 
   sayWhenCalm(caption) {
@@ -161,10 +177,12 @@ export class BankStage {
   async follow(word, missing = "That is not in the recording: under load, only a sample is recorded.") {
     const pending = this.#begin("Reading the recording…");
     if (!this.store.live) this.shell.moves.play(false);
+    const kept = parseClipWord(word);
     let beats = [];
     let problem = missing;
     try {
-      ({ beats } = await recordedBeats(this.store, word, await loadBeats()));
+      const beatsOf = await loadBeats();
+      ({ beats } = await (kept ? clipBeats(kept, beatsOf) : recordedBeats(this.store, word, beatsOf)));
     } catch (error) {
       problem = `The recording cannot be read: ${error.message}`;
     }
@@ -176,6 +194,7 @@ export class BankStage {
       return false;
     }
     if (this.paced) writeToUrl({ follow: word });
+    this.#leadBackTo(kept?.back);
     this.stage.play(beats);
     return true;
   }

@@ -9,13 +9,12 @@ import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, make, text } from "../base/dom.js";
 import { dotNear, flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture, tiesBetween } from "../map/dots.js";
 import { BankMap } from "../map/map.js";
-import { Sightings } from "../map/sightings.js";
 import { whatBecameOf } from "../map/since.js";
 import { isOver, situationOf } from "../map/story.js";
 import { when } from "../map/idioms.js";
 import { fetchJson, post, read, repeat } from "../base/rest.js";
 import { hasMajority } from "../feed/select.js";
-import { followWordOfMove, isTracedMove } from "../stage/address.js";
+import { clipAddress } from "../stage/address.js";
 import { markSlowMotion, OFFLINE_CAPTION } from "../shell/frame.js";
 import { toast } from "../shell/toasts.js";
 import { showAmbient } from "./ambient.js";
@@ -44,7 +43,7 @@ export class LiveMap extends EventTarget {
   #pictures = new MapPictures();
   #polling = Promise.resolve();
 
-  /** Dispatches "step" when the redistribution has taken one. */
+  /** Dispatches "content" after each poll, and "step" when the redistribution has taken one. */
   constructor({ store, actions }) {
     super();
     this.store = store;
@@ -63,7 +62,6 @@ export class LiveMap extends EventTarget {
     writeToUrl({ play: "" });
     this.commands = new MapCommands(this.root);
     this.clusterControls = new ClusterControls();
-    this.sightings = new Sightings();
     this.map = new BankMap(this.root, {
       nameOf: (cluster) => this.clusterControls.nameOf(cluster),
       partners: (account) => read(`map/accounts/${account}/?limit=${PARTNERS_MAX}`),
@@ -99,7 +97,6 @@ export class LiveMap extends EventTarget {
     actions.again = () => map.open(map.content, { state: map.player.beats[0].kind, plays: true });
     const resume = actions.live;
     actions.live = () => (store.held ? resume() : this.#leaveRun());
-    store.onEvents((events) => this.sightings.note(events, store.head));
     store.subscribe(() => this.#onView());
   }
 
@@ -159,6 +156,7 @@ export class LiveMap extends EventTarget {
     this.content = { ...content, ...fate, isOld: isOver(content.run) && (!this.shown.isWatched || fate.since !== "") };
     this.#now = now;
     if (content.picture) this.#show();
+    this.dispatchEvent(new Event("content"));
     if (isFirst || stepOf(content.run) !== stepOf(before)) this.dispatchEvent(new Event("step"));
   }
 
@@ -194,17 +192,19 @@ export class LiveMap extends EventTarget {
   #turnTo(key) {
     /** What is known of the redistribution that is shown. It `isWatched` if the visitor has seen it happen. */
     this.shown = { key, nextBatch: 0, isWatched: true };
-    this.content = { ...this.content, run: null, batches: [], series: [] };
+    this.content = { ...this.content, run: null, batches: [], series: [], timeline: null };
     this.#pictures.forget();
   }
 
   async #readContent(now) {
     const { map, store } = this;
     this.shown.incarnation = store.head.inc;
-    const { run = null, batches = [] } = this.key ? await this.#readRun(now) : {};
-    const content = { ...this.content, run, batches, now: isOver(run) ? null : now };
+    const { run = null, batches = [], readUs } = this.key ? await this.#readRun(now) : {};
+    const content = { ...this.content, run, batches, readUs, now: isOver(run) ? null : now };
     const isInUse = Boolean(map.view.card.account) || store.held;
     content.picture = await this.#pictures.pictureFor(content, { head: store.head, state: map.state, isInUse });
+    if (run?.started && (this.isPlanPage || isOver(run)))
+      content.timeline = await read(`redistributions/${this.key}/timeline/`);
     if (!isOver(run) || !run.started) return content;
     content.series = (await read(`redistributions/${this.key}/`)).series;
     // The picture stays the same object, so that nothing is laid out again.
@@ -221,7 +221,7 @@ export class LiveMap extends EventTarget {
       if (page.batches.length) batches = [...batches.filter(({ number }) => number < shown.nextBatch), ...page.batches];
       const hasMore = page.next > shown.nextBatch && page.batches.length > 0 && isOver(page.redistribution);
       shown.nextBatch = page.next;
-      if (!hasMore) return { run: page.redistribution, batches };
+      if (!hasMore) return { run: page.redistribution, batches, readUs: page.now_us };
     }
   }
 
@@ -321,23 +321,9 @@ export class LiveMap extends EventTarget {
     return true;
   }
 
-  /** Where the stage plays the newest batch that `isWanted`; "" if the trace has none any more. */
-  #stageAddress(isWanted) {
-    const move = this.store.view.moves?.findLast((entry) => entry.plan === this.key && isWanted(entry));
-    return move ? `/?follow=${followWordOfMove(move)}` : "";
-  }
-
-  #batchAddress() {
-    if (!this.content.run || !["move", "result"].includes(this.map.state)) return "";
-    const seen = this.sightings.bestOf(this.key);
-    return seen
-      ? `/?follow=${followWordOfMove(seen)}`
-      : this.#stageAddress(isTracedMove) || this.#stageAddress(() => true);
-  }
-
   #showControls() {
     const { map, store, content } = this;
-    this.commands.update(content, map.state, this.#batchAddress());
+    this.commands.update(content, map.state);
     const showsBank = !this.isPlanPage && this.#isAtHome() && (!content.run || isOver(content.run));
     const canSteer = showsBank && !store.held && !this.#isOffline && this.#form.is !== "sending";
     this.clusterControls.update(map.view.picture, canSteer ? this.#now : null);
@@ -360,15 +346,16 @@ export class LiveMap extends EventTarget {
         globalThis.htmx.ajax("GET", why.href.replace("#why", ""), { target: "#why", swap: "outerMorph show:#why:top" });
       });
     }
-    const { picture } = this.content;
+    const { picture, batches, timeline } = this.content;
     const hasPartners =
       !["few", "too_little"].includes(picture.verdict) && picture.loads[dotNear(picture, account)] > 0;
-    const batch = this.key && this.#stageAddress(({ accounts }) => accounts.includes(account));
+    const isKept = ({ number }) => timeline?.clips.some((clip) => clip.number === number);
+    const batch = batches.filter(isKept).findLast(({ dots }) => dots.some((dot) => picture.dots[dot] === account));
     return [
       why,
       make("a", { href: `/accounts/${account}/` }, "Balance"),
       ...(hasPartners ? [make("a", { href: `/shards/by-hand/?account=${account}` }, "Divide by hand")] : []),
-      ...(batch ? [make("a", { href: batch }, "Its batch")] : []),
+      ...(batch ? [make("a", { href: clipAddress(this.key, batch.number) }, "Its batch")] : []),
     ];
   }
 

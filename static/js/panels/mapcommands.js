@@ -1,6 +1,6 @@
 /** The buttons below the live map, and those that are folded into *More*. */
 
-import { attribute, find, findAll, show, text } from "../base/dom.js";
+import { find, findAll, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
 import { hasNothingToGain } from "../map/atrest.js";
 import { situationOf } from "../map/story.js";
@@ -40,16 +40,10 @@ export class MapCommands {
     return find(`[data-command=${command}]`, this.root);
   }
 
-  /** @param {string} batchAddress where the stage plays one of the batches; "" for none */
-  update(content, state, batchAddress) {
+  update(content, state) {
     const { run, now } = content;
-    const shown = [
-      ...COMMANDS[situationOf(run)](content),
-      state === "groups" && "by-hand",
-      ...(batchAddress ? ["more", "follow"] : []),
-    ];
+    const shown = [...COMMANDS[situationOf(run)](content), state === "groups" && "by-hand"];
     for (const button of findAll("[data-command]", this.root)) show(button, shown.includes(button.dataset.command));
-    if (batchAddress) attribute(this.#button("follow"), "href", batchAddress);
     if (shown.includes("rollback"))
       this.#button("rollback")?.setAttribute("formaction", `/redistributions/${run.id}/rollback/`);
     if (shown.includes("few") && this.#button("few"))

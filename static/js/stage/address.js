@@ -5,8 +5,15 @@ import { FAULTS, RETURNS } from "./world.js";
 /** @param {object} move an entry of `state.moves` */
 export const followWordOfMove = ({ from, batch, ts }) => `move:${from}.${batch}@${ts}`;
 
-/** Whether all rounds of a batch are recorded even in heavy traffic, as in consensus/protocol/messages/migration.py. */
-export const isTracedMove = ({ batch }) => batch % 8 === 1;
+/** Where the stage plays a batch of the redistribution `plan` from its clip. */
+export const clipAddress = (plan, number) => `/?follow=clip:${plan}.${number}`;
+
+/** For the word of such an address, where its `clip` is, and the way `back` to its time line. Null for another word. */
+export function parseClipWord(word) {
+  const [, plan, number] = /^clip:(\w+)\.(\d+)$/.exec(word) ?? [];
+  const page = `/redistributions/${plan}/`;
+  return plan ? { number, clip: `${page}batches/${number}/clip`, back: `${page}?batch=${number}` } : null;
+}
 
 /** The subject that an event belongs to; "" if it has none. */
 export function followWordOf(event, state) {

@@ -153,7 +153,7 @@ function batchOf({ state, events, clusterAt }, id) {
   return { source, number, reports, applied, accounts, clusters };
 }
 
-export function move(trace, { move: id }) {
+export function move(trace, { move: id, called }) {
   const { state, events, led, clusterAt } = trace;
   const { source, number, reports, applied, accounts, clusters } = batchOf(trace, id);
   if (applied.length === 0 || !clusters.every((cluster) => cluster in state.clusters)) return null;
@@ -183,7 +183,7 @@ export function move(trace, { move: id }) {
     clusters,
     slots,
     roles: { [source]: "source", [clusters[1]]: "destination" },
-    batch: { id, number, accounts },
+    batch: { id, number: called ?? number, accounts },
     own: [...messages, ...met.own],
     closing,
     request: met.own[0],

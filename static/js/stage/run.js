@@ -75,6 +75,14 @@ export class Run {
     return k === "timer.fire" && this.queues.get(silent)?.some(isCause);
   }
 
+  /** A killed leader's events are lost, but what its cluster did before it reported on a batch still comes first. */
+  #awaitsSendersCluster(event) {
+    if (event.k !== "msg.recv" || !event.move || this.sendOf.has(event)) return false;
+    const isEarlier = (other) => other.k === "paxos.accepted" && other.ts < event.ts && this.story.shown.has(other);
+    const cluster = this.#clusterOf({ id: event.n });
+    return [...this.queues].some(([id, queue]) => this.#clusterOf({ id }) === cluster && queue.some(isEarlier));
+  }
+
   /**
    * Extend `plan`, the number of events that each node goes through in this beat, so that node `id` reaches `end`. The
    * senders of messages that are not shown are taken along. Returns false if a cause has to be shown first.
@@ -88,7 +96,7 @@ export class Run {
       .slice(start, end)
       .every((event) => {
         if (!isShown && this.story.shown.has(event)) return false;
-        if (this.#awaitsFault(event)) return false;
+        if (this.#awaitsFault(event) || this.#awaitsSendersCluster(event)) return false;
         if (event.k !== "msg.recv" || this.hasBeenSent(event)) return true;
         const send = this.sendOf.get(event);
         const position = this.queues.get(send.n)?.indexOf(send) ?? -1;

@@ -7,7 +7,8 @@
  * - `{node, since}`: a node's first fault or return from the time `since` on, and what follows from it;
  * - `{cluster, cut}`: the first link that gets a fault from the time `cut` on, and the election if it cuts off the leader;
  * - `{cluster, healed}`: links that work again from the time `healed` on, and the node that catches up;
- * - `{move}`: a batch of a migration, as "<source>.<number>", and one transfer that meets it;
+ * - `{move}`: a batch of a migration, as "<source>.<number>", and one transfer that meets it. It may be `called` by
+ *   its number in the plan;
  * - `{read}`: a read.
  *
  * Faults and elections that happen meanwhile in the subject's clusters belong to it too.

@@ -103,7 +103,7 @@ def test_slow_copy_goes_chunk_by_chunk_and_the_next_one_leaves_out_the_idle_sess
 
 
 def test_source_starts_only_possible_batches_and_times_only_the_latest(monkeypatch):
-    for limit in ("ACCOUNTS_MAX", "OPEN_BATCHES_MAX", "UNAVAILABLE_HISTORY_MAX"):
+    for limit in ("ACCOUNTS_MAX", "OPEN_BATCHES_MAX", "FREEZES_MAX"):
         monkeypatch.setattr(source, limit, 2)
     node = LeaderHarness()
     for destination, accounts in [(1, (1,)), (4, (1,)), (2, ()), (2, (1, 2, 3))]:

@@ -246,7 +246,7 @@ def test_idle_leaders_keep_nothing_for_the_work_that_is_done():
     rush = transfers(0, *[pay(1 + n % 3, (11, 12, 4, 11)[n % 4], 20) for n in range(24)])
     moves = InputGroup([transfers(25, pay(5, 11, 1)), Move(BOB, 0, 2, (5, 6))]), Move(BOB, 1, 2, (5,))
     bank, select = run_bank(ALICE, 0, rush, bulk(24), *moves)
-    assert len(bank.outcomes(CONNECTION, ALICE)) == 26 and not select(1, "paxos.applied", "s")
+    assert len(bank.outcomes(CONNECTION, ALICE)) == 26 and not select(1, "tx.apply", "s")
     bank.disconnect(1, CONNECTION)
     bank.run(600)  # unanswered queries are remembered for twopc_ms
     bounded = {"_finished_below", "_sessions_installed_slot", "freezes"}

@@ -1,0 +1,178 @@
+"""Keeps clips of a few batches of a redistribution, from which the stage plays all their rounds.
+
+A clip is ``{"state": …, "events": […]}``, like that of a transfer (:mod:`bankweb.ledger.clips`). Its events
+are those of the live feed, and those that the nodes have only held (:mod:`consensus.node.held_trace`). A clip
+that lacks a round is not kept.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+import logging
+import math
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from typing import Any, Final
+
+import msgspec
+
+from bankweb.observatory.live import TICK_S, live_feed
+from bankweb.orchestration.bank import topology
+from bankweb.redistribution import records
+from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.schemas import ClipRole
+from bankweb.runs.jobs import Jobs
+from bankweb.store import StoreError
+from consensus.client.admin_client import Ask
+from consensus.protocol.types import ClusterId, NodeId
+from consensus.redistribution.mover import MoveBatch
+from consensus.trace import fold
+from consensus.trace.events import FAULT_STATES, TraceEvent
+
+_log = logging.getLogger(__name__)
+
+AFTERMATH_S: Final = 0.15
+"""By then the followers have learned of a batch's last slot, and the leaders have closed their counts."""
+LEAD_S: Final = 0.3
+"""The nodes are asked for the events of a span, since their clocks differ. This covers the way there."""
+OUTAGE_S: Final = 1.0
+"""A fault this long before a batch begins can still hold it up."""
+FEED_EVENTS_MAX: Final = 20_000
+BYTES_MAX: Final = 256 << 10
+RETRIES_MAX: Final = 10
+"""So many times, another batch takes the role of one whose clip lacks a round."""
+_ROUNDS: Final = {
+    "flipped": {"frozen", "copied", "flipped", "active"},
+    "rolled_back": {"frozen", "rolled back", "dropped"},
+}
+_UNPLAYED_STATE: Final = ("tx", "series", "heat", "owners", "moves")
+
+Claim = tuple[float, ...]
+"""Of the batches that may have a role, the one with the highest claim gets it."""
+
+
+class BatchClips:
+    def __init__(self, row: Redistribution, stored_batches: Iterable[MoveBatch], ask: Ask) -> None:
+        self._row, self._ask = row, ask
+        self._jobs = Jobs("the clip of a batch")
+        self._fed: deque[TraceEvent] = deque(maxlen=FEED_EVENTS_MAX)
+        self._states_before: dict[int, fold.State] = {}
+        self._fault_s: dict[ClusterId, float] = {}
+        self._retries_left = RETRIES_MAX
+        self._claims: dict[ClipRole, Claim] = {}
+        for batch in stored_batches:
+            self._take_roles(batch)
+
+    @asynccontextmanager
+    async def keeping(self) -> AsyncIterator[None]:
+        with live_feed().followed_by(self._on_events):
+            try:
+                yield
+            finally:
+                await self._jobs.close()
+
+    async def settle(self, nodes: Iterable[NodeId]) -> None:
+        """Wait until the clips are stored, and until the live feed has what ``nodes`` have counted."""
+        await asyncio.gather(self._jobs.join(), self._held_events(nodes, time.time()))
+
+    def _on_events(self, events: list[TraceEvent]) -> None:
+        self._fed += events
+        for event in events:
+            if event["k"] in FAULT_STATES or event["k"] == "link.cut":
+                self._fault_s[_cluster_of(event)] = event["ts"] / 1e6
+
+    def note(self, batch: MoveBatch) -> None:
+        """Called when ``batch`` begins, and when it is over."""
+        if not batch.phase:
+            self._states_before[batch.number] = live_feed().state
+            return
+        state = self._states_before.pop(batch.number)
+        for role in self._take_roles(batch):
+            self._jobs.cancel(role)
+            self._jobs.start(self._keep(batch, role, state), key=role)
+
+    def _take_roles(self, batch: MoveBatch) -> list[ClipRole]:
+        if batch.phase not in _ROUNDS:
+            return []
+        claims: dict[ClipRole, Claim] = {"first": (-batch.number,), "slowest": (batch.took_ms,)}
+        if batch.phase == "rolled_back":
+            claims["rolled_back"] = (-batch.number,)
+        fault_s = max(self._fault_s.get(cluster, -math.inf) for cluster in (batch.source, batch.target))
+        if fault_s > batch.began_s - OUTAGE_S:
+            claims["fault"] = (fault_s, batch.took_ms)
+        won = {role: claim for role, claim in claims.items() if claim > self._claims.get(role, ())}
+        self._claims |= won
+        return list(won)
+
+    async def _keep(self, batch: MoveBatch, role: ClipRole, state: fold.State) -> None:
+        clusters = (batch.source, batch.target)
+        nodes = [node for cluster in clusters for node in topology().cluster_by_id[cluster].members]
+        held = await self._held_events(nodes, batch.began_s - LEAD_S)
+        fed = [event for event in self._fed if event["q"] > state["q"]]
+        data = await asyncio.to_thread(cut, self._row.key, batch, state, [*held, *fed])
+        if data is not None:
+            try:
+                await records.save_clip(self._row, batch.number, role, data)
+            except StoreError as error:
+                _log.warning("the clip of batch %d is not kept: %s", batch.number, error)
+        elif role != "slowest" and self._retries_left:
+            self._retries_left -= 1
+            del self._claims[role]
+
+    async def _held_events(self, nodes: Iterable[NodeId], since_s: float) -> list[TraceEvent]:
+        """Afterwards the live feed has the other events of ``nodes``."""
+        await asyncio.sleep(AFTERMATH_S)
+        events: list[TraceEvent] = []
+
+        async def fetch(node: NodeId) -> None:
+            after: int | None = 0
+            while after is not None:
+                span_ms = 1_000 * max(0.0, time.time() - since_s)
+                page = await self._ask(node, "held", span_ms=span_ms, after=after)
+                events.extend(page["events"] if page else ())
+                after = page["next"] if page else None
+
+        await asyncio.gather(*map(fetch, nodes))
+        await asyncio.sleep(TICK_S)
+        return events
+
+
+def cut(plan: str, batch: MoveBatch, state: fold.State, events: list[TraceEvent]) -> bytes | None:
+    """The clip as compressed JSON, with the batch's id in the trace as ``move``; None unless whole."""
+    own = [event for event in events if event.get("plan") == plan and event.get("part") == batch.number]
+    if not own:
+        return None
+    move = f"{batch.source}.{own[0]['batch']}"
+    if not _ROUNDS[batch.phase] <= {event.get("batches", {}).get(move) for event in events}:
+        return None
+    clusters = (0, batch.source, batch.target)
+    wanted = [event for event in events if _is_played(event) and _cluster_of(event) in clusters]
+    # An event may have been both held and reported. Those of the site have no ``ns``.
+    distinct = {
+        (_reporter(event), event["ts"], event.get("ns") or -event["q"]): event for event in wanted + own
+    }
+    in_order = sorted(distinct.values(), key=lambda event: event["ts"])
+    numbered = [
+        {name: value for name, value in event.items() if name not in ("by", "cause")} | {"q": number}
+        for number, event in enumerate(in_order, state["q"] + 1)
+    ]
+    bare_state = state | {name: fold.empty()[name] for name in _UNPLAYED_STATE}
+    data = gzip.compress(msgspec.json.encode({"move": move, "state": bare_state, "events": numbered}), 6)
+    return data if len(data) <= BYTES_MAX else None
+
+
+def _is_played(event: TraceEvent) -> bool:
+    return "nodes" in event if event["k"] == "agg" else not event["k"].startswith(("mig.", "map.", "hg."))
+
+
+def _reporter(event: TraceEvent) -> Any:
+    return event["to"] if event["k"] == "msg.recv" else event.get("n") or event.get("a")
+
+
+def _cluster_of(event: TraceEvent) -> ClusterId:
+    """0 for an event of the site."""
+    cluster = topology().cluster_by_node.get(_reporter(event))
+    return cluster.id if cluster else 0

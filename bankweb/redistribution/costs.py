@@ -1,0 +1,196 @@
+"""Measures what the moves of a redistribution cost: frozen accounts, transfers that wait, and latency.
+
+The mover's batches give the frozen times. The rest comes from the leaders' exact counts in the live feed.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, defaultdict
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from contextlib import asynccontextmanager
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from bankweb.benchmarks.marks import Marker
+from bankweb.benchmarks.schemas import MarkKind
+from bankweb.observatory.live import live_feed, now_us
+from bankweb.orchestration.node_connections import connections
+from bankweb.redistribution import records, schemas
+from bankweb.redistribution.latency import REPLIES_MIN
+from bankweb.redistribution.models import Redistribution
+from consensus.redistribution.mover import MoveBatch
+from consensus.trace.events import TraceEvent, hist_bound_us
+
+BEFORE_US: Final = 5_000_000
+"""The latency "before" is that of so long before the first batch."""
+SPANS_MAX: Final = 600
+"""When the curve of latency has more points, each comes to stand for twice the time."""
+MARKS_MAX: Final = 200
+REMEMBERED_MAX: Final = 100_000
+"""A transfer that is turned away again counts once, unless so many others were turned away in between."""
+
+Number = TypeVar("Number", int, float)
+Histogram = dict[int, int]
+
+
+class _Stored(msgspec.Struct):
+    """The row's field ``timeline``, from which a resumed redistribution goes on counting."""
+
+    format: int = 1
+    span_us: int = 1_000_000
+    spans: dict[int, Histogram] = {}
+    """By the time at which each begins."""
+    periods: dict[str, Histogram] = {}
+    """``before``, ``during`` and ``after`` the moves."""
+    marks: list[schemas.TimelineMark] = []
+    transfers: int = 0
+    turned_away: dict[str, int] = {}
+
+
+def _stored(row: Redistribution) -> _Stored:
+    return msgspec.json.decode(records.inflated(row.timeline), type=_Stored) if row.timeline else _Stored()
+
+
+class CostMeter:
+    def __init__(
+        self, row: Redistribution, batches: Iterable[MoveBatch], is_paused: Callable[[], bool]
+    ) -> None:
+        self._counts = _stored(row)
+        self._is_paused = is_paused
+        self._began_us, self._ended_us = 0, math.inf
+        self._reason_by_transfer: dict[int, str] = {}
+        self._accounts_by_frozen_ms: Counter[float] = Counter()
+        self._batches_by_phase: Counter[str] = Counter()
+        for batch in batches:
+            self.count(batch)
+
+    @asynccontextmanager
+    async def measuring(self) -> AsyncIterator[None]:
+        """The moves begin now."""
+        feed, self._began_us = live_feed(), now_us()
+        if not self._batches_by_phase and not self._counts.periods:
+            for second in feed.state["series"]:
+                if second["ts"] >= self._began_us - BEFORE_US:
+                    self._add_latencies(second["ts"], "before", second["hist"])
+        marker = Marker(self, marks_plans=False, marks_present=False)
+        connections().listeners.append(marker)
+        try:
+            with feed.followed_by(self._on_events):
+                yield
+        finally:
+            connections().listeners.remove(marker)
+
+    def end_moves(self) -> None:
+        self._ended_us = now_us()
+
+    def count(self, batch: MoveBatch) -> None:
+        if batch.phase:
+            self._batches_by_phase[batch.phase] += 1
+        if batch.taken:
+            self._accounts_by_frozen_ms[batch.took_ms] += len(batch.taken)
+
+    def mark(self, at: float, kind: MarkKind, text: str) -> None:
+        if len(self._counts.marks) < MARKS_MAX:
+            self._counts.marks.append(schemas.TimelineMark(round(at * 1e6), kind, text))
+
+    def _on_events(self, events: list[TraceEvent]) -> None:
+        for event in events:
+            if event["k"] != "agg" or "tx" not in event:
+                continue
+            period = self._period_of(event["ts"] - 1_000 * event["window"], event["ts"])
+            self._add_latencies(event["ts"], period, event.get("hist", {}))
+            if period == "during":
+                self._counts.transfers += sum(event["tx"].values())
+            if period != "before":
+                for reason, transfers in event.get("turned", {}).items():
+                    self._add_turned_away(reason, transfers)
+
+    def _period_of(self, from_us: float, to_us: int) -> str:
+        if to_us < self._began_us:
+            return "before"
+        if from_us > self._ended_us:
+            return "after"
+        return "paused" if self._is_paused() else "during"
+
+    def _add_latencies(self, at_us: int, period: str, reported: Mapping[str, int]) -> None:
+        counts, histogram = self._counts, {int(bucket): count for bucket, count in reported.items()}
+        if not histogram:
+            return
+        _add(counts.periods.setdefault(period, {}), histogram)
+        _add(counts.spans.setdefault(at_us - at_us % counts.span_us, {}), histogram)
+        while len(counts.spans) > SPANS_MAX:
+            counts.span_us *= 2
+            wider: defaultdict[int, Histogram] = defaultdict(dict)
+            for start_us, narrow in counts.spans.items():
+                _add(wider[start_us - start_us % counts.span_us], narrow)
+            counts.spans = dict(wider)
+
+    def _add_turned_away(self, reason: str, transfers: list[int]) -> None:
+        """One that meets both a frozen account and a former owner counts for the first."""
+        totals, known = self._counts.turned_away, self._reason_by_transfer
+        for transfer in transfers:
+            earlier = known.get(transfer)
+            if earlier in (reason, "migrating"):
+                continue
+            if earlier is not None:
+                totals[earlier] -= 1
+            known[transfer] = reason
+            totals[reason] = totals.get(reason, 0) + 1
+            if len(known) > REMEMBERED_MAX:
+                del known[next(iter(known))]
+
+    def fields(self) -> dict[str, Any]:
+        """The row's ``costs`` and ``timeline``."""
+        counts, frozen = self._counts, self._accounts_by_frozen_ms
+        p99_ms = {
+            period: _latency_ms(histogram, 0.99) if sum(histogram.values()) >= REPLIES_MIN else None
+            for period in ("before", "during", "after")
+            for histogram in [counts.periods.get(period, {})]
+        }
+        costs = schemas.Costs(
+            batches=self._batches_by_phase.total(),
+            rolled_back=self._batches_by_phase["rolled_back"],
+            frozen_median_ms=_quantile(frozen, 0.5) if frozen else None,
+            frozen_longest_ms=max(frozen, default=None),
+            transfers=counts.transfers,
+            waited=counts.turned_away.get("migrating", 0),
+            rerouted=counts.turned_away.get("wrong_owner", 0),
+            p99_before_ms=p99_ms["before"],
+            p99_during_ms=p99_ms["during"],
+            p99_after_ms=p99_ms["after"],
+        )
+        return {"costs": msgspec.to_builtins(costs), "timeline": records.packed(counts)}
+
+
+async def timeline(row: Redistribution) -> schemas.Timeline:
+    counts = _stored(row)
+    return schemas.Timeline(
+        span_us=counts.span_us,
+        latency=[
+            schemas.TimelineLatency(start_us, _latency_ms(histogram, 0.5), _latency_ms(histogram, 0.99))
+            for start_us, histogram in sorted(counts.spans.items())
+        ],
+        marks=sorted(counts.marks, key=lambda mark: mark.at_us),
+        clips=await records.clips_of(row),
+    )
+
+
+def _add(histogram: Histogram, more: Histogram) -> None:
+    for bucket, count in more.items():
+        histogram[bucket] = histogram.get(bucket, 0) + count
+
+
+def _quantile(counts: Mapping[Number, int], share: float) -> Number:
+    """The least value that ``share`` of the counted ones do not exceed."""
+    left = share * sum(counts.values())
+    for value in sorted(counts):
+        left -= counts[value]
+        if left <= 0:
+            return value
+    raise ValueError("nothing was counted")
+
+
+def _latency_ms(histogram: Histogram, share: float) -> float:
+    return round(hist_bound_us(_quantile(histogram, share)) / 1_000, 2)

@@ -1,0 +1,122 @@
+"""The costs of a redistribution from the live feed's counts, and which batches keep a clip."""
+
+from __future__ import annotations
+
+import gzip
+import json
+
+import pytest
+
+from bankweb.observatory.live import live_feed, now_us
+from bankweb.redistribution import batch_clips, costs, records
+from bankweb.redistribution.models import Clip
+from consensus.redistribution.mover import MoveBatch
+from tests.site.test_bounds import plan
+
+FLIP = ("frozen", "copied", "flipped", "active")
+ROLLBACK = ("frozen", "rolled back", "dropped")
+
+
+def report(at_us, bucket=0, count=0, **turned):
+    counts = {"tx": {"committed": count}, "hist": {str(bucket): count} if count else {}, "turned": turned}
+    live_feed().on_event({"k": "agg", "n": 1, "ts": at_us, "window": 1, **counts})
+
+
+def batch(number, took_ms, phase="flipped", count=1):
+    accounts = tuple(range(count))
+    return MoveBatch(
+        number, 1, 2, accounts, phase, accounts if phase != "nothing_taken" else (), 0.0, took_ms
+    )
+
+
+async def test_costs_count_each_transfer_once_and_go_on_after_a_restart(site):
+    row = plan("hand", "paused")
+    batches = [batch(0, 10, count=3), batch(1, 300, "rolled_back", 2), batch(2, 900, "nothing_taken")]
+    report(now_us() - 2 * costs.BEFORE_US, 60, 100)
+    report(now_us() - 1_000_000, 20, 100, wrong_owner=[9])
+    meter = costs.CostMeter(row, [], lambda: False)
+    async with meter.measuring():
+        report(now_us(), 28, 60, wrong_owner=[1, 2], migrating=[3])
+        report(now_us(), migrating=[1, 3], wrong_owner=[2, 3])
+    row.timeline = meter.fields()["timeline"]
+
+    meter = costs.CostMeter(row, batches, lambda: False)
+    async with meter.measuring():
+        report(now_us(), 24, 40, migrating=[4])
+        meter.end_moves()
+        report(now_us() + 10_000, 16, 49)
+    assert meter.fields()["costs"] == {
+        "batches": 3, "rolled_back": 1, "frozen_median_ms": 10, "frozen_longest_ms": 300,
+        "transfers": 100, "waited": 3, "rerouted": 1,
+        "p99_before_ms": 3.2, "p99_during_ms": 12.8, "p99_after_ms": None,
+    }  # fmt: skip
+
+
+async def test_a_long_redistribution_keeps_a_coarser_curve_and_its_first_marks(site, monkeypatch):
+    monkeypatch.setattr(costs, "SPANS_MAX", 3)
+    monkeypatch.setattr(costs, "MARKS_MAX", 2)
+    row, start_us = plan("hand", "paused"), now_us() // 8_000_000 * 8_000_000 - 8_000_000
+    await records.add(row)
+    meter = costs.CostMeter(row, [], lambda: False)
+    async with meter.measuring():
+        for second in range(8):
+            report(start_us + 1_000_000 * second, 40 if second == 5 else 20, 10)
+            meter.mark(second, "fault", f"fault {second}")
+    row.timeline = meter.fields()["timeline"]
+    timeline = await costs.timeline(row)
+    assert (timeline.span_us, [span.p99_ms for span in timeline.latency]) == (4_000_000, [3.2, 102.4])
+    assert [mark.text for mark in timeline.marks] == ["fault 0", "fault 1"]
+
+
+async def kept_roles(row, batches, lacking=()):
+    """The nodes hold all rounds of ``batches``, but the last of those whose numbers are ``lacking``."""
+    held = []
+
+    async def ask(node, name, **_):
+        return {"events": held if node == 1 else [], "next": None}
+
+    clips = batch_clips.BatchClips(row, [], ask)
+    async with clips.keeping():
+        for each in batches:
+            clips.note(MoveBatch(each.number, 1, 2, each.accounts))
+            states = FLIP if each.phase == "flipped" else ROLLBACK
+            events = [{"k": "mig.start", "plan": row.key, "part": each.number, "batch": 50 + each.number}]
+            events += [
+                {"k": "paxos.applied", "batches": {f"1.{50 + each.number}": state}}
+                for state in (states[:-1] if each.number in lacking else states)
+            ]
+            held += [event | {"n": 1, "ts": 1, "ns": len(held) + n} for n, event in enumerate(events, 1)]
+            await records.save_part(row, each)
+            clips.note(each)
+            await clips.settle(())
+    return {clip.role: clip.number for clip in await records.clips_of(row)}
+
+
+@pytest.mark.parametrize(
+    ("lacking", "roles"),
+    [
+        ((), {"first": 0, "rolled_back": 1, "slowest": 2}),
+        ((0, 1), {"first": 2, "rolled_back": 3, "slowest": 2}),
+        ((2,), {"first": 0, "rolled_back": 1}),
+    ],
+)
+async def test_only_whole_clips_are_offered(site, monkeypatch, lacking, roles):
+    monkeypatch.setattr(batch_clips, "AFTERMATH_S", 0)
+    row = plan("hand", "paused")
+    await records.add(row)
+    batches = [batch(0, 10), batch(1, 300, "rolled_back"), batch(2, 900), batch(3, 301, "rolled_back")]
+    assert await kept_roles(row, batches, lacking) == roles
+    await site.sign_in()
+    for number in roles.values():
+        answer = await site.get(f"/redistributions/{row.key}/batches/{number}/clip")
+        assert json.loads(gzip.decompress(answer.body))["move"] == f"1.{50 + number}"
+    assert (await site.get(f"/redistributions/{row.key}/batches/{10**30}/clip")).status == 204
+
+
+async def test_the_oldest_clips_give_way(site, monkeypatch):
+    monkeypatch.setattr(records, "CLIPS_MAX", 2)
+    row = plan("hand", "paused")
+    await records.add(row)
+    for number, role in enumerate(("first", "fault", "fault", "rolled_back")):
+        await records.save_clip(row, number, role, b"")
+    assert sorted([clip.number async for clip in Clip.objects.all()]) == [2, 3]
