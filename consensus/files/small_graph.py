@@ -1,6 +1,7 @@
 """A hypergraph in two clusters that is small enough to partition by hand, and how a link writes it.
 
 ``nets=A-B,B-C-Dx5`` lists the nets by their vertices and weight, where 1 may stand for A, 2 for B, and so on.
+Small letters, other dashes and the weight as the page prints it, ``B–C–D (5)``, mean the same.
 ``sides=0011`` says where each vertex starts, and ``limit=3`` how many vertices a side may hold.
 """
 
@@ -18,8 +19,9 @@ VERTICES_MIN: Final = 4
 VERTICES_MAX: Final = len(LETTERS)
 NETS_MAX: Final = 120
 WEIGHT_MAX: Final = 2**40
-_PIN: Final = f"(?:[0-9]{{1,2}}|[{LETTERS}])"
-_NET: Final = re.compile(f"({_PIN}(?:-{_PIN})+)(?:x([0-9]{{1,13}}))?")
+_PIN: Final = "(?:[0-9]{1,2}|[A-Za-z])"
+_DASH: Final = re.compile(r"\s*[-\u2010-\u2015\u2212]\s*")
+_NET: Final = re.compile(rf"({_PIN}(?:-{_PIN})+)\s*(?:[xX×]\s*([0-9]{{1,13}})|\(([0-9]{{1,13}})\))?")
 
 
 class Net(msgspec.Struct):
@@ -58,15 +60,34 @@ class SmallGraph(msgspec.Struct):
                 raise ValueError(f"a net weighs 1 to {WEIGHT_MAX:,}")
 
 
+def _net_of(word: str, count: int) -> Net:
+    """Only a graph of more than 26 vertices has small letters as names of their own."""
+    match = _NET.fullmatch(_DASH.sub("-", word))
+    if not match:
+        raise ValueError(f"“{word[:20]}” is no net. A net looks like A-B, or A-B-Cx5 with a weight.")
+    pins = set()
+    for name in match[1].split("-"):
+        pin = (
+            int(name) - 1
+            if name.isdigit()
+            else LETTERS.index(name if name in LETTERS[:count] else name.upper())
+        )
+        if not 0 <= pin < count:
+            raise ValueError(
+                f"The net “{word[:20]}” names {name}, but the sides are those of {count} accounts."
+            )
+        pins.add(pin)
+    if len(pins) < 2:
+        raise ValueError(f"The net “{word[:20]}” must join two or more accounts.")
+    return Net(sorted(pins), int(match[2] or match[3] or 1))
+
+
 def graph_of(nets: str, sides: str, limit: str = "") -> SmallGraph:
     """From the fields of a link. Equal nets become one. Raises ValueError with a sentence for a visitor."""
     weights: Counter[tuple[int, ...]] = Counter()
-    for word in nets.split(","):
-        match = _NET.fullmatch(word.strip())
-        if not match:
-            raise ValueError(f"“{word[:20]}” is no net. A net looks like A-B, or A-B-Cx5 with a weight.")
-        pins = {int(pin) - 1 if pin.isdigit() else LETTERS.index(pin) for pin in match[1].split("-")}
-        weights[tuple(sorted(pins))] += int(match[2] or 1)
+    for word in filter(None, map(str.strip, re.split("[,;]", nets))):
+        net = _net_of(word, len(sides))
+        weights[tuple(net.pins)] += net.weight
     if not re.fullmatch("([1-9][0-9]{0,8})?", limit):
         raise ValueError(f"“{limit[:20]}” is no limit. A limit is the most accounts that a cluster may hold.")
     listed = [Net(list(pins), weight) for pins, weight in weights.items()]

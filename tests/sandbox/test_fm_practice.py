@@ -169,3 +169,12 @@ def test_an_answer_earns_the_conditions_before_its_first_mistake(tmp_path, field
 def test_a_word_after_a_link_is_not_taken_for_a_vertex():
     (link,) = links_in("#bank=1x3&moves=heal Thanks")
     assert link.listed("moves") == ("heal",)
+
+
+@pytest.mark.parametrize("nets", ["a-b,b-c-dx3", "A–B; B – C–D (3),", "1-2, b—c—d × 3"])
+def test_a_graph_may_be_written_as_people_and_the_page_write_it(nets):
+    assert graph_of(nets, "0011") == graph_of("A-B,B-C-Dx3", "0011")
+
+
+def test_small_letters_stay_the_names_of_the_last_vertices():
+    assert graph_of("A-a,c-e", "01" * 15) == graph_of("1-27,3-30", "01" * 15)

@@ -16,6 +16,7 @@ PATH = "/shards/by-hand/"
     [
         ("nets=1-2,3_4&sides=000111", "3_4"),
         ("nets=1-7&sides=000111", "6 accounts"),
+        ("nets=a-b,b-g&sides=000111", "“b-g” names g"),
         ("nets=1-1&sides=000111", "two or more"),
         ("nets=1-2x0&sides=000111", "weighs"),
         ("nets=1-2&sides=000001", "at most 4"),
