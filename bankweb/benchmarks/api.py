@@ -23,6 +23,7 @@ from bankweb.benchmarks.schemas import NAME_MAX, BenchmarkRequest
 from bankweb.benchmarks.service import PRIVATE, SHOWN, benchmarks
 from bankweb.benchmarks.wording import setting
 from bankweb.identity.action_log import actor_of
+from bankweb.orchestration.bank import topology
 from bankweb.rest import bodies
 from bankweb.rest.bodies import members, read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, newest_rows
@@ -35,10 +36,12 @@ from consensus.benchmark.engines import COMMAND, COMMAND_LINE_ONLY, PAXOS, TITLE
 from consensus.benchmark.engines.missing import missing_engines
 from consensus.benchmark.epochs.options import USERS, misplaced_parameter, missing_partitioner
 from consensus.benchmark.generator import LoadError
-from consensus.benchmark.options import build_options
+from consensus.benchmark.options import DEFAULT_BANK_SIZES, build_options
 from consensus.benchmark.parameters import BANK, BY_NAME, FILE, format_value, site_parameter_names
+from consensus.benchmark.population import Population
 from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD
 from consensus.benchmark.ycsb_file import PropertyFile, parse_workload, unsupported_message
+from consensus.protocol.topology_file import TopologyError, generate
 
 _SETTINGS_IN_NAME_MAX: Final = 4
 REDISTRIBUTED_LOAD: Final = {"preset": "communities", "amount": 1}
@@ -109,6 +112,7 @@ def validate_request(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
     try:
         parameters = parameters_of(body)
         bank = bank_of(body, parameters)
+        _require_possible_load(parameters, bank)
     except Problem as problem:
         if problem.field in fields_from_file:
             raise invalid("workload", problem.detail) from problem
@@ -118,6 +122,20 @@ def validate_request(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
     if install_hint := missing_partitioner(parameters.get("placement", "")):
         raise invalid("placement", install_hint)
     return parameters, bank
+
+
+def _require_possible_load(parameters: dict[str, Any], bank: str) -> None:
+    """Otherwise a bank would be started, only for the run to fail. A file is checked when it is stored."""
+    if "replay" in parameters or "redistribute" in parameters:
+        return
+    sizes = {name: parameters.get(name, default) for name, default in DEFAULT_BANK_SIZES.items()}
+    try:
+        Population(topology() if bank == SHOWN else generate(**sizes), build_options(parameters))
+    except (LoadError, TopologyError) as error:
+        option, _, reason = str(error).partition(": ")
+        if (name := option.replace("-", "_")) in BY_NAME:
+            raise invalid(name, reason) from error
+        raise invalid("bank" if bank == SHOWN else "accounts", str(error)) from error
 
 
 def with_workload(body: dict[str, Any]) -> tuple[dict[str, Any], set[str]]:

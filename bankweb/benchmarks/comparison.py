@@ -107,6 +107,15 @@ def unasked(rows: Sequence[dict[str, Any]]) -> list[int]:
     return [row["id"] for row in rows if load_of(row) == load_of(rows[0])][:UNASKED_MAX]
 
 
+def is_comparable(run: Run, other: Run) -> bool:
+    """Whether the two did like work. Of two that were held to a rate, the waits can be compared."""
+    if run.figures.was_held_back != other.figures.was_held_back:
+        return False
+    own_obstacles = {*_obstacles([run]), *_obstacles([other])}
+    is_sound = other.figures.audit_passed and not other.figures.nothing_succeeded
+    return is_sound and set(_obstacles([run, other])) <= own_obstacles
+
+
 def finding(runs: Sequence[Run]) -> Finding:
     """What the ticked runs come to. A ratio is that of the fastest and the slowest."""
     queues = tuple(

@@ -25,7 +25,7 @@ from bankweb.benchmarks.progress import course_for_display, describe_progress, f
 from bankweb.benchmarks.service import SHOWN, shell_command
 from bankweb.benchmarks.service import benchmarks as service
 from bankweb.benchmarks.uploads import File, file_of_form, file_with_unknown_columns
-from bankweb.benchmarks.wording import with_field_names
+from bankweb.benchmarks.wording import cause_of_failure, with_field_names
 from bankweb.identity.action_log import actor_of
 from bankweb.rest.problems import Problem
 from bankweb.rest.snippets import post_snippets
@@ -289,6 +289,14 @@ async def _counterpart_id(row: dict[str, Any]) -> int | None:
     return None
 
 
+async def _comparable_id(row: dict[str, Any]) -> int | None:
+    """The newest of the last few runs before ``row`` that can be compared with it."""
+    run = comparison.Run(row)
+    earlier = await records.find_many(list(range(row["id"] - 1, max(0, row["id"] - 1 - COMPARED_MAX), -1)))
+    others = (comparison.Run(other) for other in map(asdict, map(api.detail, earlier)) if _has_rate(other))
+    return max((other.id for other in others if comparison.is_comparable(run, other)), default=None)
+
+
 @require_safe
 async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
     """``/benchmarks/<id>/``: one run, live and afterwards. Template ``benchmark.html``."""
@@ -302,8 +310,9 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
     latencies_ms = figures.for_display["latency_ms"]
     epochs = epochs_for_display((row["result"] or progress).get("epochs") or (), load_options.bulk)
     counted_kind = "operations" if figures.has_refused_reads else "transfers"
+    beside = await _counterpart_id(row)
     context = {
-        "row": row,
+        "row": row | {"error": cause_of_failure(row["error"] or "")},
         "heading": plain_name(row),
         "over": row["status"] in FINAL_STATUSES,
         "on_show": row["bank"] == SHOWN,
@@ -323,7 +332,8 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
         "events": without_phases(to_builtins(row["marks"] or ()), "redistribute" in parameters),
         "gain": Gain.of(row),
         "plan": (row["redistribute"] or progress.get("redistribute") or {}).get("plan"),
-        "beside": await _counterpart_id(row),
+        "beside": beside,
+        "compared_with": beside or (await _comparable_id(row) if _has_rate(row) else None),
         "sentences": await asyncio.to_thread(_explain_outcome, row),
         "kinds": _metrics_by_kind(figures.for_display) if row["result"] else [],
         "percentiles": [

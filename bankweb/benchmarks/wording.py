@@ -27,6 +27,12 @@ def setting(words: str, value: str) -> str:
     return " ".join(filter(None, (value, unit, what) if unit or is_count else (what, value)))
 
 
+def cause_of_failure(error: str) -> str:
+    """The command's own message, without the lines of its log before it."""
+    _log, prefix, message = f"\n{error}".rpartition("\nbench: ")
+    return with_field_names(message) if prefix else error
+
+
 def with_field_names(sentence: str) -> str:
     """A sentence of the command, for a page: ``--bulk 1000`` becomes “Transfers in a call” at 1000."""
 

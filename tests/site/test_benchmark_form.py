@@ -78,6 +78,31 @@ async def list_runs(site: Site) -> list[Any]:
     return list((await site.get("/api/benchmarks/")).json["results"])
 
 
+@pytest.mark.parametrize(
+    ("load", "field"),
+    [
+        ({"clusters": 1, "cross_shard": 50}, "cross_shard"),
+        ({"clusters": 3, "accounts": 4}, "accounts"),
+        ({"preset": "smallbank", "accounts": 9}, "accounts"),
+    ],
+)
+async def test_no_bank_is_started_for_an_impossible_load(site: Site, load: Any, field: str) -> None:
+    assert (await site.post("/api/benchmarks/", load)).json["field"] == field
+    await site.sign_in()
+    assert (await site.form("/benchmarks/", bank="private", **load)).status == 422
+    assert await list_runs(site) == []
+
+
+def test_a_failure_is_told_without_the_log_before_it() -> None:
+    from bankweb.benchmarks.wording import cause_of_failure
+
+    assert (
+        cause_of_failure("starting 3 nodes\nbench: --bulk is too large")
+        == "“Transfers in a call” is too large"
+    )
+    assert cause_of_failure("it ended with status 9") == "it ended with status 9"
+
+
 @pytest.mark.parametrize("preset", ["", *PRESETS])
 def test_placeholders_show_the_values_that_run(preset: str) -> None:
     from bankweb.benchmarks.forms import BenchmarkForm

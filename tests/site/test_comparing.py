@@ -304,3 +304,21 @@ def test_zero_most_moves_are_shown_as_no_limit() -> None:
 
     runs = compared(make_run(1, 1.0, max_moves=0), make_run(2, 1.0, max_moves=5), make_run(3, 1.0))
     assert ("Most moves", ["no limit", "5", "–"]) in setting_rows(runs)
+
+
+async def test_compare_leads_to_the_last_run_that_can_be_compared(site: Site) -> None:
+    from bankweb.benchmarks.models import Benchmark, records
+    from bankweb.runs.records import now
+    from consensus.benchmark.metrics import RunMetrics
+
+    links = []
+    for mix in ("transfers", "smallbank", None, "transfers"):
+        figures = {"parameters": {"mix": mix}, "conserved": True, "replicas_agree": True, "committed": 9}
+        result = RunMetrics().report(1.0) | figures | {"throughput_tps": 9.0} if mix else None
+        status = "done" if mix else "failed"
+        row = Benchmark(created=now(), name="x", status=status, bank="private", parameters={}, result=result)
+        await records.add(row)
+        page = (await site.get(f"/benchmarks/{row.pk}/")).text
+        link = re.search(r'href="([^"]*)">Compare<', page)
+        links.append(link and [int(run) - row.pk for run in re.findall(r"run=(\d+)", link[1])])
+    assert links == [[0], [0], None, [-3, 0]]

@@ -202,6 +202,7 @@ async def _main(options: dict[str, Any]) -> int:
     _say_unused(options, _checked_load(options))
     if options["site"]:
         return await _measure_via_site(options)
+    _check_run(options | {"workload": ""})
     return deliver_result(options, await measure(options | {"workload": ""}))
 
 
@@ -224,7 +225,7 @@ def _checked_load(options: dict[str, Any]) -> BenchOptions:
 
 
 def _check_run(options: dict[str, Any]) -> None:
-    """Find what can be found wrong with a run of a series before the series begins."""
+    """Find what can be found wrong with a run before a bank is started."""
     options = with_workload(options)
     bench = _checked_load(options)
     if not options["bank"] and not options["replay"]:
