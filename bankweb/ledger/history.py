@@ -89,6 +89,8 @@ def has_outcome(answered: StoredResult, now: StoredResult, outcome: str | None) 
 async def page(filters: dict[str, Any], cursor: str, limit: int = PAGE_SIZE) -> Page:
     """A page of stored transactions, newest first, filtered by ``outcome``, ``account`` and ``reference``.
 
+    With ``spellings``, a transaction may have any of these in place of ``reference``.
+
     The first page begins with transactions that are not in the database yet. With ``account``, newest
     means the highest version of that account.
     """
@@ -106,7 +108,9 @@ async def _page(filters: dict[str, Any], cursor: str, limit: int) -> Page:
     before_pk = int(cursor) if has_cursor else INT64_MAX
     outcome, account = filters.get("outcome") or "", filters.get("account") or 0
     if reference := filters.get("reference"):
-        return await _page_of_reference(reference, outcome, account, before_pk, limit)
+        return await _page_of_references(
+            filters.get("spellings") or [reference], outcome, account, before_pk, limit
+        )
     if account:
         return await _page_of_account(account, outcome, before_pk, limit)
     pending = [] if has_cursor else unstored().newest()
@@ -121,9 +125,11 @@ async def _page(filters: dict[str, Any], cursor: str, limit: int) -> Page:
     return Page(await describe_as_of_now(pending + written, outcome), next_cursor)
 
 
-async def _page_of_reference(reference: str, outcome: str, account: int, before_pk: int, limit: int) -> Page:
+async def _page_of_references(
+    spellings: Sequence[str], outcome: str, account: int, before_pk: int, limit: int
+) -> Page:
     """Every such transaction has a row, but its outcome may still wait for the database."""
-    rows = await read(references.page, reference, outcome, account, before_pk, limit + 1)
+    rows = await read(references.page_of_any, spellings, outcome, account, before_pk, limit + 1)
     found = [_pending(row) or timed(row) for row in rows[:limit]]
     return Page(
         await describe_as_of_now(found, outcome), str(rows[limit - 1].pk) if len(rows) > limit else ""

@@ -7,9 +7,14 @@ from typing import Final
 from django.db import models
 from django.db.models import Q
 
+from bankweb.ledger.search_keys import Tail
+
 UNFINISHED: Final = Q(is_draft=False, is_dropped=False) & (Q(ended__isnull=True) | ~Q(reason=""))
 """Selects the bulk requests that are running or have work left."""
 UNCOMMITTED: Final = ~Q(outcome="committed")
+ID_TAIL: Final = 8
+SESSION_TAIL: Final = 2
+"""So many last characters of an id, and of a batch's session, are indexed."""
 
 
 def _bank_field() -> models.TextField:
@@ -55,6 +60,7 @@ class Kept(RecordRow):
         indexes = (
             models.Index(fields=("outcome", "id"), name="kept_outcome"),
             models.Index(fields=("source", "id"), name="kept_source"),
+            models.Index(Tail("tx", ID_TAIL), name="kept_tail"),
         )
 
 
@@ -62,12 +68,16 @@ class Referenced(RecordRow):
     """A transaction with a reference, sent singly or in a batch (:mod:`bankweb.ledger.references`)."""
 
     reference = models.CharField(max_length=140)
+    spelling = models.BinaryField(null=True)
+    """The :func:`bankweb.ledger.search_keys.spelling_key` of the reference."""
 
     class Meta:
         indexes = (
             models.Index(fields=("reference", "id"), name="referenced_reference"),
             models.Index(fields=("id",), condition=Q(outcome="unknown"), name="referenced_unknown"),
             models.Index(fields=("reference", "id"), condition=UNCOMMITTED, name="referenced_uncommitted"),
+            models.Index(fields=("spelling",), name="referenced_spelling"),
+            models.Index(Tail("tx", ID_TAIL), name="referenced_tail"),
         )
 
 
@@ -131,7 +141,10 @@ class Span(models.Model):
     """The index of the range's first transaction in the batch's results."""
 
     class Meta:
-        indexes = (models.Index(fields=("session", "first"), name="span_session_first"),)
+        indexes = (
+            models.Index(fields=("session", "first"), name="span_session_first"),
+            models.Index(Tail("session", SESSION_TAIL), "first", name="span_tail"),
+        )
 
     def __str__(self) -> str:
         return f"{self.session}-{self.first}..{self.last}"

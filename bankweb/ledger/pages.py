@@ -175,7 +175,8 @@ async def _sent_before(request: HttpRequest) -> KeptTransaction | None:
 
 async def _found(request: HttpRequest, id_or_key: str) -> KeptTransaction | None:
     with contextlib.suppress(DatabaseError):  # sending reports the error
-        rows = (await search.find({"q": id_or_key}, "", keys.owner_of(request))).rows if id_or_key else []
+        owner = keys.owner_of(request)
+        rows = (await search.find({"q": id_or_key}, "", owner, is_exact=True)).rows if id_or_key else []
         return next((row for row in rows if row.source == "form"), None)
     return None
 

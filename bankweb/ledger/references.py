@@ -8,6 +8,7 @@ the answer, or withdrawn if nothing was submitted. After a kill, :mod:`.resolver
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -17,6 +18,7 @@ from django.db import connection
 from django.utils import timezone
 
 from bankweb.ledger.models import UNCOMMITTED, BulkPart, Referenced, ReferencedLeg
+from bankweb.ledger.search_keys import folded, spelling_key
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN
 
 IDS_PER_QUERY_MAX: Final = 500
@@ -26,8 +28,8 @@ _MAY_BE_COMMITTED: Final = (COMMITTED, UNKNOWN, ABORTED)
 # Raw SQL: these statements run for every transaction, and the ORM would take longer than the query itself.
 _INSERT: Final = """
     INSERT INTO ledger_referenced
-        (tx, reference, body, legs, source, actor, is_keyed, incarnation, bank, created, outcome)
-    VALUES (%s, %s, %s, %s, %s, %s, %s, %s, %s, %s, 'unknown')
+        (tx, reference, body, legs, source, actor, is_keyed, incarnation, bank, created, spelling, outcome)
+    VALUES (%s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, 'unknown')
     ON CONFLICT (tx) DO NOTHING
 """
 _INSERT_LEGS: Final = """
@@ -75,7 +77,13 @@ def insert(announced: Sequence[tuple[Announcement, int, str]]) -> None:
     with connection.cursor() as cursor:
         cursor.execute(_LAST_ID)
         last_before = cursor.fetchone()
-        cursor.executemany(_INSERT, [(*each, ran_in or None, bank, now) for each, ran_in, bank in announced])
+        cursor.executemany(
+            _INSERT,
+            [
+                (*each, ran_in or None, bank, now, spelling_key(each.reference))
+                for each, ran_in, bank in announced
+            ],
+        )
         cursor.execute(_INSERT_LEGS.format(*_ACCOUNT_AND_LEGS[connection.vendor]), last_before)
         cursor.execute(_LAST_ID)
         if (last_surplus := cursor.fetchone()[0] - settings.KEPT_REFERENCES_MAX) > 0:
@@ -112,6 +120,29 @@ def page(reference: str, outcome: str, account: int, before_pk: int, limit: int)
             legs = legs.filter(referenced__outcome__in=_MAY_BE_COMMITTED)
         return [leg.referenced for leg in legs.select_related("referenced").order_by("-referenced")[:limit]]
     return list((rows.filter(outcome__in=_MAY_BE_COMMITTED) if outcome else rows)[:limit])
+
+
+def page_of_any(
+    spellings: Sequence[str], outcome: str, account: int, before_pk: int, limit: int
+) -> list[Referenced]:
+    rows = (row for each in spellings for row in page(each, outcome, account, before_pk, limit))
+    return heapq.nlargest(limit, rows, key=lambda row: row.pk)
+
+
+def beginning_with(text: str, limit: int) -> list[str]:
+    """The alphabetically first references that begin with ``text``, in any letter case."""
+    rows = Referenced.objects.filter(spelling__lt=folded(text) + b"\xff").order_by("spelling")
+    found: dict[str, None] = {}
+    after = folded(text)
+    while len(found) < limit:  # each round leaps over the remaining rows of the last reference
+        chunk = list(
+            rows.filter(spelling__gt=after).values_list("reference", flat=True)[: limit - len(found)]
+        )
+        if not chunk:
+            break
+        found |= dict.fromkeys(chunk)
+        after = spelling_key(chunk[-1])
+    return list(found)
 
 
 def unresolved(limit: int) -> list[Referenced]:

@@ -3,17 +3,25 @@
 from __future__ import annotations
 
 import re
-from typing import Any, NamedTuple
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
 
 from django.db.models import Q
 
 from bankweb.ledger import bulks, history, keys, outcomes, references, requests, stored
+from bankweb.ledger.models import ID_TAIL, SESSION_TAIL, Kept, Referenced, Span
 from bankweb.ledger.records import TimedRecord, tx_ids_of
-from bankweb.ledger.schemas import KeptTransaction
+from bankweb.ledger.schemas import BATCH_MAX, KeptTransaction
+from bankweb.ledger.search_keys import Tail
+from bankweb.ledger.unstored import unstored
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.store import read
 from consensus.protocol.types import parse_tx_id
+
+SPELLINGS_MAX: Final = 50
+"""The beginning of a reference finds so many different references, since each takes a query."""
+_END_OF_ID: Final = re.compile(r"(?:…|\.\.\.)? ?(?P<end>[0-9a-f]{0,31}-[0-9]{1,18})")
 
 
 class Found(NamedTuple):
@@ -21,7 +29,8 @@ class Found(NamedTuple):
 
     ``batch_size`` counts the matching items of a batch, if only the first are shown. ``has_more_references``
     says that the pages follow an account, and leave out some transactions with its number as a reference.
-    ``account`` is the one that was searched for, if the bank has it.
+    ``account`` is the one that was searched for, if the bank has it. ``spellings`` are the references that
+    begin with the text, in any letter case, unless only the text itself does.
     """
 
     rows: list[KeptTransaction]
@@ -30,21 +39,34 @@ class Found(NamedTuple):
     batch_size: int = 0
     has_more_references: bool = False
     account: int | None = None
+    spellings: Sequence[str] = ()
+
+    @property
+    def has_more_spellings(self) -> bool:
+        return len(self.spellings) == SPELLINGS_MAX
 
 
-async def find(filters: dict[str, Any], cursor: str, owner: str) -> Found:
-    """``filters`` are those of :func:`history.page`, and the text ``q``. This resolves no open outcome."""
+async def find(filters: dict[str, Any], cursor: str, owner: str, *, is_exact: bool = False) -> Found:
+    """``filters`` are those of :func:`history.page`, and the text ``q``. This resolves no open outcome.
+
+    Unless it ``is_exact``, the end of an id and the beginning of a reference are enough.
+    """
     if not (text := await _without_stray_spaces(filters.get("q", ""))):
         page = await history.page(filters, cursor)
         return Found(page.rows, page.next, account=_account_in(str(filters.get("account", ""))))
     account = _account_in(text)
-    reference = text[1:-1] if re.fullmatch(r'"[0-9]+"', text) else text  # in quotes, a number is no account
-    page = await history.page(
-        filters | ({"account": account} if account else {"reference": reference}), cursor
+    quoted = re.fullmatch(r'"(.+)"', text, re.DOTALL)  # then it is a whole reference, and no account
+    similar = (
+        [] if account or quoted or is_exact else await read(references.beginning_with, text, SPELLINGS_MAX)
     )
+    spellings = [text, quoted[1]] if quoted else list(dict.fromkeys((text, *similar)))
+    similar = similar if len(spellings) > 1 else []
+    subject = {"account": account} if account else {"reference": text, "spellings": spellings}
+    page = await history.page(filters | subject, cursor)
     if cursor:
-        return Found(page.rows, page.next, account=account)
+        return Found(page.rows, page.next, account=account, spellings=similar)
     (with_id, bulk_with_id), (keyed, keyed_bulk) = await _with_id(text), await _under_key(owner, text)
+    with_id += [] if is_exact else await _with_end_of_id(text)
     outcome = filters.get("outcome")
     told = await outcomes.tell([record for record, _ in keyed], may_resolve=False, is_brief=True)
     keyed = [
@@ -62,6 +84,7 @@ async def find(filters: dict[str, Any], cursor: str, owner: str) -> Found:
         len(keyed) if len(keyed) > history.PAGE_SIZE else 0,
         bool(referenced.next),
         account,
+        similar,
     )
 
 
@@ -84,6 +107,31 @@ async def _with_id(text: str) -> tuple[list[TimedRecord], str | None]:
         return [], text if await bulks.newest(Q(id=text), 1) else None
     found = await stored.find_anywhere(tx_id)
     return [found] if found else [], await read(references.bulk_of, str(tx_id))
+
+
+async def _with_end_of_id(text: str) -> list[TimedRecord]:
+    """The page shows an id as ``…c0ffee-17``."""
+    match = _END_OF_ID.fullmatch(text.lower())
+    if match is None or len(end := match["end"]) < ID_TAIL:
+        return []
+    pending = [record.tx for record, _ in unstored().newest() if record.tx.endswith(end)]
+    txs = list(dict.fromkeys(pending + await read(_ids_ending_in, end)))[: history.PAGE_SIZE]
+    return [found for tx in txs if (found := await stored.find_anywhere(parse_tx_id(tx)))]
+
+
+def _ids_ending_in(end: str) -> list[str]:
+    txs: list[str] = []
+    for table in (Kept, Referenced):
+        rows = table.objects.alias(tail=Tail("tx", ID_TAIL)).filter(tail=end[-ID_TAIL:], tx__endswith=end)
+        txs += rows.values_list("tx", flat=True)[: history.PAGE_SIZE]
+    session_end, _, digits = end.partition("-")
+    number = int(digits)
+    spans = Span.objects.alias(tail=Tail("session", SESSION_TAIL)).filter(
+        tail=session_end[-SESSION_TAIL:], session__endswith=session_end,
+        first__range=(max(0, number - BATCH_MAX), number), last__gte=number,
+    )  # fmt: skip
+    session = spans.order_by("-first").values_list("session", flat=True).first()
+    return [*txs, f"{session}-{number}"] if session else txs
 
 
 async def _under_key(owner: str, text: str) -> tuple[list[TimedRecord], str | None]:

@@ -301,6 +301,31 @@ async def test_the_search_for_an_account_leads_to_its_statement(site):
         assert f'href="/accounts/{account}/">The statement' in text, query
 
 
+async def test_the_page_finds_a_reference_by_its_beginning_in_any_case_and_rest_does_not(site):
+    sent = ("Miete März", "MIETE MÄRZ", "Miete Mai", "Miete März", "Mehl")
+    ids = [(await site.post(URL, {**TRANSFER, "reference": each})).json["id"] for each in sent]
+    for text, found in {
+        "miete märz": (3, 1, 0),
+        "MIE": (3, 2, 1, 0),
+        '"Miete März"': (3, 0),
+        "%": (),
+    }.items():
+        assert await rows_of_page(site, text) == [ids[index] for index in found], text
+    assert "that begin with" in await page(site, "mie") and "that begin with" not in await page(site, "Mehl")
+    assert await search(site, "miete märz") == await search(site, "Miete") == []
+    await site.post(f"{URL}batch/", [{**TRANSFER, "reference": f"Miete {n}"} for n in range(60)])
+    assert "only the first 50 references" in await page(site, "mie")
+
+
+async def test_the_page_finds_an_id_by_the_end_that_it_shows(site):
+    single = (await site.post(URL, TRANSFER)).json["id"]
+    items = [row["id"] for row in (await site.post(f"{URL}batch/", [ORDER, TRANSFER])).json["results"]]
+    await drain_store()
+    for tx in (single, *items):
+        assert await rows_of_page(site, f"…{tx[-11:]}") == await rows_of_page(site, tx[-11:].upper()) == [tx]
+        assert (await site.get(f"{URL}{tx[-11:]}/")).status >= 400
+
+
 async def test_spaces_around_a_search_count_if_a_reference_has_them(site):
     padded = (await site.post(URL, {**TRANSFER, "reference": " pad "})).json["id"]
     order = (await site.post(URL, ORDER)).json["id"]

@@ -50,18 +50,21 @@ def test_references_of_an_older_database_are_found_by_account_after_migration(tr
     from django.db.migrations.executor import MigrationExecutor
 
     from bankweb.ledger import references
-    from bankweb.ledger.models import Referenced
 
-    MigrationExecutor(connection).migrate([("ledger", "0013_spent_keys")])
+    older = MigrationExecutor(connection).migrate([("ledger", "0013_spent_keys")])
+    rows = older.apps.get_model("ledger", "Referenced").objects
     try:
         now = datetime.datetime.now(datetime.UTC)
         for tx, legs in {"a": "[[7,-1],[21,1]]", "b": "[[21,-2],[70,1],[3,1]]"}.items():
-            Referenced.objects.create(tx=tx, reference="rent", body=b"{}", legs=legs, created=now)
+            rows.create(tx=tx, reference="rent", body=b"{}", legs=legs, created=now)
+        for reference in ("Rente", "RÉSUMÉ"):
+            rows.create(tx=reference, reference=reference, body=b"{}", legs="[]", created=now)
     finally:
         executor = MigrationExecutor(connection)
         executor.migrate(executor.loader.graph.leaf_nodes())
     found = {each: [row.tx for row in references.page("rent", "", each, 2**62, 9)] for each in (21, 7, 3, 1)}
     assert found == {21: ["b", "a"], 7: ["a"], 3: ["b"], 1: []}
+    assert [references.beginning_with(text, 9) for text in ("REN", "rés")] == [["rent", "Rente"], ["RÉSUMÉ"]]
 
 
 async def test_pruning_transactions_also_deletes_their_legs(site: Site, settings: Any) -> None:

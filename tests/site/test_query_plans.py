@@ -110,7 +110,7 @@ async def use_main_routes(site, browser, token, key):
     searches = ("transactions/?reference=r", f"transactions/by-key/?key={key}", "accounts/5/statement/")
     for path in (*searches, f"transactions/by-key/?kind=bulk&key={key}bulk/"):
         await ok(site.get(f"/api/{path}"))
-    for text in ("r", "1", single["id"], f"{key}batch/"):
+    for text in ("r", "R", "1", single["id"], single["id"][-8:], f"{key}batch/"):
         await ok(site.get(f"/transactions/?q={text}"))
     assert (await site.get(f"/api/transactions/{single['id']}000/")).status == 404
 
