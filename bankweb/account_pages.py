@@ -34,6 +34,11 @@ class DatesForm(forms.Form):
     since = forms.DateField(label="First day", required=False, widget=forms.DateInput({"type": "date"}))
     until = forms.DateField(label="Last day", required=False, widget=forms.DateInput({"type": "date"}))
 
+    def clean(self) -> None:
+        since, until = self.cleaned_data.get("since"), self.cleaned_data.get("until")
+        if since and until and until < since:
+            raise forms.ValidationError("The last day must not be before the first day.")
+
 
 @require_safe
 async def find_account(request: HttpRequest) -> HttpResponse:
@@ -102,7 +107,7 @@ async def _statement_context(now: AccountReplicas, dates: DatesForm, cursor: str
     """With ``may_improve``, the page asks again after a while."""
     context = {"account": now.account, "now": now, "dates": dates, "lines_shown": BULK_LINES_SHOWN}
     if not dates.is_valid():
-        return context | {"trouble": "A date must be like 2027-01-31."}
+        return context | {"trouble": " ".join(dates.non_field_errors()) or "A date must be like 2027-01-31."}
     if now.trouble:  # asking would delay the page until the client's deadline
         trouble = f"The statement appears once cluster {now.cluster} answers again."
         return context | {"trouble": trouble, "may_improve": True}

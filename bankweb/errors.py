@@ -1,6 +1,6 @@
 """The site's handlers for errors that no view has handled.
 
-A request under ``/api/`` gets a JSON problem document. Any other request gets an error page.
+A request under ``/api/`` or of a page's script gets a JSON problem document. Any other gets an error page.
 
 The templates ``403.html``, ``404.html``, ``500.html`` and ``503.html`` get two context keys. ``reason`` is a
 sentence that explains the error. ``back`` is the URL of the page whose form was refused, or "" if no form was
@@ -32,7 +32,8 @@ _STATUSES_WITH_TEMPLATE: Final = (403, 404, 500, 503)
 
 
 def _error_response(request: HttpRequest, problem_code: str, detail: str, back_url: str = "") -> HttpResponse:
-    if is_api(request):
+    is_of_script = "HX-Request" in request.headers or request.headers.get("Accept") == "application/json"
+    if is_api(request) or is_of_script:
         return to_response(Problem(problem_code, detail), request)
     status = KINDS[problem_code].status
     if status not in _STATUSES_WITH_TEMPLATE:

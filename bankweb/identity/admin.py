@@ -40,6 +40,10 @@ class PersonAdmin(UserAdmin):
         role = role_of(user)
         return role.name.lower() if role else "none: cannot sign in"
 
+    def get_readonly_fields(self, request: HttpRequest, obj: Any = None) -> tuple[str, ...]:
+        """Admins give up their own role on ``/people/``, which asks first."""
+        return ("is_superuser", "is_staff", "is_active") if obj == request.user else ()
+
     def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
         viewer_groups = Group.objects.filter(name=Role.VIEWER.name.lower())
         return {"groups": list(viewer_groups), **super().get_changeform_initial_data(request)}

@@ -110,15 +110,25 @@ async def change_person(request: HttpRequest, person: int) -> HttpResponse:
         reasons = " ".join(error for errors in form.errors.values() for error in errors)
         messages.error(request, f"Nothing was changed. {reasons}")
         return redirect("people")
-    role, password = form.cleaned_data["role"], form.cleaned_data["password"]
-    await sync_to_async(_store)(user, Role[role.upper()], password)
+    role, password = Role[form.cleaned_data["role"].upper()], form.cleaned_data["password"]
+    steps_down = user.pk == request.user.pk and role != Role.ADMIN
+    if steps_down and "sure" not in request.POST:
+        if password:  # the question's form must not carry it
+            await _change(request, user, Role.ADMIN, password)
+        consequence = f"You would be {role.phrase}." if role else "You could no longer sign in."
+        return render(request, "own_role.html", {"new_role": role.name.lower(), "consequence": consequence})
+    await _change(request, user, role, password)
+    return redirect("cluster" if steps_down else "people")
+
+
+async def _change(request: HttpRequest, user: Any, role: Role, password: str) -> None:
+    await sync_to_async(_store)(user, role, password)
     if password and user.pk == request.user.pk:
         await aupdate_session_auth_hash(request, user)
-    arguments = {"name": user.username, "role": role, "new_password": bool(password)}
+    arguments = {"name": user.username, "role": role.name.lower(), "new_password": bool(password)}
     await action_log.record(actor_of(request), "person-change", arguments, "ok")
-    now = "has no access" if role == "nobody" else f"is {Role[role.upper()].phrase}"
+    now = f"is {role.phrase}" if role else "has no access"
     messages.success(request, f"{user.username} {now}{', with a new password' if password else ''}.")
-    return redirect("people")
 
 
 def _request_with_the_banks_token(request: HttpRequest) -> str:

@@ -26,6 +26,7 @@ from bankweb.observatory import labels, recordings, schemas
 from bankweb.observatory.live import live_feed
 from bankweb.observatory.recordings import UPLOAD_MEDIA_TYPES
 from bankweb.observatory.saved_page import EXPORTS
+from bankweb.observatory.templatetags.words import without_ids
 from bankweb.observatory.uploads import uploads
 from bankweb.rest.parsers import body_file
 from bankweb.tasks import finish, start
@@ -195,12 +196,23 @@ _summarizer: Final = _Summarizer()
 
 @require_POST
 async def delete(request: HttpRequest, recording: str) -> HttpResponse:
+    name = await asyncio.to_thread(_name_of, recording)
     if await asyncio.to_thread(recordings.remove, recording):
         await action_log.record(actor_of(request), "recording-delete", {"id": recording}, "ok")
-        messages.success(request, f"{recording} is deleted.")
+        messages.success(request, f"{name} is deleted.")
+    elif await asyncio.to_thread(recordings.find, recording):
+        messages.error(request, f"{name} is not a saved recording; the site deletes old runs itself.")
     else:
-        messages.error(request, f"There is no saved recording {recording}; the site deletes old runs itself.")
+        messages.error(request, "This recording has been deleted already.")
     return redirect("recordings")
+
+
+def _name_of(recording: str) -> str:
+    """As the list shows it. A recording that cannot be read has no name."""
+    with contextlib.suppress(TraceError):
+        if path := recordings.find(recording):
+            return f"“{without_ids(recordings.read_summary(path).name)}”"
+    return "The recording"
 
 
 async def recording(request: HttpRequest, recording: str) -> HttpResponse:

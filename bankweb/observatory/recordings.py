@@ -331,7 +331,7 @@ def save(name: str) -> Path:
     """
     path = find(name)
     if path is None:
-        raise TraceError(f"there is no recording {name}")
+        raise TraceError("this recording has been deleted")
     copy = _store(Recording(path).header, _json_lines(path))
     return _named(copy, labels.read(path).name) if is_of_job(name) else copy
 

@@ -166,6 +166,8 @@ async def test_dates_are_kept_by_older_pages_and_the_download(site: Site, nodes:
     first, second = bank.statement_requests
     assert (time_of(first.since_ms), str(second.cursor)) == (datetime(2027, 1, 2, tzinfo=UTC), cursor)
     assert 'href="/api/accounts/1/statement.csv?bom=true&amp;since=2027-01-02"' in page
+    page = (await site.get("/accounts/1/?since=2027-01-02&until=2027-01-01")).text
+    assert "The last day must not be before the first day." in page
 
 
 async def test_page_says_why_it_has_no_statement(site: Site, nodes: Workers, bank: FakeBank) -> None:

@@ -319,6 +319,20 @@ async def test_people_page_adds_a_person_and_changes_role_and_password(site: Sit
     assert (await site.form(f"/people/{bank_token_user.pk}/", role="viewer")).status == 404
 
 
+async def test_an_admin_is_asked_before_she_steps_down_and_then_told_why_she_is_refused(site: Site) -> None:
+    from django.contrib.auth.models import User
+
+    await create_user(site, "ann", "admin")
+    browser, _ = await sign_in_with_password(site, "ann")
+    path = f"/people/{(await User.objects.aget(username='ann')).pk}/"
+    assert "Give up being an admin?" in (await browser.form(path, role="viewer")).text
+    assert (await browser.get("/people/", token=None)).status == 200
+    assert (await browser.form(path, role="viewer", sure="1")).headers["location"] == "/"
+    for headers in ({"hx-request": "true"}, {"accept": "application/json"}):
+        refusal = await browser.get("/people/", token=None, headers=headers)
+        assert (refusal.status, refusal.json["detail"]) == (403, "ann is a viewer; this needs an admin")
+
+
 @pytest.mark.parametrize("password", ["1", "password", "8209471635", "annabelle1"])
 async def test_weak_password_is_refused_wherever_one_is_set(site: Site, password: str) -> None:
     from django.contrib.auth.models import User

@@ -94,7 +94,8 @@ async def test_list_page_saves_the_live_run_and_deletes_only_saved_recordings(
     assert live_id == live_feed().run
     assert f'action="/recordings/{live_feed().run}/save/"' in list_page.text
     await site.form(f"/recordings/{saved_id}/delete/")
-    assert f'data-row="{saved_id}"' not in (await site.get("/recordings/", token=None)).text
+    after = (await site.get("/recordings/", token=None)).text
+    assert saved_id not in after and "” is deleted." in after
     await site.form(f"/recordings/{live_feed().run}/delete/")
     assert "the site deletes old runs itself" in (await site.get("/recordings/", token=None)).text
     assert (await site.get(f"/recordings/{saved_id}/save/", token=None)).status == 405

@@ -4,14 +4,19 @@ import { jsonOf } from "./json.js";
 
 export const MAY_BE_DONE = "It may have been done all the same; press again to find out.";
 
+/** With the site's message, if the answer has one. */
+export async function errorOf(response) {
+  const { detail } = await jsonOf(response).catch(() => ({}));
+  return new Error(detail || `the site answered ${response.status}`);
+}
+
 /** On failure, throws an error with the site's message. */
 export async function fetchJson(url, options = { headers: { accept: "application/json" } }) {
   const response = await fetch(url, options).catch((error) => {
     throw options.method === "POST" ? new Error(`The site cannot be reached. ${MAY_BE_DONE}`, { cause: error }) : error;
   });
-  const body = await jsonOf(response);
-  if (!response.ok) throw new Error(body.detail ?? `the site answered ${response.status}`);
-  return body;
+  if (!response.ok) throw await errorOf(response);
+  return jsonOf(response);
 }
 
 export const read = (path, options) => fetchJson(`/api/${path}`, options);

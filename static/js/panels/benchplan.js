@@ -6,6 +6,7 @@
 
 import { find, show, text } from "../base/dom.js";
 import { morph } from "../base/morph.js";
+import { errorOf } from "../base/rest.js";
 
 const DEBOUNCE_MS = 250;
 /** Show a notice if reading a file takes longer than this. */
@@ -47,7 +48,7 @@ function start(form) {
     const noticeTimer = setTimeout(() => show(readingNotice, true), NOTICE_DELAY_MS);
     try {
       const response = await fetch(form.action, { method: "POST", body: previewData(form, isNewFile), headers: { "HX-Request": "true" } });
-      if (!response.ok) throw new Error(`the site answered ${response.status}`);
+      if (!response.ok) throw await errorOf(response);
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       if (requestNumber !== latestRequest) return;
       const plan = find("#plan", page);

@@ -10,6 +10,13 @@ import { dropErrors, toast } from "./toasts.js";
 
 const adviceAfter = ({ detail }) => (detail.requestConfig.verb === "get" ? "Try again." : MAY_BE_DONE);
 
+/** The site's own errors are problem documents; those of a proxy are not. */
+function causeIn(xhr) {
+  const isProblem = xhr.getResponseHeader("content-type")?.startsWith("application/problem+json");
+  const { title, detail } = isProblem ? JSON.parse(xhr.responseText) : {};
+  return detail ? `${title}: ${detail.replace(/\.?$/, ".")}` : `The site answered ${xhr.status}.`;
+}
+
 /** Report the requests of htmx that fail, and drop errors at the visitor's next action. */
 export function startErrors() {
   const onAction = ({ target }) => {
@@ -28,12 +35,8 @@ export function startErrors() {
     detail.error = null;
   });
   document.addEventListener("htmx:responseError", (event) => {
-    const { status } = event.detail.xhr;
-    report(
-      event,
-      `The site answered ${status}.`,
-      status < 500 ? "Nothing was changed by this click." : adviceAfter(event),
-    );
+    const { xhr } = event.detail;
+    report(event, causeIn(xhr), xhr.status < 500 ? "Nothing was changed by this click." : adviceAfter(event));
   });
   document.addEventListener("htmx:sendError", (event) => {
     report(event, "The site cannot be reached.", adviceAfter(event));
