@@ -8,14 +8,20 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Awaitable, Callable
+from functools import lru_cache
 from typing import Any
 
+from django.conf import settings
+from django.core.cache import close_caches
 from django.core.exceptions import RequestAborted
 from django.core.handlers.asgi import ASGIHandler, get_script_prefix
-from django.core.signals import request_started
+from django.core.handlers.base import reset_urlconf
+from django.core.handlers.exception import convert_exception_to_response
+from django.core.signals import request_finished, request_started
 from django.db import close_old_connections, reset_queries
 from django.http import HttpRequest, HttpResponse
-from django.urls import set_script_prefix
+from django.urls import ResolverMatch, resolve, set_script_prefix
+from django.utils.module_loading import import_string
 
 from bankweb.authorization import from_header
 
@@ -38,11 +44,40 @@ class Handler(ASGIHandler):
         super().__init__()
         request_started.disconnect(close_old_connections)
         request_started.disconnect(reset_queries)
+        request_finished.disconnect(close_old_connections)
+        request_finished.connect(close_old_connections, sender=type(self))  # not for the token handler
+        # The site has no caches, and the URLconf is local to the request's task.
+        request_finished.disconnect(close_caches)
+        request_finished.disconnect(reset_urlconf)
+        self._token_handler = _TokenHandler()
 
     async def __call__(self, scope: Scope, receive: Receive, send: SendMessage) -> None:
-        if not _is_api_call_with_token(scope):
+        if _is_api_call_with_token(scope):
+            await self._token_handler(scope, receive, send)
+        else:
             await self.handle(scope, receive, send)
-            return
+
+
+class _TokenHandler(ASGIHandler):
+    """For REST requests with a token. They need no cookies, and so only ``settings.TOKEN_MIDDLEWARE``."""
+
+    def load_middleware(self, is_async: bool = True) -> None:
+        """Django's own reads ``settings.MIDDLEWARE``. Of the hooks, these middlewares use only one."""
+        self._view_middleware: list[Any] = []
+        self._template_response_middleware: list[Any] = []
+        self._exception_middleware: list[Any] = []
+        self._middleware_chain = convert_exception_to_response(self._get_response_async)
+        for path in reversed(settings.TOKEN_MIDDLEWARE):
+            middleware = import_string(path)(self._middleware_chain)
+            if hasattr(middleware, "process_view"):
+                self._view_middleware.insert(0, middleware.process_view)
+            self._middleware_chain = convert_exception_to_response(middleware)
+
+    def resolve_request(self, request: HttpRequest) -> ResolverMatch:
+        request.resolver_match = match = _resolve(request.path_info)
+        return match
+
+    async def __call__(self, scope: Scope, receive: Receive, send: SendMessage) -> None:
         # This is Django's ``handle`` with two parts removed. There is no task that waits for the client to
         # disconnect, because requests run to completion anyway. There is also no switch to a thread to close
         # database connections, because the views use the connections of ``bankweb.store``.
@@ -58,15 +93,16 @@ class Handler(ASGIHandler):
             response.close()
 
 
-def _is_api_call_with_token(scope: Scope) -> bool:
-    """Whether an ASGI scope is a REST request with a token.
+_resolve = lru_cache(maxsize=64)(resolve)
+"""Programs ask for few paths, and for these again and again."""
 
-    :func:`bankweb.middleware.is_token_request` makes the same check on a Django request.
-    """
-    return scope["path"].startswith("/api/") and any(
-        name == b"authorization" and from_header(value.decode("latin-1")) is not None
-        for name, value in scope["headers"]
-    )
+
+def _is_api_call_with_token(scope: Scope) -> bool:
+    """The token need not be valid. The path and the header are those that Django's request will have."""
+    if not scope["path"].removeprefix(get_script_prefix(scope)).startswith("/api/"):
+        return False
+    header = b",".join([value for name, value in scope["headers"] if name == b"authorization"])
+    return from_header(header.decode("latin-1")) is not None
 
 
 def skip_csrf_check(request: HttpRequest) -> None:

@@ -5,13 +5,14 @@ middleware. The hooks here do no I/O, because sessions and users are read later,
 therefore takes longer than the hooks themselves. With that cost, the site could not serve 300 requests a
 second while it shares two cores with nine nodes.
 
-The mixin :class:`Inline` avoids the switches by calling the hooks on the event loop. It also skips
-browser-only middlewares for REST requests with a token.
+The mixin :class:`Inline` avoids the switches by calling the hooks on the event loop.
 """
 
 from __future__ import annotations
 
+import asyncio
 import gzip
+import re
 import secrets
 from collections.abc import Awaitable, Callable
 from functools import lru_cache
@@ -25,34 +26,29 @@ from django.contrib.sessions.middleware import SessionMiddleware
 from django.http import HttpRequest, HttpResponse
 from django.middleware.common import CommonMiddleware
 from django.middleware.csrf import CsrfViewMiddleware
-from django.middleware.gzip import re_accepts_gzip
+from django.middleware.gzip import GZipMiddleware, re_accepts_gzip
 from django.utils.cache import get_conditional_response, patch_vary_headers
 from django.utils.http import parse_http_date_safe
 from whitenoise.middleware import WhiteNoiseMiddleware
 from whitenoise.responders import StaticFile
 
-from bankweb.authorization import from_header
-from bankweb.rest.body_limit import exceeded_limit, refusal
+from bankweb.rest.body_limit import exceeded_limit
 
 Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
-
-def is_token_request(request: HttpRequest) -> bool:
-    """Whether this is a REST request with a token (valid or not). Such a request needs no cookies."""
-    authorization = request.META.get("HTTP_AUTHORIZATION", "")
-    return request.path_info.startswith("/api/") and from_header(authorization) is not None
+COMPRESSED_BYTES_MIN: Final = 1_400
+"""A smaller body fits one packet anyway."""
+INLINE_BYTES_MAX: Final = 20_000
+"""A larger body is compressed in a thread, because it would hold up the event loop for too long."""
+_TEXT_TYPE: Final = re.compile(r"text/|json|openapi|yaml|\+xml")
 
 
 class Inline:
     """Makes a Django middleware (a subclass of ``MiddlewareMixin``) run its hooks on the event loop."""
 
-    browsers_only = True
-    """Whether REST requests with a token skip this middleware."""
     get_response: Handler
 
     async def __call__(self, request: HttpRequest) -> Any:
-        if self.browsers_only and is_token_request(request):
-            return await self.get_response(request)
         request_hook = getattr(self, "process_request", None)
         response_hook = getattr(self, "process_response", None)
         response = request_hook(request) if request_hook else None
@@ -68,8 +64,6 @@ class Sessions(Inline, SessionMiddleware):
     """
 
     async def __call__(self, request: HttpRequest) -> Any:
-        if is_token_request(request):
-            return await self.get_response(request)
         self.process_request(request)
         response = await self.get_response(request)
         if request.session.modified or settings.SESSION_SAVE_EVERY_REQUEST:
@@ -88,8 +82,6 @@ class Common(Inline, CommonMiddleware):
     Responses outside ``/api/`` get ``Vary: HX-Request``. An htmx request gets a fragment under the same URL
     as the page, so caches (including the browser's back/forward cache) must distinguish the two.
     """
-
-    browsers_only = False
 
     def process_request(self, request: HttpRequest) -> HttpResponse | None:
         if request.method not in ("GET", "HEAD") and self.should_redirect_with_slash(request):
@@ -110,9 +102,10 @@ class Authentication(Inline, AuthenticationMiddleware):
 
 class Csrf(Inline, CsrfViewMiddleware):
     async def process_view(self, request: HttpRequest, callback: Any, args: Any, kwargs: Any) -> Any:
-        # If the body was refused as too large, its CSRF token was not read. Report the size error instead.
+        # If the body was refused as too large, its CSRF token was not read. ``Gate`` has let the request
+        # through only if its view does nothing but report that.
         if exceeded_limit(request) is not None:
-            return refusal(request, callback)
+            return None
         # Behind a forwarder that adds HTTPS, Django would take the site's own pages for another origin.
         # The form's token is still checked.
         if not request.is_secure() and request.META.get("HTTP_ORIGIN") == f"https://{request.get_host()}":
@@ -124,8 +117,30 @@ class Messages(Inline, MessageMiddleware):
     """Django's messages middleware. It does no I/O, because messages are stored in a cookie."""
 
 
+class Compression(GZipMiddleware):
+    """Django's ``GZipMiddleware``, which pads each body to a random length against the attack BREACH."""
+
+    async def __call__(self, request: HttpRequest) -> HttpResponse:
+        response = await self.get_response(request)
+        if not _should_compress(request, response):
+            return response
+        if len(response.content) <= INLINE_BYTES_MAX:
+            return self.process_response(request, response)
+        return await asyncio.to_thread(self.process_response, request, response)
+
+
+def _should_compress(request: HttpRequest, response: HttpResponse) -> bool:
+    # Django would make a gzip file of each piece of a stream, and some clients read only the first.
+    if response.streaming or len(response.content) < COMPRESSED_BYTES_MIN:
+        return False
+    if "no-store" in response.get("Cache-Control", ""):  # it may show a secret, which padding only blurs
+        return False
+    is_payment = request.method == "POST" and request.path_info in settings.PAYING_PATHS
+    return not is_payment and _TEXT_TYPE.search(response.get("Content-Type", "")) is not None
+
+
 class StaticFiles(WhiteNoiseMiddleware):
-    """Serves static files through WhiteNoise, but reads each file in one piece, and gzips scripts.
+    """Serves static files through WhiteNoise, but reads each file in one piece, and gzips text.
 
     WhiteNoise itself would return an iterator over the file, which Django would read in a thread.
     """
@@ -144,10 +159,10 @@ class StaticFiles(WhiteNoiseMiddleware):
         static_file = self.files.get(request.path_info)
         if static_file is None:
             return await self.get_response(request)
-        if not request.path_info.endswith(".js"):
+        if not request.path_info.endswith((".js", ".css", ".json")):
             return _read_file(static_file, request.method, request.META)
         if _wants_gzip(request):
-            response = _gzipped_script(request, _read_file(static_file, "GET", {}))
+            response = _gzipped_file(request, _read_file(static_file, "GET", {}))
         else:
             response = _read_file(static_file, request.method, request.META)
         patch_vary_headers(response, ("Accept-Encoding",))
@@ -167,7 +182,7 @@ def _read_file(static_file: StaticFile, method: str | None, headers: dict[str, A
 
 
 def _wants_gzip(request: HttpRequest) -> bool:
-    """A range is one of the plain file. So a client that resumes a gzipped script gets all of it again."""
+    """A range is one of the plain file. So a client that resumes a gzipped file gets all of it again."""
     wants_plain_range = "HTTP_RANGE" in request.META and "HTTP_IF_RANGE" not in request.META
     accepts_gzip = re_accepts_gzip.search(request.META.get("HTTP_ACCEPT_ENCODING", ""))
     return request.method in ("GET", "HEAD") and bool(accepts_gzip) and not wants_plain_range
@@ -178,7 +193,7 @@ def _compress(source: bytes) -> bytes:
     return gzip.compress(source, 9, mtime=0)
 
 
-def _gzipped_script(request: HttpRequest, response: HttpResponse) -> HttpResponse:
+def _gzipped_file(request: HttpRequest, response: HttpResponse) -> HttpResponse:
     """Compress the whole file in ``response``. Its bytes are then different ones, so it gets another ETag."""
     content = _compress(response.content)
     response.content = b"" if request.method == "HEAD" else content

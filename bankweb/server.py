@@ -22,7 +22,7 @@ import asyncio
 import io
 import logging
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final, cast
 from urllib.parse import unquote
@@ -37,6 +37,7 @@ from twisted.web import http
 
 from bankweb.identity import sign_in, tokens
 from bankweb.identity.request_keys import SIMILAR_NAME
+from bankweb.internals import write_now
 from bankweb.rest.body_limit import ANONYMOUS_BYTES_MAX, CUT_HEADER, bytes_max, is_upload
 from bankweb.site_address import Address, first_local, listen_address
 from bankweb.sockets import TRANSPORT_KEY, Outflow
@@ -212,12 +213,35 @@ class BoundedRequest(http_protocol.WebRequest):
 
 
 class Channel(http.HTTPChannel):
-    """An HTTP connection that can end with a lingering close."""
+    """An HTTP connection that sends a response at once, and can end with a lingering close.
+
+    Twisted would first ask whether the socket has room. That takes two system calls and a turn of the loop.
+    """
 
     requestFactory: Any = BoundedRequest
     last_line = b""
     _bytes_to_discard: int | None = None
     _is_lingering = False
+    _unsent_head = b""
+
+    def writeHeaders(self, version: bytes, code: bytes, reason: bytes, headers: Any) -> None:
+        """They leave together with the first piece of the body."""
+        lines = [b"%b: %b" % (name, value) for name, values in headers.getAllRawHeaders() for value in values]
+        self._unsent_head = b"\r\n".join([b"%b %b %b" % (version, code, reason), *lines, b"\r\n"])
+
+    def write(self, data: bytes) -> None:
+        head, self._unsent_head = self._unsent_head, b""
+        write_now(self.transport, head + data)
+
+    def writeSequence(self, iovec: Iterable[bytes]) -> None:
+        """For a stream. It must fill Twisted's buffer, since only then it waits and lets others run."""
+        head, self._unsent_head = self._unsent_head, b""
+        super().writeSequence([head, *iovec])
+
+    def requestDone(self, request: Any) -> None:
+        if self._unsent_head:  # the response has no body
+            self.write(b"")
+        super().requestDone(request)
 
     def discard_and_close(self, bytes_max: int) -> None:
         """Discard all that still arrives. After the response, close at ``bytes_max`` or :data:`LINGER_S`."""

@@ -83,7 +83,7 @@ class Gate:
     ) -> HttpResponse | None:
         required_role = required_roles_of(view).for_method(request.method or "")
         if request.role >= required_role:
-            return None
+            return body_too_large_response(request, view)
         if request.actor:
             raise PermissionDenied(refusal(Person(request.user, request.role), required_role))
         if is_api(request):

@@ -206,7 +206,7 @@ class AccountDetail(BankView):
         level = Level[query["consistency"].upper()]
         if query["max_age_ms"] is not None and level != Level.BOUNDED:
             raise invalid("max_age_ms", "goes with consistency=bounded only")
-        min_version_by_account = _parse_position_header(request.headers.get("Session-Position", ""))
+        min_version_by_account = _parse_position_header(request.META.get("HTTP_SESSION_POSITION", ""))
         min_versions = (min_version_by_account.get(account, 0),) if level == Level.RYW else ()
         bound_ms = query["max_age_ms"] or BOUND_MS_DEFAULT
         result = await gateway().read(account, level, bound_ms if level == Level.BOUNDED else 0, min_versions)

@@ -8,6 +8,8 @@ from bankweb.identity.roles import open_to_operators, open_to_viewers
 from bankweb.ledger import accounts, bulk_views, by_key, reset, statements, transactions
 
 urlpatterns = [
+    # Django tries these in order, so the two busiest come first.
+    path("accounts/<int:account>/", open_to_viewers(accounts.AccountDetail.as_view()), name="api-account"),
     path("transactions/", open_to_viewers(transactions.Transactions.as_view()), name="api-transactions"),
     path(
         "transactions/batch/",
@@ -37,7 +39,6 @@ urlpatterns = [
     path("accounts/", open_to_viewers(accounts.Accounts.as_view()), name="api-accounts"),
     path("accounts/summary/", open_to_viewers(accounts.AccountSummary.as_view()), name="api-account-summary"),
     path("accounts/balances/", open_to_viewers(accounts.Balances.as_view()), name="api-balances"),
-    path("accounts/<int:account>/", open_to_viewers(accounts.AccountDetail.as_view()), name="api-account"),
     path(
         "accounts/<int:account>/replicas/",
         open_to_viewers(accounts.AccountReplicas.as_view()),

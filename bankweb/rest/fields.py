@@ -124,7 +124,7 @@ class Param(NamedTuple):
 def read_query(request: HttpRequest, *params: Param) -> dict[str, Any]:
     values = {param.name: param.default for param in params}
     param_by_name = {param.name: param for param in params}
-    for name, raw_values in request.GET.lists():
+    for name, raw_values in request.GET.lists() if request.META.get("QUERY_STRING") else ():
         param = param_by_name.get(name)
         if param is None:
             known_names = ", ".join(param_by_name) or "none"

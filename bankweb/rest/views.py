@@ -6,9 +6,9 @@ from collections.abc import Callable
 from typing import Any
 
 import msgspec
-from adrf.views import APIView
 from django.http import HttpRequest, HttpResponse
 from django.utils.http import content_disposition_header
+from rest_framework.views import APIView
 
 from bankweb.rest.bodies import Answer, Body
 from bankweb.rest.fields import read_query, require_empty_body
@@ -24,12 +24,14 @@ class BankView(APIView):
     A handler returns the struct that its signature names, or an :class:`Answer` with that struct. One that
     sends a file returns an ``HttpResponse``.
 
-    Unlike ``adrf.views.APIView``, this class uses no threads. It converts every error to an RFC 9457 problem
-    document.
+    DRF's own dispatch is synchronous. This one converts every error to an RFC 9457 problem document, and
+    checks no permissions, since :mod:`bankweb.identity.gate` has done that.
 
     DRF exempts its views from CSRF checks. Here, a request with a session needs a CSRF token, like a form.
     :mod:`bankweb.identity.gate` exempts requests that carry the bank's API token.
     """
+
+    view_is_async = True
 
     @classmethod
     def as_view(cls, **initkwargs: Any) -> Callable[..., Any]:
@@ -37,16 +39,11 @@ class BankView(APIView):
         view.csrf_exempt = False
         return view
 
-    async def async_dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
-        self.args = args
-        self.kwargs = kwargs
-        self.request = self.initialize_request(request, *args, **kwargs)
-        self.request.user = request.user
+    async def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         try:
             handler = getattr(self, (request.method or "").lower(), None)
             if request.method == "OPTIONS" or handler is None:
                 raise _method_not_allowed(request, self.allowed_methods)
-            self.check_permissions(self.request)
             if not getattr(handler, "has_query", True):
                 read_query(request)
             if request.method not in ("GET", "HEAD") and not getattr(handler, "has_body", True):

@@ -105,7 +105,6 @@ INSTALLED_APPS = [
     "django.contrib.staticfiles",
     "channels",
     "rest_framework",
-    "adrf",
     "knox",
     "drf_spectacular",
     "django_htmx",
@@ -123,6 +122,7 @@ INSTALLED_APPS = [
 MIDDLEWARE = [
     "bankweb.middleware.SecureHeaders",
     "bankweb.middleware.StaticFiles",
+    "bankweb.middleware.Compression",
     "bankweb.middleware.Sessions",
     "bankweb.middleware.Common",
     "bankweb.middleware.Authentication",
@@ -132,6 +132,13 @@ MIDDLEWARE = [
     "bankweb.identity.repeats.Repeats",
     "django_htmx.middleware.HtmxMiddleware",
 ]
+TOKEN_MIDDLEWARE = [
+    "bankweb.middleware.SecureHeaders",
+    "bankweb.middleware.Compression",
+    "bankweb.middleware.Common",
+    "bankweb.identity.gate.Gate",
+]
+"""Those of them that a REST request with a token passes."""
 
 TEMPLATES = [
     {

@@ -241,3 +241,19 @@ def test_a_node_is_told_that_its_frame_is_too_large(address: Address) -> None:
         with pytest.raises(ConnectionClosed) as closed:
             node.recv(TIMEOUT_S)
     assert closed.value.rcvd.code == 4413
+
+
+def test_answers_with_and_without_a_body_leave_in_order(address: Address) -> None:
+    script, live = "/static/js/main.js", "/api/health/live/"
+    etag = get(address, script).getheader("etag")
+    requests = [
+        f"GET {script} HTTP/1.1\r\nIf-None-Match: {etag}",
+        f"GET {live} HTTP/1.1",
+        f"HEAD {live} HTTP/1.1",
+        "HEAD /api/nodes/ HTTP/1.1\r\nConnection: close",
+    ]
+    with closing(socket.create_connection(address, TIMEOUT_S)) as client:
+        client.sendall("".join(f"{each}\r\nHost: localhost\r\n\r\n" for each in requests).encode())
+        answers = b"".join(iter(lambda: client.recv(PIECE_BYTES), b"")).split(b"HTTP/1.1 ")[1:]
+    statuses_and_bodies = [(each[:3], each.partition(b"\r\n\r\n")[2]) for each in answers]
+    assert statuses_and_bodies == [(b"304", b""), (b"200", b'{"status":"ok"}'), (b"200", b""), (b"401", b"")]

@@ -12,16 +12,20 @@ import subprocess
 import sys
 
 import pytest
+from django.utils.module_loading import import_string
 
 REVIEWED = {
     "django django/core/handlers/asgi.py ASGIHandler.handle": "a7f995e44bd4",
     "django django/core/handlers/asgi.py ASGIHandler.__call__": "46807d2758fb",
+    "django django/core/handlers/base.py BaseHandler.load_middleware": "66f102d9bc3b",
+    "django django/core/handlers/base.py BaseHandler.resolve_request": "df4893b47d52",
     "django django/middleware/csrf.py CsrfViewMiddleware.process_view": "221c1ce59e32",
     "django django/utils/log.py log_response": "82a9acc0f9ae",
     "djangorestframework rest_framework/request.py Request.__init__": "3a96f1e75386",
     "twisted twisted/internet/abstract.py FileDescriptor.write": "bbc63e0f4a92",
     "twisted twisted/web/http.py HTTPChannel.allContentReceived": "55dcafce9096",
     "twisted twisted/web/http.py HTTPChannel.lineReceived": "f37567a12d7b",
+    "twisted twisted/web/http.py HTTPChannel.writeHeaders": "c037a5dc3e2d",
     "daphne daphne/server.py Server.run": "e3855e2928d2",
 }
 
@@ -53,3 +57,12 @@ import bankweb.asgi, bankweb.server
 assert members() == before
 """
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_the_token_handler_calls_every_hook_of_its_middlewares(settings) -> None:
+    assert [
+        path for path in settings.MIDDLEWARE if path in settings.TOKEN_MIDDLEWARE
+    ] == settings.TOKEN_MIDDLEWARE
+    for middleware in map(import_string, settings.TOKEN_MIDDLEWARE):
+        assert middleware.async_capable
+        assert not {"process_exception", "process_template_response"} & {*dir(middleware)}
