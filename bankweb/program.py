@@ -176,21 +176,10 @@ def run_bank_command(arguments: list[str]) -> None:
     load_command_class(commands()[name], name).run_from_argv(arguments)
 
 
-def _summary(name: str) -> str:
-    """The first sentence of a command's help. Importing all commands for it would take seconds."""
-    from django.core.management import load_command_class
-
-    from bankweb.orchestration import management
-
-    if name in management.COMMANDS:
-        text = " ".join(management.docstring_of(name).split())
-    else:
-        text = str(load_command_class(commands()[name], name).help)
-    return text.partition(". ")[0].rstrip(".")
-
-
 def overview() -> str:
-    summaries = {name: _summary(name) for name in commands() if name not in HIDDEN_COMMANDS}
+    from bankweb.orchestration.management import summary_of
+
+    summaries = {name: summary_of(name) for name in commands() if name not in HIDDEN_COMMANDS}
     summaries = {RUN: "Start a bank and its site, and open the browser (the default)", **summaries}
     width = max(map(len, summaries))
     lines = []

@@ -38,7 +38,7 @@ def test_help_lists_every_visible_command(tmp_path):
 def test_help_imports_no_command_to_describe_it():
     code = "import sys; from bankweb.program import overview; print(overview(), *sys.modules)"
     words = subprocess.check_output([sys.executable, "-c", code], cwd=project.folder(), text=True).split()
-    assert {"numba", "consensus.cli.bench.main", "consensus.cli.judge"}.isdisjoint(words)
+    assert {"numba", "consensus.cli.bench.main", "consensus.node"}.isdisjoint(words)
 
 
 @pytest.mark.parametrize("command", ["migrate", "shell", "nonsense"])

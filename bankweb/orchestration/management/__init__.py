@@ -6,14 +6,15 @@ A command's code is imported only when Django loads it.
 
 from __future__ import annotations
 
-import ast
 import pkgutil
 import sys
+from ast import literal_eval
 from collections.abc import Callable, Iterator
 from importlib import import_module
 from importlib.abc import Loader, PathEntryFinder
 from importlib.machinery import SOURCE_SUFFIXES, FileFinder, ModuleSpec, SourceFileLoader
 from pathlib import Path
+from tokenize import STRING, tokenize
 from types import ModuleType
 from typing import Any, Final
 
@@ -33,10 +34,14 @@ COMMANDS: Final = {
 """The module of each command."""
 
 
-def docstring_of(command: str) -> str:
-    """The docstring of a command's module, without importing it."""
-    path = Path(*cli.__path__, *COMMANDS[command].removeprefix(f"{cli.__name__}.").split("."))
-    return ast.get_docstring(ast.parse(path.with_suffix(".py").read_bytes())) or ""
+def summary_of(command: str) -> str:
+    """The first sentence of a command's docstring. Importing all commands for it would take seconds."""
+    path = FOLDER / command
+    if command in COMMANDS:
+        path = Path(*cli.__path__, *COMMANDS[command].removeprefix(f"{cli.__name__}.").split("."))
+    with path.with_suffix(".py").open("rb") as source:
+        docstring = next(token for token in tokenize(source.readline) if token.type == STRING)
+    return " ".join(literal_eval(docstring.string).split()).partition(". ")[0].rstrip(".")
 
 
 def _shell_history() -> Path | None:

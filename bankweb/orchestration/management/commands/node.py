@@ -1,4 +1,4 @@
-"""``paxos-bank node``: runs one node of a multi-host bank.
+"""Run one node of a multi-host bank until it is stopped.
 
 The command replaces its process with ``python -m consensus.node``, which loads none of the site's code.
 """
@@ -18,7 +18,7 @@ from consensus.node import __main__ as node_main
 
 
 class Command(LightCommand):
-    help = "Run one node of a multi-host bank until it is stopped."
+    help = __doc__.splitlines()[0]
 
     def add_arguments(self, parser: CommandParser) -> None:
         node_main.add_arguments(parser)

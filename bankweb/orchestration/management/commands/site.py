@@ -1,4 +1,4 @@
-"""``paxos-bank site``: serves the site of a multi-host bank, whose nodes are started separately.
+"""Serve the site of a multi-host bank. The nodes are started separately.
 
 The command sets the environment variables for such a bank, and then replaces its process with
 ``manage.py runsite``.
@@ -30,7 +30,7 @@ _STANDARD_PORTS: Final = {"http": 80, "https": 443}
 
 
 class Command(LightCommand):
-    help = "Serve the site of a multi-host bank. The nodes are started separately."
+    help = __doc__.splitlines()[0]
 
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument(
