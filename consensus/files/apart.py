@@ -19,8 +19,8 @@ from typing import IO, Final, TypeVar
 from consensus.files import NoTextError
 
 Result = TypeVar("Result")
-SMALL_BYTES: Final = 512 << 10
-"""So much XML is parsed in less time than a process needs to start."""
+SMALL_BYTES: Final = 1 << 20
+"""So much XML is parsed in about the time that a process needs to start."""
 
 
 def is_due(workbook: IO[bytes]) -> bool:
