@@ -14,7 +14,7 @@ DEV := .venv/.installed-dev
 NODE := node_modules/.installed
 STATIC_SCRIPTS := $(wildcard package.json package-lock.json)
 
-.PHONY: help setup run start stop status lint check test-tools test test-long test-all controls deep test-kubernetes sim soak mutants exhaustive fuzz bench bench-laptop bench-rest bench-live bench-loop bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution bench-traces bench-sandbox playground docs manual diagrams screenshots requirements clean
+.PHONY: help setup run start stop status lint check test-tools test test-long test-all controls deep test-kubernetes sim soak mutants exhaustive fuzz bench bench-wide bench-laptop bench-rest bench-live bench-loop bench-sizes bench-memory bench-peers bench-ui bench-partition bench-redistribution bench-traces bench-sandbox playground docs manual diagrams screenshots requirements clean
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  make %-20s %s\n", $$1, $$2}' Makefile
@@ -111,10 +111,13 @@ fuzz: $(DEV) ## REST against its OpenAPI document, on a bank of its own: ARGS="-
 bench: $(RUN) ## The bank and the floor in turn, under each load with a target: ARGS="--quick"
 	@exec $(PY) manage.py bench --against-floor $(ARGS)
 
+bench-wide: $(RUN) ## The processor time of each feature, at its usual size and ten times that: ARGS="--only pay"
+	@exec $(PY) -m benchmarks.wide $(ARGS)
+
 bench-laptop: $(RUN) ## What the bank costs a laptop, row by row: ARGS="--only idle"
 	@exec $(PY) -m benchmarks.laptop $(ARGS)
 
-bench-rest: $(RUN) ## Transfers over REST, single and in batches: ARGS="--duration 4"
+bench-rest: $(RUN) ## Transfers over REST, single, in batches and in bulks: ARGS="--duration 4"
 	@exec $(PY) -m benchmarks.rest $(ARGS)
 
 bench-live: $(RUN) ## Throughput with and without a reader of /ws/live/: ARGS="--rounds 9"

@@ -10,21 +10,17 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
+import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Awaitable, Callable
 from functools import partial
-from http import HTTPStatus
-from pathlib import Path
 from statistics import median
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 from unittest.mock import patch
-from urllib.request import HTTPCookieProcessor, build_opener
 
-import msgspec
-
-from benchmarks import rest
+from benchmarks import features, rest, wide
 from benchmarks.live import running_reader, watching
 from benchmarks.processor import Processes, calculation_ms, ended_children_s
 from consensus.benchmark.http import Site
@@ -38,14 +34,10 @@ from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
 from consensus.client.rest import RestApi
 from consensus.client.results import COMMITTED, TxResult
-from consensus.client.site_clusters import Clusters, Redistribution
-from consensus.protocol import topology_file
 from consensus.redistribution.plans import compile_first
-from consensus.supervisor.folder import DataFolder
 from consensus.supervisor.launcher import PROJECT, StartError
-from consensus.supervisor.ports import free_ports
 from consensus.supervisor.served_bank import clean_environment, served_bank
-from consensus.supervisor.temporary_bank import private_bank, temporary_folder, to_stderr
+from consensus.supervisor.temporary_bank import private_bank, to_stderr
 
 SETTLE_S: Final = 5.0
 """Delay before measuring, so that a bank and its site can finish their start-up work."""
@@ -60,8 +52,7 @@ FAILOVER_TIMEOUT_S: Final = 10.0
 SOCKETS: Final = 100
 CLIENTS: Final = 100
 CLICK_POLL_S: Final = 0.5
-COMMUNITY_TRANSFERS: Final = 50_000
-PLAN_TIMEOUT_S: Final = 300.0
+SWEPT_TARGETS_S: Final = {features.START: 5.0}
 
 Measurement = Callable[[float], Awaitable[list[Figure]]]
 
@@ -75,62 +66,28 @@ class Row(NamedTuple):
 # --- start -----------------------------------------------------------------------------------------
 
 
-async def _run_python(*command: str, env: dict[str, str]) -> None:
-    process = await asyncio.create_subprocess_exec(
-        sys.executable, *command, cwd=PROJECT, env=env, stdout=asyncio.subprocess.DEVNULL
-    )
-    if await process.wait():
-        raise StartError(f"{' '.join(command[:2])} failed")
+async def _from_sweep(group: str, seconds: float) -> list[Figure]:
+    """The wall times of a group of ``make bench-wide``, on a bank of the usual size and nine nodes."""
+    costs = await asyncio.to_thread(wide.costs, [group], scale=1, nodes=3)
+    return [
+        Figure(
+            f"{name}, s",
+            cost.wall_ms / 1e3,
+            SWEPT_TARGETS_S.get(name),
+            details={"processor ms": cost.processor_ms},
+        )
+        for name, (cost, _) in costs.items()
+    ]
 
 
-def _read_page(url: str) -> None:
-    """Fetch a page as a browser does, with cookies. Raises OSError on failure."""
-    with build_opener(HTTPCookieProcessor()).open(url, timeout=PAGE_TIMEOUT_S) as response:
-        response.read()
-
-
-async def _measure_start(seconds: float) -> list[Figure]:
-    """Measure the time from starting the bank and its site until the first page has loaded.
-
-    The bank is started twice. The first start only sets up the data folder, and is not timed.
-    """
-    with tempfile.TemporaryDirectory(prefix="paxos-bank-") as temporary_folder:
-        folder, config = DataFolder(Path(temporary_folder) / "data"), Path(temporary_folder) / "nodes.yaml"
-        config.write_text(topology_file.dump(standard_topology()), encoding="utf-8")
-        options = ["--port", str(free_ports(1)[0]), "--config", str(config)]
-        run_background_script = partial(_run_python, "scripts/background.py", env=clean_environment())
-        try:
-            await run_background_script("start", str(folder.path), *options)
-            await run_background_script("stop", str(folder.path))
-            children_cpu_before_s, began_s = ended_children_s(), time.monotonic()
-            await run_background_script("start", str(folder.path), *options)
-            ready_after_s = time.monotonic() - began_s
-            await asyncio.to_thread(_read_page, folder.url_path.read_text(encoding="ascii").strip())
-            page_after_s = time.monotonic() - began_s
-            pid = folder.running_pid()
-            assert pid is not None
-            processes = Processes.from_process_tree(pid)
-            nodes_cpu_s, others_cpu_s = processes.nodes().seconds, processes.others().seconds
-            # Add the CPU time of the start script, which has already exited.
-            others_cpu_s += ended_children_s() - children_cpu_before_s
-        finally:
-            await run_background_script("stop", str(folder.path))
-    details = {
-        "processor s": nodes_cpu_s + others_cpu_s,
-        "of it nodes": nodes_cpu_s,
-        "ready after s": ready_after_s,
-    }
-    return [Figure("make start, to a page that answers, s", page_after_s, target=5.0, details=details)]
-
-
-async def _measure_import(seconds: float) -> list[Figure]:
+def _measure_import() -> list[Figure]:
     cpu_s: list[float] = []
     wall_s: list[float] = []
     with tempfile.TemporaryDirectory(prefix="paxos-bank-") as temporary_folder:
         env = {**clean_environment(), "PAXOS_BANK_DATA": temporary_folder}
         for _ in range(TIMED_IMPORTS + 1):  # the first import only creates data and bytecode files
             children_cpu_before_s, began_s = ended_children_s(), time.monotonic()
-            await _run_python("-c", "import bankweb.asgi", env=env)
+            subprocess.run([sys.executable, "-c", "import bankweb.asgi"], cwd=PROJECT, env=env, check=True)
             cpu_s.append(ended_children_s() - children_cpu_before_s)
             wall_s.append(time.monotonic() - began_s)
     details = {"wall s": median(wall_s[1:])}
@@ -380,51 +337,9 @@ async def _measure_one_click(seconds: float) -> list[Figure]:
     ]
 
 
-async def _measure_fill_and_drain(seconds: float) -> list[Figure]:
-    """Go on as the tutorial does after a redistribution: add a cluster, fill it, and drain the first."""
-    load = BenchOptions(clients=CLIENTS, transactions=COMMUNITY_TRANSFERS, population="communities")
-    await compile_first(to_stderr)
-    with temporary_folder() as folder:
-        async with served_bank(standard_topology(), data_path=folder / "data", can_grow=True) as bank:
-            topology = DataFolder(folder / "data").stored_topology()
-            assert topology is not None
-            await run_bench(topology, bank.secret, load)
-            ask = partial(RestApi(bank.url).ask, timeout_s=PLAN_TIMEOUT_S)
-            answer = await ask("POST", "redistributions/", {"dry_run": False})
-            if answer.status >= HTTPStatus.BAD_REQUEST:
-                raise StartError(f"the redistribution was refused: {answer.body['detail']}")
-            return await asyncio.to_thread(_add_fill_and_drain, Clusters(bank.url), answer.body)
-
-
-def _add_fill_and_drain(clusters: Clusters, started: dict[str, Any]) -> list[Figure]:
-    def finished(redistribution: Redistribution) -> Redistribution:
-        redistribution = clusters.wait(redistribution)
-        if redistribution.status != "done":
-            raise StartError(f"the redistribution is {redistribution.status}: {redistribution.reason}")
-        return redistribution
-
-    def timed(title: str, begin: Callable[[], Redistribution]) -> Figure:
-        began_s = time.monotonic()
-        done = finished(begin())
-        details = {"moves": float(done.progress.moved)}
-        if done.before and done.predicted:
-            details["% across before"] = done.before.cross_shard_pct
-            details["predicted"] = done.predicted.cross_shard_pct
-        return Figure(title, time.monotonic() - began_s, details=details)
-
-    finished(msgspec.convert(started, Redistribution))
-    began_s = time.monotonic()
-    added = clusters.add()
-    return [
-        Figure("adding a cluster, s", time.monotonic() - began_s),
-        timed("filling it, s", partial(clusters.fill, added.id)),
-        timed("draining the first, s", partial(clusters.drain, 1)),
-    ]
-
-
 ROWS: Final[dict[str, Row]] = {
-    "start": Row("a start", seconds=0, run=_measure_start),
-    "import": Row("an import", seconds=0, run=_measure_import),
+    "start": Row("a start", seconds=0, run=partial(_from_sweep, "start")),
+    "import": Row("an import", seconds=0, run=lambda seconds: asyncio.to_thread(_measure_import)),
     "idle": Row("idle nodes", seconds=15, run=_measure_idle_nodes),
     "unvisited": Row("a bank without visitors", seconds=15, run=_measure_unvisited_bank),
     "transfer": Row("single transfers", seconds=15, run=_measure_transfer_cpu),
@@ -433,7 +348,7 @@ ROWS: Final[dict[str, Row]] = {
     "rest": Row("REST", seconds=8, run=_measure_rest_api),
     "watchers": Row("many open pages", seconds=4, run=_measure_watchers),
     "redistribute": Row("one click", seconds=0, run=_measure_one_click),
-    "fill": Row("an add, a fill and a drain", seconds=0, run=_measure_fill_and_drain),
+    "fill": Row("an add, a fill and a drain", seconds=0, run=partial(_from_sweep, "move")),
 }
 
 

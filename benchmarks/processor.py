@@ -35,13 +35,9 @@ class Processes:
     @classmethod
     def from_process_tree(cls, pid: int) -> Self:
         parent = psutil.Process(pid)
-        is_node_by_pid = {
-            process.pid: NODE_MODULE in " ".join(process.cmdline())
-            for process in (parent, *parent.children(recursive=True))
-        }
-        nodes = [process_id for process_id, is_node in is_node_by_pid.items() if is_node]
-        others = [process_id for process_id, is_node in is_node_by_pid.items() if not is_node]
-        return cls(nodes, others)
+        tree = (parent, *parent.children(recursive=True))
+        nodes = {process.pid for process in tree if NODE_MODULE in " ".join(process.cmdline())}
+        return cls(nodes, {process.pid for process in tree} - nodes)
 
     def nodes(self) -> ResourceUsage:
         return _total_usage(self._nodes)

@@ -46,7 +46,7 @@ def clean_environment() -> dict[str, str]:
 
 @contextmanager
 def runbank(
-    data_path: Path, *options: str, environment: Mapping[str, str] | None = None
+    data_path: Path, *options: str, environment: Mapping[str, str] | None = None, checkout: Path = PROJECT
 ) -> Iterator[tuple[str, Child]]:
     """Run ``manage.py runbank`` on a free port, and yield the site's URL with its token, and the process.
 
@@ -58,7 +58,7 @@ def runbank(
     command = [sys.executable, "manage.py", "runbank", "--no-open", "--port", str(port)]
     command += ["--data-dir", str(data_path), *options]
     environment = clean_environment() if environment is None else environment
-    child = Child("runbank", command, env=environment, cwd=PROJECT, log_path=data_path.with_suffix(".log"))
+    child = Child("runbank", command, env=environment, cwd=checkout, log_path=data_path.with_suffix(".log"))
     child.spawn()
     try:
         while not url_path.exists():  # needs no timeout, as runbank exits if its start stalls

@@ -22,6 +22,7 @@ from benchmarks import memory as memory_bench
 from benchmarks import rest as rest_bench
 from benchmarks import sizes as sizes_bench
 from benchmarks.sizes import MILLION, Size
+from consensus.benchmark.http import Site
 from consensus.benchmark.options import BenchOptions
 from consensus.cli.bench import against_floor, rest_load
 from consensus.cli.bench import bulk_rows as bulk_bench
@@ -169,11 +170,9 @@ async def test_programs_measure_a_bank_with_its_site(monkeypatch: pytest.MonkeyP
         await check_live_bench(topology)
         monkeypatch.setattr(memory_bench, "SAMPLE_INTERVAL_S", 0.2)
         await check_memory_bench(topology)
-        monkeypatch.setattr(rest_bench, "LOADS", ((2, 1), (1, 20)))  # (requests in flight, transfers each)
         keyed_loads = ((rest_load.BATCH_PATH, 1, 20), (rest_load.BULK_PATH, 1, 200))
         monkeypatch.setattr(rest_load, "KEYED_LOADS", keyed_loads)
-        monkeypatch.setattr(rest_bench, "RATE", 40.0)
-        await check_rest_bench(topology)
+        await check_rest_bench(topology, Site.from_url(served.url))
 
 
 @pytest.mark.parametrize(("p99_ms", "missed"), [(5.0, 0), (None, 1)])
@@ -241,16 +240,15 @@ async def check_memory_bench(topology: Topology) -> None:
     assert transfers_figure.value > 0
 
 
-async def check_rest_bench(topology: Topology) -> None:
+async def check_rest_bench(topology: Topology, site: Site) -> None:
     report = Report()
-    await rest_bench.measure(report, topology, rounds=1, duration_s=1.0, seed=1)
-    fixed_rate_row, bulk_row, singles_row, batches_row, best_row = report.rows
-    assert [row.details["failed"] for row in (fixed_rate_row, bulk_row, singles_row, batches_row)] == [0] * 4
-    assert bulk_row.value == bulk_row.details["bulks per second"] / bulk_row.details["batches per second"] > 0
-    assert 0 < fixed_rate_row.details["per second"] <= 41
-    assert fixed_rate_row.value == pytest.approx(fixed_rate_row.details["per second"] / 40)
-    assert fixed_rate_row.details["p95 ms"] > 0
-    assert best_row.value == batches_row.value > singles_row.value > 0
+    await rest_bench.measure_singles(report, topology, rounds=1, duration_s=1.0, seed=1)
+    await report.measure(rest_load.bulk_group(site, topology, duration_s=1.0), rounds=1)
+    assert [(row.value > 0, row.details["failed"]) for row in report.rows] == [(True, 0)] * 3
+    bulk_row = report.rows[-1]
+    assert bulk_row.value == bulk_row.details["bulks per second"] / bulk_row.details["batches per second"]
+    at_a_rate = await rest_bench.open_loop(site, rest_load.TransferGenerator(topology, 1), 40.0, 1.0)
+    assert 0 < at_a_rate.tps <= 41 and at_a_rate.latency["p95"] > 0 and not at_a_rate.failed
     assert report.conserved and report.replicas_agree
 
 

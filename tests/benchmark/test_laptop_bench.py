@@ -6,7 +6,6 @@ import os
 import subprocess
 import sys
 import time
-from functools import partial
 
 import msgspec
 import psutil
@@ -15,7 +14,7 @@ import pytest
 from benchmarks import laptop as laptop_bench
 from benchmarks.live_reader import Counts
 from benchmarks.processor import Processes, calculation_ms, ended_children_s
-from consensus.cli.bench.harness import Report, standard_topology
+from consensus.cli.bench.harness import Report
 
 # Uses 0.12 s of CPU time, prints a line, and then waits until its input is closed.
 BUSY_PROGRAM = "import sys, time\nwhile time.process_time() < 0.12: pass\nprint(flush=True)\nsys.stdin.read()"
@@ -72,17 +71,3 @@ async def test_transfer_and_failover_are_measured_on_small_banks(monkeypatch: py
     assert 0 < transfer_row.details["committed"] <= 101
     assert failover_row.value > 50 and failover_row.details["kills"] == 1
     assert all(row.target and row.details["calculation ms"] > 0 for row in report.rows)
-
-
-@pytest.mark.process
-@pytest.mark.usefixtures("small_journals")
-@pytest.mark.deep
-@pytest.mark.timeout(400)
-async def test_a_fill_and_a_drain_are_measured_on_a_small_bank(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(laptop_bench, "standard_topology", partial(standard_topology, 2, 3, 600))
-    monkeypatch.setattr(laptop_bench, "COMMUNITY_TRANSFERS", 4_000)
-    report = Report()
-    await laptop_bench.measure(report, ["fill"], rounds=1)
-    _, fill, drain = report.rows
-    assert 100 < fill.details["moves"] < 300 and 100 < drain.details["moves"] < 300
-    assert fill.details["% across before"] < 25, "the groups were brought together first"

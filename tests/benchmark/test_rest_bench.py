@@ -6,23 +6,9 @@ import asyncio
 
 import pytest
 
-from benchmarks import rest as rest_bench
 from consensus.benchmark.http import Connection, HttpError, Site
-from consensus.cli.bench.harness import Report
 from consensus.cli.bench.rest_load import TransferGenerator
 from consensus.protocol.topology_file import generate
-
-
-@pytest.mark.process
-@pytest.mark.long
-@pytest.mark.deep
-async def test_cost_of_old_keys_and_of_a_personal_token_is_measured(monkeypatch):
-    monkeypatch.setattr(rest_bench, "STORED_KEYS", 10)
-    monkeypatch.setattr(rest_bench, "EXPIRED_KEYS", 20)
-    report = Report()
-    await rest_bench.measure_cost(report, rounds=1, duration_s=1.0, seed=1)
-    aged, personal = report.rows
-    assert aged.value > 0 and personal.value > 0 and report.conserved
 
 
 def test_a_fifth_of_the_transfers_are_cross_cluster() -> None:

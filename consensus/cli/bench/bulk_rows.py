@@ -56,7 +56,7 @@ def groups(on_new_bank: OnNewBank, base: BenchOptions) -> Iterator[Group]:
 
 
 def rest_group(topology_of_round: Callable[[], Topology], duration_s: float) -> Group:
-    """The bulks of ``make bench-rest``, on a new bank in each round."""
+    """Bulks against batches over REST, on a new bank in each round."""
 
     async def measure(seed: int) -> dict[str, Any]:
         topology = topology_of_round()
