@@ -7,7 +7,6 @@ import { engineAt } from "../sandbox/engine.js";
 import { searchIn } from "../sandbox/filter.js";
 import { oneValueCardOf } from "../sandbox/onevalue/blackboard.js";
 import { seenNames, shownName } from "../sandbox/progress.js";
-import { smallMapCardOf } from "../sandbox/sharding/smallmap.js";
 import { drawingOf } from "../stage/drawing.js";
 import { patch } from "../stage/patch.js";
 
@@ -130,7 +129,7 @@ async function draw(engine, card) {
   const [width, height] = one ? [ONE_SCALE * WIDTH, ONE_SCALE * HEIGHT] : [WIDTH, HEIGHT];
   const picture = svg("svg", { viewBox: `0 0 ${width} ${height}`, "aria-hidden": "true" });
   const miniature = card.closest("[data-chapter=wal]") ? storageMiniatureOf : miniatureOf;
-  const own = (one && oneValueCardOf) || (map && smallMapCardOf);
+  const own = map ? (await import("../sandbox/sharding/smallmap.js")).smallMapCardOf : one && oneValueCardOf;
   patch(picture, own ? own(scene, width, height) : drawingOf(miniature(scene), width, height));
   find(".stage-picture", card).append(picture);
   // Pills may stack above the clusters.

@@ -20,7 +20,6 @@ import { oneValueOf } from "./onevalue/blackboard.js";
 import { noteAnswer, noteNewAttempt, noteSolved, noteWatched } from "./progress.js";
 import { Sandbox } from "./sandbox.js";
 import { SetupForms } from "./setup.js";
-import { smallMapOf } from "./sharding/smallmap.js";
 import { Telling } from "./telling.js";
 
 const DEFAULT_BANK = "2x3";
@@ -346,10 +345,7 @@ export class SandboxPage {
     player.play(false);
     const { openSlides } = await import("../stage/slides.js");
     const title = this.#heading()[0].replace(/^\d+ +/, "");
-    if (setup.map) {
-      const options = { drawing: smallMapOf, entry: "../sandbox/sharding/savedmap.js", styles: ["smallmap"] };
-      return openSlides(this.root, player, title || "Sharding", options);
-    }
+    if (setup.map) return openSlides(this.root, player, title || "Sharding", this.sandbox.own);
     if (!setup.one) return openSlides(this.root, player, title, { styles: ["storage"] });
     // What Play would add is left out, unless it has been played.
     const last = Math.max(player.index, lastBeatOf([], branches.current));

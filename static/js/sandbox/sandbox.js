@@ -9,21 +9,17 @@ import { Menu, TransferForm } from "./menu.js";
 import { offersOn, pointedAt } from "./offers.js";
 import { oneValueOf } from "./onevalue/blackboard.js";
 import { menuOf, pointedInOneValue } from "./onevalue/choices.js";
-import { mapBeatsOf, menuOf as menuOnMap, pointedOnMap } from "./sharding/choices.js";
-import { smallMapOf } from "./sharding/smallmap.js";
 import { TimeLine } from "./timeline.js";
 
 /** What follows a move is asked for after this long, so that it does not hold up a second move. */
 const LOOK_AHEAD_MS = 120;
 const ONE_VALUE = { drawing: oneValueOf, menuOf, pointed: pointedInOneValue };
-const SMALL_MAP = {
-  drawing: smallMapOf,
-  menuOf: menuOnMap,
-  pointed: pointedOnMap,
-  subject: "The accounts, their clusters and their transfers",
-};
-/** The picture of a setup without a bank. */
-const ownPictureOf = ({ one, map } = {}) => (one && ONE_VALUE) || (map && SMALL_MAP) || undefined;
+
+/** The picture of a setup without a bank. That of a small map loads only when it is needed. */
+async function ownPictureOf({ one, map }) {
+  if (map) return (await import("./sharding/smallmap.js")).SMALL_MAP;
+  return one ? ONE_VALUE : undefined;
+}
 
 export class Sandbox extends EventTarget {
   /**
@@ -86,12 +82,15 @@ export class Sandbox extends EventTarget {
    */
   async open(setup, lists) {
     const opening = (this.opening = {});
-    const answers = await Promise.all(lists.map((moves) => this.engine({ ...setup, moves })));
+    const [own, ...answers] = await Promise.all([
+      ownPictureOf(setup),
+      ...lists.map((moves) => this.engine({ ...setup, moves })),
+    ]);
     if (this.opening !== opening) return null;
     const refused = answers.find((answer) => answer.refused)?.refused;
     if (answers.some(({ beats }) => beats.length === 0)) throw new Error(refused);
     if (refused) this.onProblem(refused);
-    this.#setUp(setup);
+    this.#setUp(setup, own);
     this.branches = new Branches(this.onProblem);
     this.stage.picture.opened = null;
     return answers.map(({ beats }) => this.branches.add(beats));
@@ -109,19 +108,19 @@ export class Sandbox extends EventTarget {
   /** Draw a bank in another way from now on, or as a ring again. Other setups keep their own picture. */
   drawBankWith(drawing) {
     this.bankDrawing = drawing;
-    if (!ownPictureOf(this.setup)) this.stage.picture.drawWith(drawing);
+    if (!this.own) this.stage.picture.drawWith(drawing);
   }
 
   #clearPicture() {
     this.stage.picture.scene = null;
-    const { drawing = this.bankDrawing, subject } = ownPictureOf(this.setup) ?? {};
+    const { drawing = this.bankDrawing, subject } = this.own ?? {};
     this.stage.picture.drawWith(drawing);
     this.stage.picture.name(subject);
   }
 
-  #setUp(setup) {
-    const isOtherMode = ownPictureOf(setup) !== ownPictureOf(this.setup);
-    this.setup = setup;
+  #setUp(setup, own = undefined) {
+    const isOtherMode = own !== this.own;
+    Object.assign(this, { setup, own });
     attribute(this.stage.picture.root, "data-chosen", null);
     if (isOtherMode) this.#clearPicture();
   }
@@ -136,7 +135,7 @@ export class Sandbox extends EventTarget {
   #beats() {
     const { beats } = this.branches.current;
     if (this.setup.one) return this.tell(beats.map((beat) => ({ ...beat, kind: "sandbox" })));
-    if (this.setup.map) return mapBeatsOf(this.tell(beats), this.setup);
+    if (this.setup.map) return this.own.beatsOf(this.tell(beats), this.setup);
     const scenes = dressed(beats.map(({ scene }) => scene));
     const canAdd =
       allowsTransfers(this.setup) && !beats[0].offers && beats[0].scene.clusters.flatMap(({ owns }) => owns).length > 1;
@@ -145,7 +144,7 @@ export class Sandbox extends EventTarget {
 
   /** Mark the thing that offers `move`, until the next beat. */
   point(move) {
-    const pointed = ownPictureOf(this.setup)?.pointed ?? pointedAt;
+    const pointed = this.own?.pointed ?? pointedAt;
     this.stage.picture.show(pointed(this.player.beats[this.player.index].scene, move));
   }
 
@@ -154,7 +153,7 @@ export class Sandbox extends EventTarget {
     // While messages land, the picture still has things of the beat before.
     if (this.stage.picture.settle() && !element.isConnected) return;
     const { beat, setup } = this;
-    const offers = ownPictureOf(setup)?.menuOf(beat.scene, kind, id) ?? offersOn(beat, kind, id, Boolean(setup.rule));
+    const offers = this.own?.menuOf(beat.scene, kind, id) ?? offersOn(beat, kind, id, Boolean(setup.rule));
     const allowed = allowedOffers(offers, setup);
     if (allowed.length > 0) this.menu.open(allowed, element);
     else if (offers.length > 0) this.onProblem("The exercise allows no move on this.");

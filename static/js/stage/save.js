@@ -58,7 +58,7 @@ export async function save(root, beats, entry = "./standalone.js", ownStyles = [
     [...STYLES, ...ownStyles].map((name) => fetchText(new URL(`../../css/${name}.css`, import.meta.url))),
   );
   const css = [
-    ...styles.map((style) => style.replace(/@font-face \{.*?\}/s, "")),
+    ...styles.map((style) => style.replace(/@font-face ?\{.*?\}/s, "")),
     ...(await inlineFonts()),
     "body{height:100dvh;min-height:0}",
   ].join("\n");

@@ -101,9 +101,9 @@ function ringOf({ accounts, points, lookup }, room, isPhone) {
     const length = ((to - from + HASHES) % HASHES) / HASHES;
     const count = Math.ceil(length * STEPS);
     const corners = Array.from({ length: count + 1 }, (_, step) => at(from / HASHES + (length * step) / count));
-    return mark("polyline", key, {
+    return mark("path", key, {
       ...attributes,
-      points: corners.map(({ x, y }) => `${round(x)},${round(y)}`).join(" "),
+      d: `M${corners.map(({ x, y }) => `${round(x)} ${round(y)}`).join("L")}`,
     });
   };
   const asked = lookup && accounts[lookup.account - 1];
@@ -161,6 +161,15 @@ const TITLES = {
   directory: "The client looks in its copy",
 };
 
+/** A screen reader would read the table field by field. */
+function inWords({ placement, accounts, clusters }) {
+  const lineOf = ({ id, hash, cluster, copy }) => {
+    const remainder = placement === "hash" ? `remainder ${hash % clusters.length}, ` : "";
+    return `Account ${id}: ${remainder}cluster ${cluster}${copy === cluster ? "" : `, but the old copy says ${copy}`}.`;
+  };
+  return `${TITLES[placement]}. ${accounts.map(lineOf).join(" ")}`;
+}
+
 /** `exit` is where the client's request leaves. */
 export function lookupOf(scene, room, isPhone) {
   const [head, side, size] = isPhone ? [22, 6, 13] : [38, 10, 16];
@@ -173,5 +182,10 @@ export function lookupOf(scene, room, isPhone) {
   const { marks, exit } = (scene.placement === "ring" ? ringOf : tableOf)(scene, inner, isPhone);
   const sheet = box("sheet", room.x, room.y, room.width, room.height, 12, "shard-sheet");
   const title = words("title", inner.x + 2, room.y + 0.7 * head, TITLES[scene.placement], "strong", size);
-  return { marks: [mark("g", "lookup", { class: "shard-lookup" }, sheet, title, marks)], exit };
+  return {
+    marks: [
+      mark("g", "lookup", { class: "shard-lookup", role: "img", "aria-label": inWords(scene) }, sheet, title, marks),
+    ],
+    exit,
+  };
 }

@@ -16,7 +16,7 @@
 
 import { pickerOf } from "../../stage/drawing.js";
 import { box, classes, group, mark, round, widthOf, words } from "../../stage/marks.js";
-import { PLACEMENTS, TRAFFIC } from "./choices.js";
+import { PLACEMENTS, TRAFFIC, mapBeatsOf, menuOf, pointedOnMap } from "./choices.js";
 import { clustersOf } from "./clusters.js";
 import { lookupOf } from "./lookup.js";
 
@@ -25,8 +25,8 @@ const PHONE_WIDTH = 700;
 const HEIGHT_MIN = { wide: 380, phone: 440 };
 const GAP = 12;
 
-function roomsOf(width, height, { placement }) {
-  if (width >= PHONE_WIDTH) {
+function roomsOf(width, height, { placement }, isPhone) {
+  if (!isPhone) {
     const [y, lookup, figures] = [60, Math.max(250, 0.28 * width), Math.max(130, 0.13 * width)];
     const column = (x, its) => ({ x, y, width: its, height: height - y });
     return {
@@ -38,7 +38,7 @@ function roomsOf(width, height, { placement }) {
   const [y, lookup, figures] = [38, placement === "ring" ? 128 : 104, 42];
   const row = (top, its) => ({ x: 0, y: top, width, height: its });
   return {
-    isPhone: true,
+    isPhone,
     lookup: row(y, lookup),
     map: row(y + lookup + 6, height - y - lookup - figures - 8),
     figures: row(height - figures, figures),
@@ -116,9 +116,10 @@ function requestOf({ account, cluster, hint }, from, seatOf, { map, isPhone }) {
 }
 
 export function smallMapOf(scene, width, height, { picks = new Set() } = {}) {
-  const scale = Math.min(1, height / HEIGHT_MIN[width >= PHONE_WIDTH ? "wide" : "phone"]);
-  const [rooms, pick] = [roomsOf(width / scale, height / scale, scene), pickerOf(picks)];
-  const lookup = lookupOf(scene, rooms.lookup, rooms.isPhone);
+  const isPhone = width < PHONE_WIDTH;
+  const scale = Math.min(1, height / HEIGHT_MIN[isPhone ? "phone" : "wide"]);
+  const [rooms, pick] = [roomsOf(width / scale, height / scale, scene, isPhone), pickerOf(picks)];
+  const lookup = lookupOf(scene, rooms.lookup, isPhone);
   const { below, dots, seatOf } = clustersOf(scene, rooms.map, pick);
   const { way, answer } = scene.lookup ? requestOf(scene.lookup, lookup.exit, seatOf, rooms) : {};
   return [
@@ -144,3 +145,14 @@ export function smallMapCardOf(scene, width, height) {
   const marks = scene.placement === "ring" ? lookupOf(scene, room, true).marks : [...below, dots];
   return [mark("g", "shards", { class: "shards" }, marks)];
 }
+
+/** What the sandbox needs to play a small map, and to save it as slides. */
+export const SMALL_MAP = {
+  drawing: smallMapOf,
+  beatsOf: mapBeatsOf,
+  menuOf,
+  pointed: pointedOnMap,
+  subject: "The accounts, their clusters and their transfers",
+  entry: "../sandbox/sharding/savedmap.js",
+  styles: ["smallmap"],
+};
