@@ -54,7 +54,7 @@ timings:
   batch_delay_ms: 5
   # After this time, an idle leader announces up to which slot the log is chosen. A busy leader holds the Accepts of its spare followers for at most this long.
   commit_delay_ms: 15
-  # How long a transaction waits for account locks before it aborts with lock_timeout.
+  # How long a transaction waits for a stalled lock before it aborts with lock_timeout.
   lock_wait_ms: 100
   # How long a two-phase commit waits for votes. Must be above lock_wait_ms.
   twopc_ms: 500

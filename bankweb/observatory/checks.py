@@ -21,7 +21,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from math import inf
 from typing import Any, Final
 
@@ -31,6 +31,7 @@ from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import cluster_row
 from bankweb.rest.problems import Problem
 from consensus.protocol.types import ClusterId, NodeId
+from consensus.trace.transactions import is_convoy
 
 EVERY_S: Final = 5.0
 DISKS_EVERY_S: Final = 1.0
@@ -175,7 +176,7 @@ class Atomic:
         for cluster, node in leader_by_cluster.items():
             # The query "ends" lists under "finished" the outcomes that this cluster has as a participant.
             reply = await connections().ask(node, "ends")
-            for outcome in (reply or {}).get("finished", ()):
+            for outcome in without_retried((reply or {}).get("finished", ())):
                 outcomes_by_tx = participant_outcomes.setdefault(outcome["coordinator"], {})
                 outcomes_by_tx.setdefault(outcome["tx"], []).append((cluster, outcome))
         mismatches: dict[tuple[str, ClusterId], str] = {}
@@ -214,6 +215,17 @@ class Atomic:
         self._counted_ids[tx] = None
         if len(self._counted_ids) > REMEMBERED_MAX:
             del self._counted_ids[next(iter(self._counted_ids))]
+
+
+def without_retried(outcomes: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Leave out the aborts before a convoy's commit, since their transactions may have run again in it."""
+    last_convoy: dict[ClusterId, int] = {}
+    for row in outcomes:
+        if row["commit"] and is_convoy(row["tx"]):
+            last_convoy[row["coordinator"]] = max(row["number"], last_convoy.get(row["coordinator"], 0))
+    return [
+        row for row in outcomes if row["commit"] or row["number"] > last_convoy.get(row["coordinator"], 0)
+    ]
 
 
 def differs(row: dict[str, Any], known: dict[str, Any], cluster: ClusterId) -> bool:

@@ -24,18 +24,21 @@ That is all for the sandbox. **With convoys** (feature level 6), an account
 can serve hundreds of waiters at once, and these rules are added. docs/protocol/convoys.md has the reasons.
 
 * A place is no lock. A prepare gives way only to holders, and transactions within the cluster overtake all
-  places. A waiter times out only if one of its accounts was held throughout the last ``lock_wait_ms``.
-  Otherwise it waits as long again.
+  places. A waiter times out only if one of its accounts was held throughout the last ``lock_wait_ms``, and
+  made no *progress*: no holder came to an end by itself. Otherwise it waits as long again.
+* For ``patience_us``, only a holder whose decision is overdue times anybody out. Behind any other, a client's
+  transaction waits on, and a prepare gives way. Whoever gives way runs again.
 * A client's transaction that is held up at one account *gives up* its places at the free ones, so that others
   can use them. It takes them back when it is no longer held up, or it would need them all free by chance.
-* After ``patience_us`` a waiter is *overdue*. It keeps all its places, overtakes those of others, and gets
-  one last wait. Only a transfer that claims a receiver may wait on, for those who came before it, and
-  meanwhile gives up its payer while that is free.
+* A waiter is *overdue* ``patience_us`` after a line before it last made progress. It keeps all its places,
+  and overtakes those of others. Unless it claims an account of another cluster, it gets one last wait.
+* A prepare cannot wait for a long line, since its vote is due. So it goes to the *front* if it waits for a
+  convoy of this cluster, or has waited for ``lock_wait_ms``. The two clusters thus take turns.
 * A prepare gives way to "pending" only if it was already waiting when the question was sent.
 * Ages come from other machines' clocks, so age moves a place ahead by at most half of ``lock_wait_ms``.
-* A transfer also claims its receiver in the other cluster, until it is decided, so that the transfers to that
-  account gather here. Places in that queue count for nothing, and nobody times out behind that claim. If the
-  claims bring no commit for ``patience_us``, the waiters ignore them, and each gets its own answer.
+* A transaction also claims its accounts in other clusters, until it is decided, so that the transactions that
+  need them gather here. A place in such a queue counts only while its waiter waits for such a claim. Nobody
+  times out behind one. If the claims make no progress for ``patience_us``, the waiters ignore them.
 * Where many wait, a commit *hands over* its accounts when it is proposed. A prepare can thus arrive before
   the commit that it follows. So behind a holder with the same coordinator, it waits up to ``patience_us``.
 * A queue that a convoy has joined, or whose account one has held, is *patient* until it is empty. A client's
@@ -43,17 +46,18 @@ can serve hundreds of waiters at once, and these rules are added. docs/protocol/
   transaction of this cluster only once that is *stuck*: it has reported that it waits at a participant. Every
   member of a cycle is stuck, so the one behind the oldest gives way. Any other prepare that waits for a
   stuck holder, even through the places of others, overtakes all places from then on.
-* Another cluster's convoy that holds accounts here waits for nothing more, so nobody gives way to it.
+* Another cluster's convoy with no other participant waits for nothing more, so nobody gives way to it.
 
 **Work.** A queue can have thousands of waiters, and what one of them costs must not grow with that number. So
 each *watches* one account at which it has an obstacle, and ``dispatch`` looks at it only when that account
-changes and no earlier watcher still has to wait there.
+changes and no earlier watcher still has to wait there. One in a moving line *rests*: ``expire`` looks at
+it only every half of ``patience_us``.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Callable, Collection, Iterable, Iterator, KeysView, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, KeysView, Mapping, Sequence
 from heapq import merge
 from itertools import chain, count, takewhile
 from operator import attrgetter
@@ -69,15 +73,33 @@ from consensus.core.bank.twophase_state import Prepared
 from consensus.core.context import FAR_US, Context
 from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.client import Status
-from consensus.protocol.messages.entries import Batch, CrossItem, CrossPrepare, Item, PartPrepare, ZeroPrepare
+from consensus.protocol.messages.entries import (
+    Batch,
+    CrossItem,
+    CrossPrepare,
+    Decide,
+    Item,
+    PartPrepare,
+    ZeroPrepare,
+)
 from consensus.protocol.messages.txn import PrepareRow
-from consensus.protocol.types import CONVOY_SUFFIX, AccountId, ClusterId, Slot, TxId, tx_id
+from consensus.protocol.types import (
+    CONVOY_SUFFIX,
+    SESSION_BYTES,
+    AccountId,
+    ClusterId,
+    SessionId,
+    Slot,
+    TxId,
+    tx_id,
+)
 
 WAITERS_MAX: Final = 20_000
 PREPARED_PER_WAITER_MAX: Final = 4
 """With fewer waiters, nothing is handed over: they would get out of step with the rest, and cost slots."""
 PLACES_SEEN_MAX: Final = 16
 """A waiter sees only the first places of a queue. A cycle through a later one lasts until a deadline."""
+_NO_RESPONSE: Final = (Status.PARTICIPANT_UNAVAILABLE, Status.LOCK_TIMEOUT)
 
 
 class Request(Struct, eq=False):
@@ -94,11 +116,11 @@ class Request(Struct, eq=False):
 
 
 class Transaction(Request):
-    """A client's. ``is_wary`` says that its last convoy timed out at the receiver of another member."""
+    """A client's. It shares a convoy only with those of its ``band``, which it gets if it must run again."""
 
     item: Item | CrossItem
     settled_below: int
-    is_wary: bool
+    band: Hashable
 
 
 class Prepare(Request):
@@ -122,6 +144,8 @@ class Waiter(Struct, eq=False):
     """False if it overtakes because it takes no claim. It then goes even before others that overtake."""
     number: int
     """Counts the waiters in the order of their arrival."""
+    since_us: int
+    """When it arrived, or a line before it last made progress."""
     watched: AccountId = 0
     given_up: frozenset[AccountId] = frozenset()
     """Where its place holds nobody back for now."""
@@ -140,7 +164,7 @@ class Obstacle(Struct):
 
 class _Queue(Struct):
     since_us: int
-    """Since when it is free, or held by anybody. ``_restarts_the_wait`` and ``pause`` have the exceptions."""
+    """Since when it is free, or held by anybody. Progress starts this anew, as does the end of a pause."""
     waiters: list[Waiter] = []
     """All of them, by place."""
     places: list[Waiter] = []
@@ -165,19 +189,34 @@ def _remove(waiters: list[Waiter], waiter: Waiter, key: Callable[[Waiter], Any])
     del waiters[0 if waiters[0] is waiter else bisect_left(waiters, key(waiter), key=key)]
 
 
+def _is_behind_others(waiter: Waiter, queue: _Queue) -> bool:
+    return bool(queue.places) and queue.places[0].place < waiter.place
+
+
 def _is_convoy(party: Party) -> bool:
     return party.tx.session.endswith(CONVOY_SUFFIX)
 
 
-def is_transfer(item: Item | CrossItem) -> bool:
-    """Whether the first account pays the second, and nothing else. No balance of the receiver can fail it."""
-    return len(item.legs) == 4 and item.legs[1] < 0 and not item.conditions
+def convoy_session(nonce: int, participants: int) -> SessionId:
+    """Random for each process, as a client's is. One bit tells a participant whether there are others."""
+    return (2 * nonce + (participants > 1)).to_bytes(SESSION_BYTES - len(CONVOY_SUFFIX)) + CONVOY_SUFFIX
+
+
+def _is_convoy_with_one_participant(party: Party) -> bool:
+    return _is_convoy(party) and not party.tx.session[-len(CONVOY_SUFFIX) - 1] & 1
+
+
+def _failed_for_others(batch: Batch) -> set[tuple[SessionId, int]]:
+    """The transactions that ``batch`` aborts because a cluster or a lock did not respond."""
+    rows = (row for entry in batch.entries if type(entry) is Decide for row in entry.rows)
+    return {(row.session, row.number) for row in rows if row.status in _NO_RESPONSE}
 
 
 class Scheduler:
     """Others may read its public fields, and write none.
 
     ``is_open``: this cluster collects the transaction's votes. ``is_decided``: it logs another's decision.
+    ``is_overdue``: another's decision should have come by now.
     ``ask`` sends a TxResolve, which both asks the coordinator and tells it that the transaction is stuck.
     """
 
@@ -187,10 +226,11 @@ class Scheduler:
         state: Callable[[], BankState],
         is_open: Callable[[TxId], bool],
         is_decided: Callable[[Party], bool],
+        is_overdue: Callable[[Party], bool],
         ask: Callable[[Party], None],
     ) -> None:
         self._ctx, self._state = ctx, state
-        self._is_open, self._is_decided, self._ask = is_open, is_decided, ask
+        self._is_open, self._is_decided, self._is_overdue, self._ask = is_open, is_decided, is_overdue, ask
         self._wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
         self._numbers = count()
         self.clear()
@@ -198,7 +238,9 @@ class Scheduler:
     def clear(self) -> None:
         self.claims: dict[AccountId, Request] = {}
         self.waiters: dict[TxId, Waiter] = {}
-        """In the order of their deadlines."""
+        self._timed: dict[TxId, Waiter] = {}
+        self._resting: dict[TxId, Waiter] = {}
+        """Each waiter is in one of these two, by deadline. Those that rest get later ones."""
         self.handed_over: dict[AccountId, tuple[Slot, TxId]] = {}
         """Locked accounts that count as free, each with a proposed slot and the holder that it commits."""
         self.bulk_slot: Slot = 0
@@ -234,7 +276,7 @@ class Scheduler:
         ctx, own_accounts = self._ctx, self._state().accounts.places
         for account in accounts:
             queue = self._queues[account]
-            # If the claims on a receiver bring no commit, each waiter goes and gets its own answer.
+            # If the claims on another cluster's account make no progress, each waiter goes and asks there.
             is_fruitless = queue.is_held and ctx.now_us - queue.since_us >= ctx.patience_us
             if account in own_accounts or not is_fruitless:
                 for holder in self._holders(account):
@@ -242,12 +284,12 @@ class Scheduler:
         if not waiter.respects_places:
             return
         for account in accounts:
-            if ctx.has_convoys and account not in own_accounts:
-                continue
+            is_elsewhere = ctx.has_convoys and account not in own_accounts
             for ahead in self._queues[account].places[:PLACES_SEEN_MAX]:
                 if ahead.place >= waiter.place:
                     break
-                yield Obstacle(account, ahead.request, False)
+                if not is_elsewhere or ahead.watched not in own_accounts:
+                    yield Obstacle(account, ahead.request, False)
             # Bulks and moves look at the applied locks, and a bulk takes its own without a claim.
             if type(waiter.request) is TurnRequest and (self.bulk_slot or account in self.handed_over):
                 yield Obstacle(account, None, False)
@@ -286,12 +328,6 @@ class Scheduler:
         bulks = [cross.prepared[tx] for tx in cross.bulks]
         return all(not self._is_open(b.tx) if b.coordinates else self._is_decided(b) for b in bulks)
 
-    def accounts_of(self, item: CrossItem) -> Sequence[AccountId]:
-        """What a transaction across clusters needs at its coordinator."""
-        if self._ctx.has_convoys and is_transfer(item):
-            return item.legs[::2]
-        return [a for a, home in zip(item.legs[::2], item.homes, strict=True) if home == self._ctx.cluster.id]
-
     def request(self, request: Request, is_bulk: bool = False) -> bool:
         """Start it, or let it wait. Returns False if the queues are full, or already have its transaction."""
         if (is_bulk and self.is_log_clear()) or self.is_free(request.accounts):
@@ -308,10 +344,14 @@ class Scheduler:
             place_us = min(now_us, max(place_us, now_us - self._wait_us // 2))
             respects_places = bool(request.coordinator)
         accounts = sorted(set(request.accounts))
+        if self._ctx.has_convoys:  # so that it watches an account of this cluster, if one is in its way
+            accounts.sort(key=self._state().accounts.places.__contains__, reverse=True)
         place = (place_us, *_age(request))
         deadline_us, number = now_us + self._wait_us, next(self._numbers)
-        waiter = Waiter(request, accounts, place, deadline_us, respects_places, respects_places, number)
-        self.waiters[tx] = waiter
+        waiter = Waiter(
+            request, accounts, place, deadline_us, respects_places, respects_places, number, now_us
+        )
+        self.waiters[tx] = self._timed[tx] = waiter
         self._has_new_waits = True
         for account in accounts:
             if (queue := self._queues.get(account)) is None:
@@ -353,6 +393,22 @@ class Scheduler:
         self._watch(waiter, waiter.watched)
         self._changed += waiter.accounts
 
+    def _move_to_the_front(self, waiter: Waiter) -> None:
+        """Only turns and older prepares stay ahead of this prepare."""
+        if waiter.place[0] <= (front_us := 1 - self._ctx.wall_offset_us):
+            return
+        queues = list(map(self._queues.__getitem__, waiter.accounts))
+        lines = [line for queue in queues for line in (queue.waiters, queue.places)]
+        self._stop_watching(waiter)
+        for line in lines:
+            _remove(line, waiter, _place)
+        waiter.place = (front_us, *_age(waiter.request))
+        for line in lines:
+            insort(line, waiter, key=_place)
+        self._watch(waiter, waiter.watched)
+        self._changed += waiter.accounts
+        self._has_new_waits = True
+
     def _note_holders(self, account: AccountId) -> None:
         queue, holders = self._queues[account], self._holders(account)
         if bool(holders) != queue.is_held:
@@ -371,6 +427,10 @@ class Scheduler:
                 if (obstacle := next(self.waits_for(waiter), None)) is None:
                     self._start(self.withdraw(waiter))
                 elif obstacle.account != waiter.watched:
+                    if not self._is_own(waiter.watched):  # its places in other clusters may cease to count
+                        self._changed += waiter.accounts
+                    if waiter.request.tx in self._resting:
+                        self._renew(waiter, [waiter.watched])
                     self._stop_watching(waiter)
                     self._watch(waiter, obstacle.account)
             for account in filter(queues.__contains__, accounts):
@@ -410,6 +470,7 @@ class Scheduler:
 
     def withdraw(self, waiter: Waiter) -> Request:
         del self.waiters[waiter.request.tx]
+        self._stop_timing(waiter)
         is_prepare = self._prepares.pop(waiter.request.tx, None) is not None
         self._stop_watching(waiter)
         for account in waiter.accounts:
@@ -453,6 +514,13 @@ class Scheduler:
             waiter.has_reported = any(map(self._may_wait, self._waits_indirectly_for(waiter)))
             if waiter.has_reported:
                 self._ask(waiter.request)
+        has_clients_waiting = len(self.waiters) > len(self._prepares)
+        if has_clients_waiting and any(map(self._is_own_convoy, self._waits_indirectly_for(waiter))):
+            self._move_to_the_front(waiter)
+
+    def _is_own_convoy(self, obstacle: Obstacle) -> bool:
+        party = obstacle.party
+        return party is not None and party.coordinator == self._ctx.cluster.id and _is_convoy(party)
 
     def _is_patient(self, waiter: Waiter) -> bool:
         return any(self._queues[account].is_patient for account in waiter.accounts)
@@ -475,14 +543,13 @@ class Scheduler:
             return False
         if party.coordinator == self._ctx.cluster.id:
             return True
-        # Another cluster's convoy has no participant but this one.
-        return not _is_convoy(party) and not self._is_decided(party)
+        return not _is_convoy_with_one_participant(party) and not self._is_decided(party)
 
     def set_convoys(self, has_convoys: bool) -> None:
         """A prepare that has waited under the plain rules has yet to report that it is stuck."""
         is_new, self._ctx.has_convoys = has_convoys > self._ctx.has_convoys, has_convoys
         if is_new:
-            self._wake(self._queues)  # the places at receivers no longer count
+            self._wake(self._queues)  # not all places count any more
             for waiter in list(self._prepares.values()):
                 self._judge(waiter)
 
@@ -516,36 +583,64 @@ class Scheduler:
     def wake_us(self) -> int:
         if not self.waiters:
             return FAR_US
-        return 0 if self._changed else next(iter(self.waiters.values())).deadline_us
+        if self._changed:
+            return 0
+        return min([next(iter(each.values())).deadline_us for each in (self._timed, self._resting) if each])
 
     def expire(self) -> None:
-        """Each waiter whose ``lock_wait_ms`` are over times out, or gets as many again."""
+        """Each waiter whose ``lock_wait_ms`` are over times out, gives way, or gets as many again."""
         now_us = self._ctx.now_us
-        for waiter in list(takewhile(lambda each: each.deadline_us <= now_us, self.waiters.values())):
-            blamed = self._blame(waiter)
+        lines = (self._timed.values(), self._resting.values())
+        for waiter in [w for line in lines for w in takewhile(lambda each: each.deadline_us <= now_us, line)]:
+            if self._may_rest(waiter):
+                self._renew(waiter, [waiter.watched], rests=True)
+                self._give_up_free_accounts(waiter)
+                continue
+            self._renew(waiter, waiter.accounts)
+            in_the_way = self._blame(waiter)
+            blamed = [hold.account for hold in in_the_way if self._ends_the_wait(waiter, hold)]
             # Under the plain rules, a waiter also times out if only places are in its way.
             may_wait_on = self._is_beside_convoys(waiter) or any(map(self._holders, waiter.accounts))
             if blamed or not may_wait_on:
                 waiter.request.abort(self.withdraw(waiter), Status.LOCK_TIMEOUT, blamed)
+            elif in_the_way and type(waiter.request) is Prepare:
+                waiter.request.abort(self.withdraw(waiter), Status.LOCK_CONFLICT, [])
             else:
                 self._extend(waiter)
         self.dispatch()
 
+    def _may_rest(self, waiter: Waiter) -> bool:
+        """Whether it is in a line for convoys that has made progress within half of ``patience_us``."""
+        if not self._ctx.has_convoys or type(waiter.request) is not Transaction or waiter.is_overdue:
+            return False
+        queue = self._queues[waiter.watched]
+        is_moving = self._ctx.now_us - queue.since_us < self._ctx.patience_us // 2
+        return queue.is_patient and is_moving and _is_behind_others(waiter, queue)
+
+    def _renew(self, waiter: Waiter, accounts: Iterable[AccountId], rests: bool = False) -> None:
+        """Set its next deadline, and note the progress of the lines before it at ``accounts``."""
+        waiter.deadline_us = self._ctx.now_us + (self._ctx.patience_us // 2 if rests else self._wait_us)
+        self._stop_timing(waiter)
+        (self._resting if rests else self._timed)[waiter.request.tx] = waiter
+        for queue in map(self._queues.__getitem__, accounts):
+            if queue.since_us > waiter.since_us and _is_behind_others(waiter, queue):
+                waiter.since_us = queue.since_us
+
+    def _stop_timing(self, waiter: Waiter) -> None:
+        if self._timed.pop(waiter.request.tx, None) is None:
+            del self._resting[waiter.request.tx]
+
     def _extend(self, waiter: Waiter) -> None:
         ctx, request = self._ctx, waiter.request
-        waiter.deadline_us = ctx.now_us + self._wait_us
-        self.waiters[request.tx] = self.waiters.pop(request.tx)
         self._changed += waiter.accounts
         if not ctx.has_convoys or type(request) is TurnRequest:
             return
-        if not waiter.is_overdue and ctx.now_us - request.arrived_us >= ctx.patience_us:
+        if type(request) is Prepare:
+            self._move_to_the_front(waiter)
+        if not waiter.is_overdue and ctx.now_us - waiter.since_us >= ctx.patience_us:
             waiter.is_overdue = True
             self._let_overtake(waiter)
-        if waiter.is_overdue:
-            self._take_places_back(waiter)
-            if self._is_behind_others_for_a_receiver(waiter):
-                self._give_up_free_accounts(waiter)
-        elif type(request) is Transaction and self._is_held_up(waiter):
+        if type(request) is Transaction and not waiter.is_overdue and self._is_held_up(waiter):
             self._give_up_free_accounts(waiter)
         else:
             self._take_places_back(waiter)
@@ -553,22 +648,14 @@ class Scheduler:
     def _is_held_up(self, waiter: Waiter) -> bool:
         """Whether it has more to wait for than recent holders, at the accounts that it has not given up."""
         kept = [account for account in waiter.accounts if account not in waiter.given_up]
-        for obstacle in self.waits_for(waiter, kept):
-            is_in_a_line = not obstacle.holds or not self._is_own(obstacle.account)
-            if is_in_a_line or self._was_held_throughout(obstacle):
-                return True
-        return False
-
-    def _is_behind_others_for_a_receiver(self, waiter: Waiter) -> bool:
-        """That can last for seconds, and a prepare behind its place at the payer would be too late."""
-        claimed = (hold.account for hold in self.waits_for(waiter) if not self._is_own(hold.account))
-        return any(self._queues[receiver].waiters[0] is not waiter for receiver in claimed)
+        return any(not each.holds or self._was_held_throughout(each) for each in self.waits_for(waiter, kept))
 
     def _give_up_free_accounts(self, waiter: Waiter) -> None:
         free = [each for each in waiter.accounts if each not in waiter.given_up and not self._holders(each)]
         for account in free:
             _remove(self._queues[account].places, waiter, _place)
         waiter.given_up = waiter.given_up.union(free)
+        self._changed += free
 
     def _take_places_back(self, waiter: Waiter) -> None:
         for account in waiter.given_up:
@@ -576,21 +663,32 @@ class Scheduler:
             self._has_new_waits = True
         waiter.given_up = frozenset()
 
-    def _blame(self, waiter: Waiter) -> list[AccountId]:
-        """The held accounts for which it may not wait on."""
+    def _blame(self, waiter: Waiter) -> list[Obstacle]:
+        """The holders that have kept it waiting for too long."""
         holds = list(takewhile(_holds, self.waits_for(waiter)))
         if self._has_had_its_last_wait(waiter):
-            return [hold.account for hold in holds]
+            return holds
         if self._is_beside_convoys(waiter):
             holds = [hold for hold in holds if self._has_lasted_too_long(waiter, hold)]
         if holds and self._is_next_in_line(waiter):  # a decision that is being logged is about to free it
             holds = [hold for hold in holds if not (hold.party and self._is_decided(hold.party))]
-        return [hold.account for hold in holds]
+        return holds
+
+    def _ends_the_wait(self, waiter: Waiter, hold: Obstacle) -> bool:
+        """A holder whose decision is not overdue yet may merely be slow, or wait for others itself."""
+        if not self._ctx.has_convoys or type(waiter.request) is TurnRequest:
+            return True
+        return self._is_out_of_patience(waiter, hold) or bool(hold.party and self._is_overdue(hold.party))
+
+    def _is_out_of_patience(self, waiter: Waiter, hold: Obstacle) -> bool:
+        """Progress at its other accounts does not make it wait longer at one that has none."""
+        stalled_us = max(waiter.request.arrived_us, self._queues[hold.account].since_us)
+        return self._ctx.now_us - min(waiter.since_us, stalled_us) >= self._ctx.patience_us
 
     def _has_had_its_last_wait(self, waiter: Waiter) -> bool:
         """An overdue waiter that is still here has not found its accounts free for a single moment.
 
-        That does not follow for a transfer that claims a receiver, since it may have waited for that.
+        That does not follow if it claims an account of another cluster, for which it may have waited.
         """
         return waiter.is_overdue and all(map(self._is_own, waiter.accounts))
 
@@ -602,21 +700,21 @@ class Scheduler:
     def _has_lasted_too_long(self, waiter: Waiter, hold: Obstacle) -> bool:
         request, holder = waiter.request, hold.party
         assert holder is not None
-        # Neither the claim on a receiver is a lock, nor that of a prepare which waits for a read.
+        # Neither a claim in another cluster is a lock, nor that of a prepare which waits for a read.
         is_lock = self._is_own(hold.account) and holder.tx not in self._postponed
-        has_let_others_pass = hold.account in waiter.given_up
-        if not is_lock or has_let_others_pass or not self._was_held_throughout(hold):
+        if not is_lock or not self._was_held_throughout(hold):
             return False
-        is_out_of_patience = self._ctx.now_us - request.arrived_us >= self._ctx.patience_us
-        if is_out_of_patience or type(request) is TurnRequest:
+        if self._is_out_of_patience(waiter, hold) or type(request) is TurnRequest:
             return True
+        if hold.account in waiter.given_up:  # it has let this holder pass
+            return False
         if type(request) is Prepare:
             may_follow_a_hand_over = holder.coordinator == request.coordinator
             return not may_follow_a_hand_over
         return not self._queues[hold.account].is_patient
 
     def _was_held_throughout(self, hold: Obstacle) -> bool:
-        """Whether the account had holders, one after the other, for all of the last ``lock_wait_ms``."""
+        """Whether the account had holders, and made no progress, for all of the last ``lock_wait_ms``."""
         queue = self._queues[hold.account]
         return queue.is_held and self._ctx.now_us - queue.since_us >= self._wait_us
 
@@ -649,15 +747,19 @@ class Scheduler:
                 self._on_taken(bulk.tx, bulk.legs[::2] if self._queues else ())
         for result in results:
             if type(result) is Decided:
-                for tx, decision in result.decided:
-                    self._release(tx, self._kept.pop(tx, ()), decision.commit)
+                failed = _failed_for_others(batch) if self._queues else ()
+                for tx, _ in result.decided:
+                    self._release(tx, self._kept.pop(tx, ()), is_progress=tx not in failed)
+            elif type(result) is PartDecided:
+                for account in self._queues.keys() & result.freed if self._queues else ():
+                    self._queues[account].since_us = self._ctx.now_us
             if isinstance(result, (Decided, PartDecided)):
                 self._wake(self._queues if ANY_ACCOUNT in result.freed else result.freed)
             elif type(result) is BatchEnded:
                 self._wake(result.accounts)
 
     def _release(
-        self, tx: TxId, accounts: Iterable[AccountId], is_commit: bool = False, is_prepare: bool = False
+        self, tx: TxId, accounts: Iterable[AccountId], is_progress: bool = False, is_prepare: bool = False
     ) -> None:
         """End the claims of ``tx``. ``is_prepare``: its prepare entry was applied, with or without locks."""
         for account in accounts:
@@ -665,16 +767,9 @@ class Scheduler:
                 del self.claims[account]
             if account in self._queues:
                 self._changed.append(account)
-                if self._restarts_the_wait(account, is_commit, is_prepare):
+                # A prepare that took no lock, for example for lack of money, has come to its end too.
+                if is_progress or (is_prepare and not self._holders(account)):
                     self._queues[account].since_us = self._ctx.now_us
-
-    def _restarts_the_wait(self, account: AccountId, is_commit: bool, is_prepare: bool) -> bool:
-        """Holders that follow each other count as one long wait, except after these two ends of a claim."""
-        if self._is_own(account):
-            # The prepare took no lock, for example for lack of money, so nobody should time out behind it.
-            return is_prepare and not self._holders(account)
-        # The receiver's cluster works, so it still pays to gather its transfers here.
-        return is_commit
 
     def _wake(self, accounts: Iterable[AccountId]) -> None:
         self._changed += filter(self._queues.__contains__, accounts)
@@ -687,7 +782,7 @@ class Scheduler:
                 prepared = cross.prepared.get(tx)
                 if prepared and tx not in cross.bulks and being_read.isdisjoint(prepared.legs[::2]):
                     self.handed_over.update(dict.fromkeys(prepared.legs[::2], (slot, tx)))
-                    self._release(tx, self._kept.pop(tx, ()), is_commit=True)
+                    self._release(tx, self._kept.pop(tx, ()), is_progress=True)
                     self._wake(prepared.legs[::2])
             self.dispatch()
 

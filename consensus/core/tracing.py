@@ -22,12 +22,12 @@ from itertools import islice
 from typing import Any, Final, Protocol, TypeVar
 from zlib import crc32
 
-from consensus.core.bank.convoy import decided_by
+from consensus.core.bank.convoy import decided_by, members_of
 from consensus.core.bank.machine import Applied, Result
 from consensus.core.bank.migration_rules import BatchEnded, BatchProgress, BatchStarted
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase import CrossPrepared, PartDecided, PartPrepared
+from consensus.core.bank.twophase import CrossPrepared, PartDecided, PartPrepared, local_part
 from consensus.core.bank.twophase_state import Prepared, Unfinished
 from consensus.protocol.messages import entries
 from consensus.protocol.messages.bulk import AnyBulk
@@ -227,16 +227,8 @@ class Tracer:
             self._emit_submit(bulk.session, entries.Item(bulk.number, first), len(bulk.amounts))
 
     def _emit_submit(self, session: SessionId, item: entries.Item, bulk: int | None = None) -> None:
-        """The event names the payer, the first payee, and the sum of all debits."""
-        leg_pairs = list(zip(item.legs[::2], item.legs[1::2], strict=False))
-        payer = next((account for account, delta in leg_pairs if delta < 0), None)
-        payee = next((account for account, delta in leg_pairs if delta > 0), None)
-        if session.startswith(ZERO_PREFIX) and len(leg_pairs) > 1:
-            payer, payee = item.legs[0], item.legs[2]
-        if payer is None or payee is None:
+        if not (transfer_fields := _transfer_fields(item.legs, session.startswith(ZERO_PREFIX))):
             return
-        amount = -sum(delta for _, delta in leg_pairs if delta < 0)
-        transfer_fields = {"from": payer, "to": payee, "amt": amount}
         tx = str(TxId(session, item.number))
         keep = session.startswith(KEPT_PREFIX) or None
         self._emit("tx.submit", tx=tx, legs=list(item.legs), keep=keep, bulk=bulk, **transfer_fields)
@@ -368,11 +360,16 @@ class Tracer:
     def _member_locks(self, state: BankState, txs: list[TxId]) -> Iterator[_TxEvent]:
         """From these, ``trace/convoys.py`` learns who shares a convoy's steps at the participant."""
         for convoy in filter(None, map(state.cross.prepared.get, txs)):
-            for i, member in enumerate(convoy.member_ids):
-                if self.includes(*member):
-                    payer, _, payee, amount = convoy.all_legs[4 * i : 4 * i + 4]
-                    lock = {"tx": str(member), "s": convoy.slot, "accounts": [payer], **_membership(convoy)}
-                    yield "tx.lock", lock | {"from": payer, "to": payee, "amt": amount}
+            for member, _, item in members_of(convoy):
+                if self.includes(*(tx := TxId(member.session, member.number))):
+                    accounts = list(local_part(item, self._cluster)[0][::2])
+                    lock = {
+                        "tx": str(tx),
+                        "s": convoy.slot,
+                        "accounts": accounts,
+                        **_membership(convoy, item),
+                    }
+                    yield "tx.lock", lock | _transfer_fields(item.legs)
 
     def _add_convoy(
         self, slot: Slot, convoy: Prepared, decision: entries.DecideRow, events: list[_TxEvent]
@@ -380,10 +377,11 @@ class Tracer:
         """The outcomes of the members name their convoy, which has the events of two-phase commit."""
         if not self.includes(*convoy.tx):
             return
-        members = {str(tx) for tx in self.included_rows(convoy.member_ids)}
+        items = {TxId(member.session, member.number): item for member, _, item in members_of(convoy)}
+        members = {str(tx): items[tx] for tx in self.included_rows(list(items))}
         for _, fields in events:
             if fields["tx"] in members:
-                fields.update(_membership(convoy))
+                fields.update(_membership(convoy, members[fields["tx"]]))
         events.append(
             ("tx.apply", {"tx": str(convoy.tx), "s": slot, "outcome": _outcome(not decision.status)})
         )
@@ -422,8 +420,23 @@ def _batch_states(own: ClusterId, results: list[Result]) -> Iterator[tuple[str, 
             yield f"{result.source}.{result.number}", STEP_NAMES[result.step]
 
 
-def _membership(convoy: Prepared) -> dict[str, Any]:
-    return {"convoy": str(convoy.tx), "members": len(convoy.members), "participant": convoy.homes[1]}
+def _transfer_fields(legs: tuple[int, ...], is_zero: bool = False) -> dict[str, Any]:
+    """The payer, the first payee, and the sum of all debits. Empty if nobody pays anybody."""
+    leg_pairs = list(zip(legs[::2], legs[1::2], strict=False))
+    payer = next((account for account, delta in leg_pairs if delta < 0), None)
+    payee = next((account for account, delta in leg_pairs if delta > 0), None)
+    if is_zero and len(leg_pairs) > 1:
+        payer, payee = legs[0], legs[2]
+    if payer is None or payee is None:
+        return {}
+    return {"from": payer, "to": payee, "amt": -sum(delta for _, delta in leg_pairs if delta < 0)}
+
+
+def _membership(convoy: Prepared, member: entries.CrossItem) -> dict[str, Any]:
+    """Of several participants, it names the first that the member pays, if there is one."""
+    legs = zip(member.legs[1::2], member.homes, strict=True)
+    _, participant = min((leg for leg in legs if leg[1] != convoy.coordinator), key=lambda leg: leg[0] <= 0)
+    return {"convoy": str(convoy.tx), "members": len(convoy.members), "participant": participant}
 
 
 def _outcome(is_committed: bool) -> str:

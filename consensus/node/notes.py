@@ -14,6 +14,7 @@ from typing import Final
 
 import numpy as np
 
+from consensus.core.bank.convoy import members_of
 from consensus.core.bank.twophase_state import Prepared
 from consensus.history.blocks import Block, BulkCommit, Column, Singles
 from consensus.history.holdings import Span, without
@@ -104,8 +105,10 @@ class Notes:
     def on_decided(self, prepared: Prepared, values: Flat) -> None:
         legs = prepared.all_legs
         if prepared.members:
-            for i, member in zip(range(0, len(legs), 4), prepared.members, strict=True):
-                self.on_single(member.session, member.number, legs[i : i + 4], values[i : i + 4])
+            for member, start, item in members_of(prepared):
+                self.on_single(
+                    member.session, member.number, item.legs, values[start : start + len(item.legs)]
+                )
         elif not prepared.statuses:
             self.on_single(prepared.session, prepared.number, legs, values)
         elif (bulk := self.prepared_bulks.pop(prepared.tx, None)) is not None:

@@ -86,7 +86,7 @@ TIMINGS: Final = {
         1_000,
     ),
     "lock_wait_ms": Key(
-        "How long a transaction waits for account locks before it aborts with lock_timeout.", 1, 600_000
+        "How long a transaction waits for a stalled lock before it aborts with lock_timeout.", 1, 600_000
     ),
     "twopc_ms": Key("How long a two-phase commit waits for votes. Must be above lock_wait_ms.", 2, 600_000),
     "client_deadline_ms": Key(

@@ -81,6 +81,7 @@ ENTRIES: Final[dict[type[Message], EntryWords]] = {
     entries.NewView: EntryWords("NEW-VIEW", "new view", "a new leader's first entry of its own"),
     entries.CrossPrepare: LOCK,
     entries.Convoy: LOCK,
+    entries.PlainConvoy: LOCK,
     entries.ZeroPrepare: LOCK,
     entries.PartPrepare: LOCK,
     entries.Decide: DECISION,

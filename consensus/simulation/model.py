@@ -339,6 +339,7 @@ class Bank(ModelState):
         elif isinstance(entry, Finish):
             for finished in entry.rows:
                 self.unfinished.discard(TxId(finished.session, finished.number))
+                self.unfinished_commits.discard(TxId(finished.session, finished.number))
                 self.whole.finished(self.cluster_id, TxId(finished.session, finished.number))
         else:
             assert isinstance(entry, Audit)
@@ -398,7 +399,9 @@ class Bank(ModelState):
         legs = dict(zip(row.legs[::2], row.legs[1::2], strict=True))
         if any(account not in self.balances for account in legs) or self.busy(legs):
             return
-        if self._check_funds_and_conditions(legs, row.conditions) == Status.COMMITTED:
+        # A convoy can name an account in several legs. Each is checked against the balance before all.
+        each_leg = [self._check_funds_and_conditions(dict([leg]), ()) for leg in _pairs(tuple(row.legs))]
+        if not any(each_leg) and self._check_funds_and_conditions(legs, row.conditions) == Status.COMMITTED:
             self.held[tx] = Held(coordinator, row.attempt_slot, tuple(row.legs))
             self.whole.prepared(self.cluster_id, tx, self._prepared_part(tuple(row.legs)))
 
@@ -434,6 +437,7 @@ class Bank(ModelState):
         )
         states = reported = tuple(row.legs)
         if row.status == Status.COMMITTED:
+            self.unfinished_commits.add(tx)
             states = expected_states = self._in_leg_order(
                 held.all_legs, held.homes, {cluster: part.after for cluster, part in parts.items()}
             )
@@ -531,42 +535,97 @@ class Bank(ModelState):
         for member in convoy.members:
             if (session := self._touch_session(member.session)) is not None:
                 session.settle(member.settled_below)
-        (item,) = convoy.items
-        members = [TxId(member.session, member.number) for member in convoy.members]
-        balances, debits = dict(self.balances), _pairs(item.legs)[::2]
-        for tx, (payer, delta) in zip(members, debits, strict=True):
+        (whole,) = convoy.items
+        members: dict[TxId, CrossItem] = {}
+        legs, homes = whole.legs, whole.homes
+        for member, (size, *conditions) in zip(convoy.members, convoy.shapes, strict=True):
+            item = CrossItem(member.number, 0, legs[: 2 * size], homes[:size], tuple(conditions))
+            members[TxId(member.session, member.number)] = item
+            legs, homes = legs[2 * size :], homes[size:]
+        own_legs = _part_in(whole.legs, whole.homes, self.cluster_id)
+        accounts = dict(_pairs(own_legs))
+        if len(members) < len(convoy.members) or not accounts.keys() <= self.balances.keys():
+            return
+        if self.busy(accounts):
+            return
+        states = {account: (self.versions[account], self.balances[account]) for account in accounts}
+        for tx, item in members.items():
             session = self.sessions.get(tx.session)
             if session is None or tx.number in session.verdicts or not session.accepts(tx.number):
                 return
-            if self.is_held(tx) or tx in self.unfinished or members.count(tx) > 1:
+            if self.is_held(tx) or tx in self.unfinished_commits or _run_on(states, item):
                 return
-            if payer not in balances or self.busy({payer: delta}) or balances[payer] + delta < 0:
-                return
-            balances[payer] += delta
-        tx, legs = TxId(convoy.session, item.number), sum(debits, ())
-        self.held[tx] = Held(self.cluster_id, self.slot, legs, item.legs, item.homes)
+        tx = TxId(convoy.session, whole.number)
+        self.held[tx] = Held(self.cluster_id, self.slot, own_legs, whole.legs, whole.homes)
         self.members[tx] = members
-        self.whole.prepared(self.cluster_id, tx, self._prepared_part(legs))
+        self.whole.prepared(self.cluster_id, tx, self._prepared_part(own_legs))
 
     def _decide_convoy(self, tx: TxId, held: Held, row: DecideRow, changed_accounts: set[AccountId]) -> None:
-        status = row.status
-        members, paid, participant = self.members.pop(tx), _pairs(held.all_legs)[1::2], held.homes[1]
-        legs_by_cluster = {self.cluster_id: held.legs, participant: sum(paid, ())}
-        parts = self.whole.decided(self.cluster_id, tx, held.at, not status, legs_by_cluster)
-        self.convoys += not status
-        for i, (member, (payer, delta)) in enumerate(zip(members, _pairs(held.legs), strict=True)):
-            has_timed_out = status == Status.LOCK_TIMEOUT and _pairs(tuple(row.legs))[2 * i + 1] == (-1, -1)
-            if status and status != Status.PARTICIPANT_UNAVAILABLE and not has_timed_out:
-                continue
-            # A member has no attempt of its own here. A deposed leader may have given this slot to one.
-            self.whole.decided(self.cluster_id, member, 0, not status, legs={})
-            if not status:
-                self._commit((payer, delta), changed_accounts)
-            of_receiver = (-1, -1) if status else _pairs(parts[participant].after)[i]
-            verdict = Verdict(status, self.slot, (self.versions[payer], self.balances[payer], *of_receiver))
-            session = self.sessions.get(member.session)
-            if not status if session is None else session.in_window(member.number):
-                self._record_outcome(member.session, session, member.number, verdict)
+        members = self.members.pop(tx)
+        legs_by_cluster = {home: _part_in(held.all_legs, held.homes, home) for home in set(held.homes)}
+        parts = self.whole.decided(self.cluster_id, tx, held.at, not row.status, legs_by_cluster)
+        if row.status:
+            self._abort_members(members, held, row)
+            return
+        self.convoys += 1
+        states: dict[AccountId, tuple[int, int]] = {}
+        for part in parts.values():
+            for (account, delta), (version, balance) in zip(
+                _pairs(part.legs), _pairs(part.after), strict=True
+            ):
+                states.setdefault(account, (version - bool(delta), balance - delta))
+        self._commit(held.legs, changed_accounts)
+        for member, item in members.items():
+            if status := _run_on(states, item):
+                raise ModelError(f"{member} commits in a convoy despite {Status(status).name.lower()}")
+            self._end_member(member, Status.COMMITTED, item, states)
+
+    def _abort_members(self, members: dict[TxId, CrossItem], held: Held, row: DecideRow) -> None:
+        """A no vote fails the members whose accounts stayed locked, or that fail both in turn and alone."""
+        legs = zip(held.all_legs[::2], held.homes, _pairs(tuple(row.legs)), strict=False)
+        voted = {account: state for account, home, state in legs if home in row.parts}
+        own = {account: (self.versions[account], self.balances[account]) for account in held.legs[::2]}
+        in_turn = dict(voted)
+        for member, item in members.items():
+            if row.status in (Status.INSUFFICIENT_FUNDS, Status.CONDITION_FAILED):
+                if _run_on(in_turn, item) and (status := _run_on(dict(voted), item)):
+                    self._end_member(member, status, item, own | voted)
+            elif row.status == Status.PARTICIPANT_UNAVAILABLE or (
+                row.status == Status.LOCK_TIMEOUT and (-1, -1) in map(voted.get, item.legs[::2])
+            ):
+                self._end_member(member, row.status, item, own)
+
+    def _end_member(
+        self, member: TxId, status: int, item: CrossItem, states: dict[AccountId, tuple[int, int]]
+    ) -> None:
+        # A member has no attempt of its own here. A deposed leader may have given this slot to one.
+        self.whole.decided(self.cluster_id, member, 0, not status, legs={})
+        values = tuple([value for account in item.legs[::2] for value in states.get(account, (-1, -1))])
+        session = self.sessions.get(member.session)
+        if not status if session is None else session.in_window(member.number):
+            self._record_outcome(member.session, session, member.number, Verdict(status, self.slot, values))
+
+
+def _run_on(states: dict[AccountId, tuple[int, int]], item: CrossItem) -> int:
+    """The status of ``item`` on the (version, balance) of some of its accounts, which a commit updates."""
+    legs = [(account, delta) for account, delta in _pairs(item.legs) if account in states]
+    if any(states[account][1] + delta < 0 for account, delta in legs):
+        return Status.INSUFFICIENT_FUNDS
+    for account, kind, value in _triples(item.conditions):
+        if account in states and kind == Condition.BALANCE_AT_LEAST and states[account][1] < value:
+            return Status.INSUFFICIENT_FUNDS
+        if account in states and kind == Condition.VERSION_EQUALS and states[account][0] != value:
+            return Status.CONDITION_FAILED
+    for account, delta in legs:
+        states[account] = (states[account][0] + bool(delta), states[account][1] + delta)
+    return Status.COMMITTED
+
+
+def _part_in(legs: tuple[int, ...], homes: tuple[ClusterId, ...], cluster: ClusterId) -> tuple[int, ...]:
+    """Unlike :func:`_legs_in`, it allows an account several legs."""
+    return tuple(
+        [value for leg, home in zip(_pairs(legs), homes, strict=True) if home == cluster for value in leg]
+    )
 
 
 def _destinations(bulk: BulkEntry) -> dict[AccountId, ClusterId]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import Final, NamedTuple
 
+from consensus.protocol.messages.entries import CrossItem
 from consensus.protocol.types import (
     SESSIONS_MAX,
     AccountId,
@@ -159,8 +160,9 @@ class ModelState:
         self.migrating: dict[AccountId, int] = {}
         """Migrating accounts, with the number of their batch."""
         self.held: dict[TxId, Held] = {}
-        self.members: dict[TxId, list[TxId]] = {}
-        """The transfers of each prepared convoy."""
+        self.unfinished_commits: set[TxId] = set()
+        self.members: dict[TxId, dict[TxId, CrossItem]] = {}
+        """The transactions of each prepared convoy."""
         self.convoys = 0
         """How many convoys have committed."""
         self.unfinished: set[TxId] = set()

@@ -2,7 +2,7 @@
 
 Two-phase commit runs under the convoy's id, and only the coordinator's nodes know its members. They report
 each member's ``tx.lock`` and ``tx.apply``, with the field ``convoy``. A member's other steps are copies of
-the convoy's: the vote, the decision, and the lock and the outcome at the participant's nodes.
+the convoy's: the vote, the decision, and the lock and the outcome at the participants' nodes.
 """
 
 from __future__ import annotations
@@ -18,13 +18,17 @@ CONVOYS_MAX: Final = 1_000
 STEPS_MAX: Final = 64
 """Steps of one convoy. There are more only if a vote is repeated many times."""
 _STEP_KINDS: Final = ("tx.lock", "tx.vote", "tx.decide", "tx.apply")
+_REPLICA_KINDS: Final = ("tx.lock", "tx.apply")
 _MEMBERSHIP: Final = ("tx", "convoy", "members", "participant")
 
 
 class _Member:
     def __init__(self, event: TraceEvent) -> None:
         self._membership: TraceEvent = {name: event[name] for name in _MEMBERSHIP if name in event}
-        self._receiver = event.get("to")
+        self._coordinator = event.get("cl")
+        own_accounts = event.get("accounts")
+        is_paid_here = isinstance(own_accounts, list) and event.get("to") in own_accounts
+        self._receiver = None if is_paid_here else event.get("to")
         self._copied: set[int] = set()
         self.has_outcome = False
 
@@ -33,12 +37,15 @@ class _Member:
             if index not in self._copied and self._shares(step):
                 self._copied.add(index)
                 copy = {**step, **self._membership}
-                if copy.pop("accounts", None) and self._receiver:
+                if step["k"] in _REPLICA_KINDS:  # there may be several participants
+                    copy["participant"] = step["cl"]
+                is_at_receiver = step.get("cl") == self._membership.get("participant")
+                if copy.pop("accounts", None) and self._receiver and is_at_receiver:
                     copy["accounts"] = [self._receiver]
                 yield copy
 
     def _shares(self, step: TraceEvent) -> bool:
-        if step["k"] in ("tx.lock", "tx.apply") and step.get("cl") != self._membership.get("participant"):
+        if step["k"] in _REPLICA_KINDS and step.get("cl") in (None, self._coordinator):
             return False  # the coordinator's nodes report these themselves
         # A convoy's abort need not be the member's, which may queue again and commit.
         is_abort = step.get("yes") is False or step.get("outcome") == "aborted"

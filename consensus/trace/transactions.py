@@ -29,7 +29,7 @@ def with_convoy(steps: list[TraceEvent], steps_of: Callable[[str], Iterable[Trac
     """A transaction's ``steps``, followed by those that only the convoy which decided it has.
 
     Those are the messages, and in a recording of release 0.6 all of two-phase commit. Once the transaction is
-    decided, the steps in a convoy that gave way are left out.
+    decided, the steps of an attempt that gave way are left out, be it a convoy's or its own.
     """
     outcomes = [step for step in steps if step["k"] == "tx.apply"]
     if not outcomes:
@@ -38,6 +38,7 @@ def with_convoy(steps: list[TraceEvent], steps_of: Callable[[str], Iterable[Trac
     own = [step for step in steps if step.get("convoy", convoy) == convoy]
     if convoy is None:
         return own
+    own = [step for step in own if "convoy" in step or step["k"] in ("tx.submit", "tx.reply")]
     known = {(step["k"], step["n"]) for step in own if "convoy" in step} | {
         ("convoy.apply", step["n"]) for step in outcomes
     }
@@ -92,7 +93,7 @@ class Row:
         # `legs` is a flat list of (account, amount) pairs, so every second element is an account.
         listed_accounts = [*event.get("legs", ())[::2], *event.get("accounts", ())]
         self.accounts.update(account for account in listed_accounts if type(account) is int)
-        if "outcome" in event:
+        if "outcome" in event and fields["outcome"] != "committed":  # an earlier attempt may report late
             fields["outcome"], fields["why"] = event["outcome"], event.get("why", fields["why"])
         if event.get("participant") in self._cluster_by_node.values():
             self._processing_clusters.add(event["participant"])

@@ -27,11 +27,16 @@ class Leader:
         self.machine = make_machine(HERE)
         state = self.state = self.machine.state
         self.requests, self.started, self.aborted, self.asked, self.blamed = {}, "", {}, "", []
-        self.voted_on = ""
-        self.scheduler = Scheduler(self.ctx, lambda: state, self._is_open, lambda party: False, self._ask)
+        self.voted_on = self.punctual = ""
+        self.scheduler = Scheduler(
+            self.ctx, lambda: state, self._is_open, lambda party: False, self._is_overdue, self._ask
+        )
 
     def _is_open(self, tx):
         return chr(tx.number) not in self.voted_on
+
+    def _is_overdue(self, party):
+        return chr(party.tx.number) not in self.punctual
 
     def _ask(self, party):
         self.asked += chr(party.tx.number)
@@ -55,16 +60,16 @@ class Leader:
         return is_taken
 
     def local(self, letter, *accounts):
-        return self._request(Transaction, letter, accounts, 0, None, 0, False)
+        return self._request(Transaction, letter, accounts, 0, None, 0, None)
 
     def cross(self, letter, *accounts, **options):
-        return self._request(Transaction, letter, accounts, HERE, None, 0, False, **options)
+        return self._request(Transaction, letter, accounts, HERE, None, 0, None, **options)
 
     def prepare(self, letter, *accounts, coordinator=THERE, **options):
         return self._request(Prepare, letter, accounts, coordinator, None, **options)
 
-    def end(self, letter, is_commit=True):
-        self.scheduler._release(self.requests[letter].tx, self.requests[letter].accounts, is_commit)
+    def end(self, letter, is_progress=True):
+        self.scheduler._release(self.requests[letter].tx, self.requests[letter].accounts, is_progress)
         self.scheduler.dispatch()
 
     def stuck(self, letter):
@@ -131,12 +136,13 @@ def test_a_waiter_times_out_behind_a_holder_and_the_one_behind_it_runs(leader):
     assert (leader.started, leader.aborted, leader.blamed) == ("AC", {"B": TIMEOUT}, [11])
 
 
-def test_holders_that_follow_each_other_count_as_one_wait(leader):
+@pytest.mark.parametrize("is_progress", [False, True])
+def test_holders_that_follow_each_other_count_as_one_wait_unless_convoys_see_progress(leader, is_progress):
     leader.cross("A", 11), leader.cross("B", 11), leader.cross("C", 11)
     leader.wait(60)
-    leader.end("A")
+    leader.end("A", is_progress)
     leader.wait(40)
-    assert leader.aborted == {"C": TIMEOUT}
+    assert leader.aborted == ({} if is_progress and leader.ctx.has_convoys else {"C": TIMEOUT})
 
 
 @pytest.mark.parametrize(("has_convoys", "timeout_ms"), [(False, 100), (True, 200)])
@@ -229,7 +235,8 @@ def test_a_waiter_gives_up_a_free_account_for_as_long_as_it_is_held_up():
 
 def test_a_transfer_in_a_moving_line_for_its_receiver_gives_up_its_payer():
     leader = Leader(has_convoys=True)
-    leader.cross("A", 11, 1), leader.cross("B", 12, 1), leader.cross("C", 13, 1), leader.cross("D", 13, 2)
+    leader.cross("A", 11, 1), leader.cross("B", 12, 1), leader.cross("b", 14, 1)
+    leader.cross("C", 13, 1), leader.cross("D", 13, 2)
     leader.wait(60)
     leader.end("A")
     leader.wait(40)
@@ -237,18 +244,18 @@ def test_a_transfer_in_a_moving_line_for_its_receiver_gives_up_its_payer():
 
 
 def in_a_long_line():
-    """B is overdue, and pays from account 13 behind C to Z. The line moves every 60 ms, and has reached V."""
+    """B pays from account 13 behind C to Z. The line moves every 60 ms, and has reached V after a second."""
     leader, line = Leader(has_convoys=True), "CDEFGHIJKLMNOPQRSTUVWXYZ"
     for number, letter in enumerate(line):
         leader.cross(letter, 14 + number % 7, 1)
     leader.cross("B", 13, 1)
     for letter in line[: line.index("V")]:
         leader.wait(60), leader.end(letter)
-    assert leader.scheduler.waiters[leader.requests["B"].tx].is_overdue and not leader.aborted
+    assert leader.started.endswith("V") and not leader.aborted
     return leader
 
 
-def test_an_overdue_transfer_holds_nobody_back_at_its_payer_until_it_is_first_in_line():
+def test_a_transfer_in_a_long_line_holds_nobody_back_at_its_payer_until_it_is_first():
     leader = in_a_long_line()
     leader.prepare("a", 13)
     assert leader.started.endswith("Va")
@@ -259,12 +266,39 @@ def test_an_overdue_transfer_holds_nobody_back_at_its_payer_until_it_is_first_in
     assert leader.started.endswith("ZB") and not leader.aborted
 
 
-def test_an_overdue_transfer_times_out_behind_a_lock_on_the_payer_that_it_had_given_up():
+def test_a_transfer_in_a_long_line_times_out_behind_a_lock_on_the_payer_that_it_had_given_up():
     leader = in_a_long_line()
     leader.prepare("a", 13)
-    for letter in "VW":
-        leader.wait(100), leader.end(letter)
+    for letter in "VWXYZ":
+        leader.wait(60), leader.end(letter)
+    leader.wait(800)
     assert (leader.aborted, leader.blamed) == ({"B": TIMEOUT}, [13])
+
+
+def test_behind_a_holder_whose_decision_is_not_overdue_a_prepare_gives_way_and_a_client_waits_a_second():
+    leader = Leader(has_convoys=True)
+    leader.punctual = "A"
+    leader.prepare("A", 11, coordinator=3), leader.cross("B", 11), leader.prepare("C", 11, older_ms=10)
+    leader.wait(999)
+    assert leader.aborted == {"C": Status.LOCK_CONFLICT}
+    leader.wait(1)
+    assert leader.aborted["B"] == TIMEOUT
+
+
+def test_a_prepare_and_a_line_take_turns():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11, is_convoy=True), leader.cross("B", 11), leader.cross("C", 11)
+    leader.prepare("a", 11), leader.end("A")
+    leader.prepare("b", 11), leader.end("a")
+    assert leader.started == "AaB"
+
+
+def test_a_transaction_gets_two_busy_accounts_of_other_clusters():
+    leader = Leader(has_convoys=True)
+    leader.cross("A", 11, 1), leader.cross("B", 12, 2), leader.cross("W", 13, 1, 2)
+    leader.cross("C", 14, 1), leader.cross("D", 15, 2)
+    leader.end("A"), leader.end("B")
+    assert leader.started == "ABW"
 
 
 def test_a_waiter_that_is_no_longer_held_up_takes_its_places_back():
@@ -474,7 +508,7 @@ def test_an_older_prepare_behind_a_stuck_holder_overtakes_those_who_queued_long_
     leader.prepare("C", 11, 12, older_ms=500)
     leader.voted_on = voted_on
     leader.stuck("A")
-    leader.end("A", is_commit=False)
+    leader.end("A", is_progress=False)
     assert (leader.started, leader.aborted) == ("AC", {})
 
 

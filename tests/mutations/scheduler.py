@@ -38,7 +38,7 @@ def members_fail_with_their_convoys(patch):
     """A member travels with every newcomer, and aborts once its convoys have failed for a second."""
     requeue = Admission.requeue
 
-    def requeue_or_abort(self, state, session, item, since_us=0, is_wary=False):
+    def requeue_or_abort(self, state, session, item, since_us=0, band=None):
         self.convoys._locked_until_us.clear()
         if since_us and self.ctx.now_us - since_us >= self.ctx.patience_us:
             self.queue.add_control(Abort(session, item.number, Status.LOCK_TIMEOUT, item.legs[0]))
@@ -67,8 +67,6 @@ def places_are_given_up_for_good(patch):
     """After one lock wait, a client's transaction needs all its accounts free at once, and by chance."""
 
     def extend(self, waiter):
-        waiter.deadline_us = self._ctx.now_us + self._wait_us
-        self.waiters[waiter.request.tx] = self.waiters.pop(waiter.request.tx)
         self._changed += waiter.accounts
         if self._ctx.has_convoys and type(waiter.request) is Transaction:
             self._give_up_free_accounts(waiter)

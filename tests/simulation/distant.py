@@ -15,11 +15,13 @@ READER = 9
 
 
 class DistantBank(ManualCluster):
-    def __init__(self, limits=None, level=CONVOY_LEVEL):
+    def __init__(self, limits=None, level=CONVOY_LEVEL, clusters=3):
         self.level = level
-        super().__init__(topology=topology_of(3, 10, 100, limits, clusters=3))
+        super().__init__(topology=topology_of(3, 10, 100, limits, clusters=clusters))
         self.run(10)
-        self.client = ManualClient(self).open(1).open(4).open(7)
+        self.client = ManualClient(self)
+        for leader in range(1, 3 * clusters, 3):
+            self.client.open(leader)
         self._links = [(a, b) for a, b in permutations(self.nodes, 2) if (a - 1) // 3 != (b - 1) // 3]
         for link in self._links:
             self.hold(*link)
@@ -41,9 +43,13 @@ class DistantBank(ManualCluster):
         """What was sent on a link arrives in one frame, 5 ms later."""
         for _ in range(count):
             self.run(5)
-            flights, self.in_flight = self.in_flight, []
-            for source, target in self._links:
-                messages = [flight.message for flight in flights if flight[:2] == (source, target)]
-                if messages and self.nodes[target].up:
-                    self.step(target, Receive(source, messages))
-            self.run_due_events()
+            self.deliver_on(self._links)
+
+    def deliver_on(self, links):
+        flights = self.in_flight
+        self.in_flight = [each for each in flights if each[:2] in self._links and each[:2] not in links]
+        for source, target in links:
+            messages = [flight.message for flight in flights if flight[:2] == (source, target)]
+            if messages and self.nodes[target].up:
+                self.step(target, Receive(source, messages))
+        self.run_due_events()

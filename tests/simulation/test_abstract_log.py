@@ -17,7 +17,7 @@ from consensus.core.twophase.participant import Participant
 from consensus.simulation.abstract_log.scopes import SCOPES, Scope
 from consensus.simulation.abstract_log.search import LogSearch
 from consensus.simulation.abstract_log.world import union
-from tests.mutations import bulks, migration, two_phase
+from tests.mutations import bulks, convoys, migration, two_phase
 from tests.mutations.cluster import Mutation
 
 pytestmark = pytest.mark.long
@@ -27,7 +27,12 @@ SMALLEST = replace(SCOPES["one-transfer"], window=1, elections=0, timeouts=0)
 
 @pytest.mark.parametrize(
     "scope",
-    [SCOPES["one-transfer"], replace(SCOPES["convoy"], elections=0), replace(SCOPES["bulk"], timeouts=0)],
+    [
+        SCOPES["one-transfer"],
+        replace(SCOPES["convoy"], elections=0, ahead=0),
+        SCOPES["overdraft"],
+        replace(SCOPES["bulk"], timeouts=0),
+    ],
     ids=lambda scope: scope.name,
 )
 def test_the_real_code_passes(scope: Scope) -> None:
@@ -76,6 +81,7 @@ def case(mutation: Mutation, scope: str, violation: str, *marks: pytest.MarkDeco
         case(migration.forgotten_batches_arrive_again, "away-and-back", "has two owners"),
         case(bulks.an_aborted_bulk_keeps_its_statuses, "bulk", "the client is told"),
         case(a_convoy_stores_no_outcomes, "convoy", "the client is told"),
+        case(convoys.participants_check_each_member_alone, "overdraft", "is overdrawn"),
         case(bulks.a_bulk_runs_again, "bulk", "is not even prepared", DEEP),
         case(migration.flips_before_it_is_installed, "three-legs", "has 0 owners", DEEP),
         case(migration.installed_confirms_the_own_copy, "away-and-back", "has run twice", DEEP),

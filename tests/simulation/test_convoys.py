@@ -7,8 +7,8 @@ import pytest
 from consensus.core.step_io import Move
 from consensus.core.tracing import id_traced_like, in_sample
 from consensus.protocol.messages.client import Refusal, ResolveRequest, Status, Submit
-from consensus.protocol.messages.entries import CONVOY_LEVEL, EvictSessions, Item
-from consensus.protocol.messages.txn import TxVote
+from consensus.protocol.messages.entries import CONVOY_LEVEL, Condition, EvictSessions, Item
+from consensus.protocol.messages.txn import TxDecision, TxVote
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
 from consensus.simulation.run import run_seed
@@ -162,7 +162,9 @@ def test_a_transfer_that_shares_only_its_receiver_with_a_waiter_commits():
     bank.hop()
     bank.pay(1, 12), bank.pay(2, 12)
     bank.hop(25)
-    assert statuses(bank) == [None, Status.LOCK_TIMEOUT, 0]
+    assert statuses(bank) == [None, None, 0]
+    bank.hop(85)
+    assert statuses(bank) == [Status.PARTICIPANT_UNAVAILABLE, 0, 0]
 
 
 def test_the_oldest_possible_members_and_the_session_of_a_convoy_do_no_harm():
@@ -181,7 +183,7 @@ def test_a_receiver_that_stays_locked_fails_only_its_own_transfers():
         bank.crash(node)
     for transfer in ((1, 13), (1, 11), (1, 12), (2, 13)):
         bank.pay(*transfer)
-    bank.hop(80)
+    bank.hop(140)
     assert statuses(bank) == [None, Status.LOCK_TIMEOUT, 0, 0, Status.LOCK_TIMEOUT]
 
 
@@ -248,8 +250,97 @@ def test_a_deadlock_with_a_transaction_over_three_clusters_ends_without_a_timeou
     bank.pay(11, 21), bank.pay(12, 21)
     bank.run(1)
     bank.request(1, Submit(SESSION, 0, [Item(3, (1, -2, 11, 1, 21, 1))]))  # younger, but first at account 21
-    bank.hop(6)
-    assert bank.client.status_by_number == {1: 0, 2: 0, 3: Status.LOCK_CONFLICT}
+    bank.hop(9)
+    assert bank.client.status_by_number == {1: 0, 2: 0, 3: 0}
+
+
+def test_a_transfer_that_gives_way_runs_again_under_its_id():
+    bank = bank_with((1, 11, 1), (11, 1, 5))
+    bank.hop(8)
+    assert (statuses(bank), commits_begun(bank), bank.refusals(1)) == ([0, 0], 3, [])
+    assert bank.checker.bank.balances[1] == 104
+
+
+def submit(bank, *transactions):
+    """Each is its legs, and may have conditions. Returns the outcomes, once all have one."""
+    bank.request(1, Submit(SESSION, 0, [Item(number, *each) for number, each in enumerate(transactions)]))
+    for _ in range(20):
+        if len(bank.client.status_by_number) < len(transactions):
+            bank.hop()
+    return [bank.client.outcome(number) for number in range(len(transactions))]
+
+
+def test_members_of_any_shape_have_their_own_values_and_a_position_in_each_participant():
+    bank = DistantBank()
+    outcomes = submit(
+        bank,
+        [(1, -10, 11, 9, 21, 1)],
+        [
+            (21, 1, 1, -4, 2, -4, 11, 0, 12, 7),
+            (1, Condition.VERSION_EQUALS, 1, 21, Condition.VERSION_EQUALS, 1),
+        ],
+        [(2, -1, 11, -5, 1, 3, 21, 3), (11, Condition.BALANCE_AT_LEAST, 109)],
+    )
+    assert [each.legs for each in outcomes] == [
+        (1, 90, 1, 109, 1, 101),
+        (2, 102, 2, 86, 1, 96, 1, 109, 1, 107),
+        (2, 95, 2, 104, 3, 89, 3, 105),
+    ]
+    assert [each.parts[2::5] for each in outcomes] == [(0, 0), (1, 1), (3, 2)]
+    assert commits_begun(bank) == 1
+
+
+def test_members_that_a_participant_cannot_serve_fail_together_and_the_others_commit():
+    bank = DistantBank()
+    outcomes = submit(
+        bank, *[[(1, -1, 11, -30, 2, 31)]] * 50, [(1, -1, 12, 1), (12, Condition.VERSION_EQUALS, 7)]
+    )
+    assert [each.status for each in outcomes] == [0] * 3 + [Status.INSUFFICIENT_FUNDS] * 47 + [
+        Status.CONDITION_FAILED
+    ]
+    assert outcomes[3].legs == (3, 97, 3, 10, 3, 193) and commits_begun(bank) == 3
+
+
+def test_a_participant_that_checks_each_member_alone_is_noticed(monkeypatch):
+    mutations.participants_check_each_member_alone(monkeypatch)
+    with pytest.raises(AssertionError, match="despite insufficient_funds"):
+        submit(DistantBank(), *[[(1, -1, 11, -30, 2, 31)]] * 4)
+
+
+def test_a_member_may_depend_on_a_commit_that_hands_its_account_over():
+    bank = DistantBank()
+    bank.pay(1, 11)
+    bank.hop()
+    chain = [Item(2 + i, (1, -1, 11, 1), (1, Condition.VERSION_EQUALS, 1 + i)) for i in range(3)]
+    bank.request(1, Submit(SESSION, 0, chain))
+    bank.hop(4)
+    assert (set(bank.client.status_by_number.values()), commits_begun(bank)) == ({0}, 2)
+
+
+def test_extreme_conditions_of_members_fail_only_these():
+    extremes = [(1, 2**63 - 1), (2, -(2**63)), (1, -(2**63))]
+    outcomes = submit(DistantBank(), *[[(1, -1, 11, -1, 2, 2), (11, *each)] for each in extremes[::-1]])
+    assert [each.status for each in outcomes] == [0, Status.CONDITION_FAILED, Status.INSUFFICIENT_FUNDS]
+
+
+def test_a_lock_in_one_of_two_participants_fails_only_the_members_that_need_it():
+    bank = bank_with((21, 13))
+    bank.intercept = lambda flight: not isinstance(flight.message, TxDecision) or flight.source < 7
+    bank.hop(110)
+    bank.request(1, Submit(SESSION, 0, [Item(2 + i, (1, -2, 12 + i, 1, 22, 1)) for i in range(3)]))
+    bank.hop(30)
+    assert bank.client.status_by_number == {1: 0, 2: 0, 3: Status.LOCK_TIMEOUT, 4: 0}
+
+
+def test_convoys_that_each_hold_one_of_two_participants_leave_their_deadlock():
+    bank = DistantBank(clusters=4)
+    for leader, payer in ((1, 1), (10, 31)):
+        bank.request(leader, Submit(SESSION, 0, [Item(payer + i, (payer, -2, 11, 1, 21, 1)) for i in (0, 1)]))
+    bank.run(5)
+    bank.deliver_on([(1, 4), (10, 7)])
+    bank.run(5)
+    bank.hop(12)
+    assert bank.client.status_by_number == dict.fromkeys((1, 2, 31, 32), 0)
 
 
 def test_a_convoy_waits_for_an_older_one_that_is_in_no_cycle():

@@ -6,6 +6,7 @@ import asyncio
 from typing import Any
 from unittest.mock import AsyncMock
 
+from consensus.protocol.types import CONVOY_SUFFIX, TxId
 from consensus.redistribution.mover import AccountMove, Mover
 from tests.site.fakes import FakeWorker, Site
 from tests.virtual.bank import Setup, on_virtual_bank
@@ -109,3 +110,14 @@ async def test_long_held_locks_are_reported_unless_the_coordinator_has_no_leader
     await workers[1].close()
     verdict = await check.run_check()
     assert verdict["ok"] and "1 wait for a coordinator without a leader" in verdict["detail"]
+
+
+def test_an_abort_before_the_commit_of_a_convoy_may_be_of_an_attempt_that_gave_way():
+    from bankweb.observatory.checks import without_retried
+
+    convoy = {"tx": str(TxId(bytes(10) + CONVOY_SUFFIX, 1)), "coordinator": 1, "number": 5, "commit": True}
+    before, after, foreign = (
+        {"tx": "a-1", "coordinator": coordinator, "number": number, "commit": False}
+        for coordinator, number in ((1, 4), (1, 6), (3, 4))
+    )
+    assert without_retried([after, convoy, before, foreign]) == [after, convoy, foreign]

@@ -4,6 +4,8 @@ from itertools import permutations
 
 import pytest
 
+from consensus.protocol.messages.client import Submit
+from consensus.protocol.messages.entries import Item
 from consensus.protocol.types import TxId
 from consensus.trace import convoys, schema
 from consensus.trace.convoys import MemberSteps
@@ -54,6 +56,26 @@ def test_a_member_has_the_steps_of_a_single_transfer_in_any_order_of_reports():
     assert not any(map(schema.problems, events))
 
 
+def test_a_member_has_the_steps_of_each_of_its_participants():
+    bank = WatchedBank()
+    bank.request(1, Submit(SESSION, 0, [Item(number, (1, -2, 21, 1, 11, 1)) for number in (1, 2)]))
+    bank.hop(6)
+    events = MemberSteps().added_to(bank.reported)
+    locks = {
+        (step["cl"], *step.get("accounts", ())) for step in steps_of(2, events) if step["k"] == "tx.lock"
+    }
+    assert locks == {(1, 1), (2,), (3, 21)} and not any(map(schema.problems, events))
+    assert sorted(step["n"] for step in steps_of(2, events) if step["k"] == "tx.apply") == list(bank.nodes)
+
+
+def test_a_transfer_that_gave_way_shows_only_the_attempt_that_committed():
+    events = MemberSteps().added_to(reports_of((1, 11), (11, 1), hops=12))
+    steps = steps_of(2, events)
+    shown = with_convoy(steps, lambda tx: [event for event in events if event["tx"] == tx])
+    assert {step["outcome"] for step in steps if "outcome" in step} == {"aborted", "committed"}
+    assert {step["outcome"] for step in shown if "outcome" in step} == {"committed"}
+
+
 def test_only_submitted_ids_commit_and_the_convoy_keeps_its_steps():
     reported = reports_of((1, 11), (1, 12))
     events = MemberSteps().added_to(reported)
@@ -83,10 +105,11 @@ def test_a_member_has_its_locks_and_its_vote_while_the_convoy_is_undecided():
 
 def test_the_abort_of_a_convoy_is_told_only_of_the_members_that_it_ends():
     bank = WatchedBank()
-    bank.pay(11, 21)  # holds account 11, since cluster 3 is down
+    bank.pay(21, 11)  # holds account 11, since cluster 3 goes down
+    bank.hop()
     for node in (7, 8, 9):
         bank.crash(node)
-    bank.hop()
+    bank.hop(110)
     bank.pay(1, 11)
     bank.pay(1, 12)
     bank.hop(60)

@@ -34,7 +34,6 @@ class Transaction:
     id: TxId
     began_s: float
     age_us: int
-    first_age_us: int
     ended_s: float = math.inf
     stamped_s: float = -math.inf
     """When a leader gave it its age. That of a retry or a bulk comes from the client, at an unknown time."""
@@ -46,12 +45,6 @@ class Transaction:
     @property
     def age(self):
         return self.age_us, self.id
-
-    def age_at(self, time_s):
-        """A transaction that is sent again gets a new age. It waits with that of its next attempt."""
-        attempts = [each for each in self.attempts if each.carrier is self]
-        begun = sum(each.proposed_s <= time_s for each in attempts)
-        return min([self.first_age_us, *(each.age_us for each in attempts[: begun + 1])]), self.id
 
     def __str__(self):
         name = "convoy" if self.id.session.endswith(CONVOY_SUFFIX) else "transaction"
@@ -65,7 +58,6 @@ class Attempt:
     carrier: Transaction
     proposed_s: float
     slot: int
-    age_us: int
 
 
 @dataclass
@@ -135,7 +127,7 @@ class Aborts:
 
     def _note(self, session, number, age_us, legs):
         tx = TxId(session, number)
-        known = self._transactions.get(tx) or Transaction(tx, time.monotonic(), age_us, age_us)
+        known = self._transactions.get(tx) or Transaction(tx, time.monotonic(), age_us)
         self._transactions[tx] = known
         known.accounts.update(legs[::2])
         return known
@@ -200,7 +192,7 @@ class Aborts:
                 self._convoys[carrier] = cluster
                 carrier.stamped_s = min(member.stamped_s for member in members)
             for each in (carrier, *members):
-                each.attempts.append(Attempt(carrier, proposed_s, slot, item.age_us))
+                each.attempts.append(Attempt(carrier, proposed_s, slot))
 
     def _note_outcomes(self, result, decided, proposed_s):
         for number, outcome in zip(result.numbers, result.outcomes, strict=True):
@@ -241,6 +233,8 @@ class Aborts:
 
     def _cause(self, abort):
         transfer, gave_up_s = abort.transfer, self._gave_up_s(abort)
+        if abort.status == Status.LOCK_CONFLICT:  # whoever gives way runs again
+            return None
         if self._locked_s(transfer, gave_up_s, self._lock_wait_s) > self._lock_wait_s / 2:
             return "locks"
         waited_s = gave_up_s - transfer.began_s
@@ -249,21 +243,14 @@ class Aborts:
         )
         if is_locked and self._locked_s(transfer, gave_up_s, waited_s) > waited_s / 2:
             return "locks"
-        if abort.status == Status.LOCK_TIMEOUT and self._is_overdue(transfer, gave_up_s):
+        if self._is_overdue(transfer, gave_up_s):
             return "a long queue"
-        if abort.status == Status.LOCK_CONFLICT and transfer.attempts:
-            since_s = transfer.attempts[-1].proposed_s
-            if self._must_die(transfer, since_s, gave_up_s):
-                return "wait-die"
-            if self._is_in_cycle(transfer, since_s, gave_up_s):
-                return "a cycle"
         return None
 
     def _is_overdue(self, transfer, gave_up_s):
         """Whether it has had its last wait, in which others that need its accounts were proposed."""
         from_s = gave_up_s - self._lock_wait_s
-        is_plain_cross_transfer = len(transfer.legs) == 4 and len(self._clusters_of(transfer)) > 1
-        if is_plain_cross_transfer or from_s - transfer.began_s < self._patience_s:
+        if len(self._clusters_of(transfer)) > 1 or from_s - transfer.began_s < self._patience_s:
             return False
         return any(
             from_s <= attempt.proposed_s <= gave_up_s
@@ -311,35 +298,6 @@ class Aborts:
 
     def _is_older(self, other, transfer):
         return other.age < transfer.age and not self._only_seems_older(other, transfer)
-
-    def _must_die(self, transfer, from_s, to_s):
-        """Whether an older, undecided transaction across clusters needs an account that it pays."""
-        receivers = set(transfer.legs[2::2])
-        is_alone = transfer.attempts[-1].carrier is transfer  # then ages decide, however wrong they are
-        return any(
-            other.age_at(to_s) < transfer.age and (is_alone or not self._only_seems_older(other, transfer))
-            for other in self._rivals(transfer, from_s, to_s)
-            if not receivers.isdisjoint(other.accounts) and len(self._clusters_of(other)) > 1
-        )
-
-    def _is_in_cycle(self, transfer, from_s, to_s):
-        """A transaction waits for the holders of its accounts, and for older ones that need them too."""
-        holds = defaultdict(set)
-        for lock in self._locks:
-            if lock.from_s < to_s and lock.to_s > from_s:
-                holds[lock.holder].update(lock.accounts)
-        holds[transfer] |= holds[transfer.attempts[-1].carrier]
-        parties = [transfer, *self._rivals(transfer, from_s, to_s)]
-        reached, unvisited = set(), [transfer]
-        while unvisited:
-            waiter = unvisited.pop()
-            lacks = waiter.accounts - holds[waiter]
-            for other in parties:
-                in_its_way = other.accounts if self._is_older(other, waiter) else holds[other]
-                if other not in reached and not lacks.isdisjoint(in_its_way):
-                    reached.add(other)
-                    unvisited.append(other)
-        return transfer in reached
 
     def _explain(self, abort):
         transfer, gave_up_s = abort.transfer, self._gave_up_s(abort)

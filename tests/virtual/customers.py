@@ -120,7 +120,8 @@ class Customers:
         legs = [(sender, -amount), (receiver, amount)]
         (third,) = self._traffic.zipf(1)
         if random.random() < 0.1 and amount > 1 and third not in (sender, receiver):
-            legs[1:] = [(receiver, amount - 1), (third, 1)]
+            fee = 1 if amount % 2 else -1  # or the third account pays too
+            legs[1:] = [(receiver, amount - fee), (third, fee)]
         if self._plan.legs_max > 3 and random.random() < 0.1:
             others = set(self._traffic.zipf(random.randint(2, self._plan.legs_max - 2))) - {sender}
             legs = _one_each(sender, sorted({receiver, *others}))

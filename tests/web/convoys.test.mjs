@@ -23,3 +23,8 @@ test("the other members are no rivals", () => {
   const events = [step("tx.submit", 1, "b"), rival, ...STEPS.flatMap(([k, n]) => [shared(k, n, "a"), shared(k, n, "b")])];
   assert.deepEqual(withConvoyOf("a", events).filter(({ tx }) => tx !== "a"), [rival]);
 });
+
+test("an attempt of its own that gave way is not played", () => {
+  const gaveWay = STEPS.map(([k, n]) => step(k, n, "a"));
+  assert.deepEqual(told([...gaveWay, ...STEPS.map(([k, n]) => shared(k, n, "a"))]), STEPS);
+});

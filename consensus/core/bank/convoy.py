@@ -6,7 +6,9 @@ adds what the members need: the checks before the prepare, and an outcome for ea
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Callable, Container, Iterator, Sequence
+from functools import partial
+from itertools import repeat
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -18,78 +20,144 @@ from consensus.core.bank.twophase_state import Prepared
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
     CONVOY_LEVEL,
+    SHAPES_LEVEL,
+    Condition,
     Convoy,
+    CrossItem,
     Decide,
     DecideRow,
-    Item,
     Member,
     PartPrepare,
+    PlainConvoy,
+    Shapes,
 )
+from consensus.protocol.messages.packed import Flat
 from consensus.protocol.messages.txn import MOVED, PrepareRow
-from consensus.protocol.types import CONVOY_SUFFIX, AccountId, Ballot, SessionId, Slot, TxId
+from consensus.protocol.types import (
+    CONVOY_SUFFIX,
+    AccountId,
+    Ballot,
+    ClusterId,
+    SessionId,
+    Slot,
+    TxId,
+    payer_of,
+    tx_id,
+)
 
 _UNKNOWN: Final = (-1, -1)
+_PLAIN_SHAPE: Final = (2,)
+_PART_INTEGERS: Final = 5
+FOR_ITS_VALUES: Final = (Status.INSUFFICIENT_FUNDS, Status.CONDITION_FAILED)
+"""The reasons to abort that lie in the versions and balances of a transaction's accounts."""
+
+Values = tuple[int, int]
+"""An account's version and balance."""
 
 
 class Disbanded(NamedTuple):
-    """The members that a convoy has left without an outcome, and the receivers at which it timed out."""
+    """The members that a convoy has left without an outcome, and the accounts at which it timed out.
+
+    If a participant has voted no for its values, ``sound`` has the members that were not the cause.
+    """
 
     convoy: TxId
-    transfers: list[tuple[SessionId, Item]]
+    transactions: list[tuple[SessionId, CrossItem]]
     locked: list[AccountId]
+    sound: set[TxId]
 
 
-class Funds:
-    """What is left in the payers' accounts while transfers join a convoy."""
+class Trial:
+    """Runs the parts that transactions have in one cluster, one after the other, and changes no account."""
 
-    def __init__(self, state: BankState, handed_over: Container[AccountId] = ()) -> None:
-        self._state = state
-        self._handed_over = handed_over
-        self._spent: dict[AccountId, int] = {}
+    def __init__(self, cluster: ClusterId, look_up: Callable[[AccountId], Values | None]) -> None:
+        self._cluster, self._look_up = cluster, look_up
+        self._changed: dict[AccountId, Values] = {}
 
-    def balance(self, payer: AccountId) -> int | None:
-        """The balance before the convoy; None if the account is locked, migrating or elsewhere."""
-        state = self._state
-        place = state.accounts.places.get(payer)
-        is_locked = payer in state.cross.locks and payer not in self._handed_over
-        if place is None or is_locked or payer in state.moves.migrating:
-            return None
-        return state.accounts.balances[place]
+    def run(self, item: CrossItem) -> int:
+        """Returns a status, which is UNKNOWN_ACCOUNT if an account has no values. A failure has no effect."""
+        (legs, conditions), changed = local_part(item, self._cluster), self._changed
+        after = {}
+        for i in range(0, len(legs), 2):
+            account, delta = legs[i], legs[i + 1]
+            if (values := changed.get(account) or self._look_up(account)) is None:
+                return Status.UNKNOWN_ACCOUNT
+            if values[1] + delta < 0:
+                return Status.INSUFFICIENT_FUNDS
+            after[account] = (values[0] + (delta != 0), values[1] + delta)
+        for i in range(0, len(conditions), 3) if conditions else ():
+            account, kind, value = conditions[i : i + 3]
+            version, balance = changed.get(account) or self._look_up(account) or _UNKNOWN
+            if kind == Condition.BALANCE_AT_LEAST and balance < value:
+                return Status.INSUFFICIENT_FUNDS
+            if kind == Condition.VERSION_EQUALS and version != value:
+                return Status.CONDITION_FAILED
+        changed.update(after)
+        return 0
 
-    def spend(self, payer: AccountId, amount: int) -> bool:
-        """Returns False, and spends nothing, if ``payer`` cannot pay this too."""
-        spent = self._spent.get(payer, 0) + amount
-        if spent > (self.balance(payer) or 0):
-            return False
-        self._spent[payer] = spent
-        return True
+    def run_alone(self, item: CrossItem) -> int:
+        """Its status if none had run before it."""
+        return Trial(self._cluster, self._look_up).run(item)
+
+
+def values_if_free(state: BankState, account: AccountId) -> Values | None:
+    """None if the account is locked, migrating or elsewhere."""
+    place = state.accounts.places.get(account)
+    if place is None or account in state.cross.locks or account in state.moves.migrating:
+        return None
+    return state.accounts.versions[place], state.accounts.balances[place]
 
 
 def is_new(state: BankState, session_id: SessionId, number: int) -> bool:
-    """Whether a transaction may start: its session takes it, and it has neither outcome nor attempt."""
-    session, tx = state.sessions.get(session_id), (session_id, number)
+    """Whether a transaction may start: its session takes it, and no attempt has committed or still may."""
+    session, tx = state.sessions.get(session_id), tx_id((session_id, number))
     if session is None or number in session.outcomes or not session.accepts(number):
         return False
-    return not state.cross.is_undecided(tx) and tx not in state.cross.unfinished
+    unfinished = state.cross.unfinished
+    return not state.cross.is_undecided(tx) and not (tx in unfinished and unfinished[tx].commit)
+
+
+def _split(
+    members: Sequence[Member], shapes: Shapes, legs: tuple[int, ...], homes: tuple[ClusterId, ...]
+) -> Iterator[tuple[Member, int, CrossItem]]:
+    end = 0
+    for member, shape in zip(members, shapes or repeat(_PLAIN_SHAPE), strict=False):
+        start, end = end, end + shape[0]
+        its_legs = legs[2 * start : 2 * end]
+        yield (
+            member,
+            2 * start,
+            CrossItem(member.number, member.age_us, its_legs, homes[start:end], shape[1:]),
+        )
+
+
+def members_of(convoy: Prepared) -> Iterator[tuple[Member, int, CrossItem]]:
+    """Each member, where it starts in the convoy's flat legs, and the transaction that it stands for."""
+    return _split(convoy.members, convoy.shapes, convoy.all_legs, convoy.homes)
 
 
 def prepare(
     rules: TwoPhase, slot: Slot, index: int, ballot: Ballot, convoy: Convoy
 ) -> CrossPrepared | Disbanded:
-    """Prepare all members or none: the participant has already been asked for exactly these credits."""
+    """Prepare all members or none: the participants have already been asked for exactly these legs."""
     state, members, (whole,) = rules.state, convoy.members, convoy.items
-    state.level = max(state.level, CONVOY_LEVEL)
-    tx, funds = TxId(convoy.session, whole.number), Funds(state)
-    if len({(member.session, member.number) for member in members}) < len(members) or not all(
-        is_new(state, member.session, member.number) and funds.spend(payer, amount)
-        for member, payer, amount in zip(members, whole.legs[::4], whole.legs[3::4], strict=True)
+    is_plain = type(convoy) is PlainConvoy
+    state.level = max(state.level, CONVOY_LEVEL if is_plain else SHAPES_LEVEL)
+    tx, trial = TxId(convoy.session, whole.number), Trial(rules.own, partial(values_if_free, state))
+    items = [
+        (each.session, item) for each, _, item in _split(members, convoy.shapes, whole.legs, whole.homes)
+    ]
+    ids = {(member.session, member.number) for member in members}
+    if (
+        len(ids) < len(members)
+        or (is_plain and not state.cross.unfinished.keys().isdisjoint(ids))
+        or not all(is_new(state, session, item.number) and not trial.run(item) for session, item in items)
     ):
-        transfers = [_transfer_of(member, whole.legs, i) for i, member in enumerate(members)]
-        return Disbanded(tx, transfers, [])
-    debits, _ = local_part(whole, rules.own)
+        return Disbanded(tx, items, [], set())
+    legs, _ = local_part(whole, rules.own)
     prepared = Prepared(
-        *tx, rules.own, slot, whole.age_us, debits, rules.apply_legs(debits), slot, index, ballot,
-        whole.legs, whole.homes, members=members,
+        *tx, rules.own, slot, whole.age_us, legs, rules.apply_legs(legs), slot, index, ballot,
+        whole.legs, whole.homes, whole.conditions, members=members, shapes=convoy.shapes,
     )  # fmt: skip
     state.cross.store_prepared(tx, prepared)
     return CrossPrepared([tx], [])
@@ -102,7 +170,7 @@ def is_among(entry: PartPrepare) -> bool:
 def part_prepare(
     rules: TwoPhase, slot: Slot, index: int, ballot: Ballot, entry: PartPrepare
 ) -> tuple[list[PartPrepared], int]:
-    """Prepare as usual, but give each member a position in the slot. Also returns the next position."""
+    """Prepare as usual, but give each leg of a convoy a position in the slot. Also returns the next one."""
     rules.state.level = max(rules.state.level, CONVOY_LEVEL)
     results = []
     for row in entry.rows:
@@ -122,8 +190,8 @@ def decided_by(state: BankState, entry: Decide) -> list[tuple[Prepared, DecideRo
     return list(convoys.values())
 
 
-def free_receivers(state: BankState, row: PrepareRow, locked: Container[AccountId]) -> tuple[int, ...]:
-    """For the vote of a convoy that has timed out: the version and balance of each receiver not to blame."""
+def free_values(state: BankState, row: PrepareRow, locked: Container[AccountId]) -> tuple[int, ...]:
+    """For the vote of a convoy that has timed out: the version and balance of each account not to blame."""
     if not row.session.endswith(CONVOY_SUFFIX):
         return ()
     values: list[int] = []
@@ -133,37 +201,24 @@ def free_receivers(state: BankState, row: PrepareRow, locked: Container[AccountI
     return tuple(values)
 
 
-def holds_for(decision: DecideRow, i: int) -> bool:
-    """Whether the decision is also that of member ``i``. A lock may have been in the way of others only."""
-    if decision.status == Status.LOCK_TIMEOUT:
-        return decision.legs[4 * i + 2 : 4 * i + 4] == _UNKNOWN
-    return decision.status in (Status.COMMITTED, Status.PARTICIPANT_UNAVAILABLE, MOVED)
-
-
 def answer_members(
     state: BankState, slot: Slot, index: int, ballot: Ballot, convoy: Prepared, decision: DecideRow
 ) -> tuple[list[CrossAnswer], Disbanded]:
     """After the decision, give each member the outcome that it would have had right after the one before."""
     answers: dict[SessionId, CrossAnswer] = {}
-    rest = Disbanded(convoy.tx, [], [])
-    for i, member in enumerate(convoy.members):
-        if decision.status and not holds_for(decision, i):
-            rest.transfers.append(_transfer_of(member, convoy.all_legs, i))
-            continue
-        if decision.status == Status.LOCK_TIMEOUT:
-            rest.locked.append(convoy.all_legs[4 * i + 2])
+    rest = Disbanded(convoy.tx, [], [], set())
+    shares = _aborts(state, convoy, decision, rest) if decision.status else _commits(convoy, decision)
+    for i, member, item, status, values, parts in shares:
         session = state.sessions.get(member.session)
         if (answer := answers.get(member.session)) is None:
             answer = answers[member.session] = CrossAnswer(member.session, [], [], [])
             state.touch_session(member.session)
-        if decision.status == MOVED:
+        if status == MOVED:
             answer.refused.append((member.number, Refusal.MIGRATING))
-        elif not tells_outcome(session, member.number, decision.status):
+        elif not tells_outcome(session, member.number, status):
             answer.refused.append((member.number, Refusal.SESSION_EXPIRED))
         else:
-            payer = convoy.all_legs[4 * i]
-            values, position = _share_of(state, decision, i, payer)
-            outcome = Outcome(decision.status, slot, index + i, ballot, values, position, payer)
+            outcome = Outcome(status, slot, index + i, ballot, values, parts, payer_of(item.legs))
             if session is not None:
                 session.outcomes[member.number] = outcome
             answer.numbers.append(member.number)
@@ -171,15 +226,47 @@ def answer_members(
     return list(answers.values()), rest
 
 
-def _transfer_of(member: Member, legs: tuple[int, ...], i: int) -> tuple[SessionId, Item]:
-    return member.session, Item(member.number, legs[4 * i : 4 * i + 4], (), member.age_us)
+_Share = tuple[int, Member, CrossItem, int, Flat, tuple[int, ...]]
+"""A member with its index before it. Then come the ``status``, ``legs`` and ``parts`` of its outcome."""
 
 
-def _share_of(
-    state: BankState, decision: DecideRow, i: int, payer: AccountId
-) -> tuple[tuple[int, ...], tuple[int, ...]]:
-    """The versions and balances of member ``i``, and its position in the participant's log."""
-    if decision.status:
-        return (state.accounts[payer].version, state.accounts[payer].balance, *_UNKNOWN), ()
-    cluster, slot, index, *ballot = decision.parts
-    return decision.legs[4 * i : 4 * i + 4], (cluster, slot, index + i, *ballot)
+def _commits(convoy: Prepared, decision: DecideRow) -> Iterator[_Share]:
+    """A member's position at a participant is that of its first leg there."""
+    parts = list(decision.parts)
+    starts = range(0, len(parts), _PART_INTEGERS)
+    for i, (member, start, item) in enumerate(members_of(convoy)):
+        yield i, member, item, 0, decision.legs[start : start + len(item.legs)], tuple(parts)
+        for part in starts:
+            parts[part + 2] += item.homes.count(parts[part])
+
+
+def _aborts(state: BankState, convoy: Prepared, decision: DecideRow, rest: Disbanded) -> Iterator[_Share]:
+    """The members that would have failed alone too. The others are added to ``rest``."""
+    voter = decision.parts[0] if decision.parts else convoy.homes[1]
+    values = zip(decision.legs[::2], decision.legs[1::2], strict=True)
+    legs = zip(convoy.all_legs[::2], convoy.homes, values, strict=False)
+    reported = {account: its_values for account, home, its_values in legs if home == voter}
+    trial, is_for_values = Trial(voter, reported.get), decision.status in FOR_ITS_VALUES
+    for i, (member, _, item) in enumerate(members_of(convoy)):
+        status, accounts = decision.status, item.legs[::2]
+        if status == Status.LOCK_TIMEOUT:
+            locked = [account for account in accounts if reported.get(account) == _UNKNOWN]
+            rest.locked.extend(locked)
+            fails = bool(locked)
+        elif is_for_values:
+            status, status_in_turn = trial.run_alone(item), trial.run(item)
+            fails = bool(status and status_in_turn)
+            if not status and not status_in_turn:
+                rest.sound.add(TxId(member.session, member.number))
+        else:
+            fails = status in (Status.PARTICIPANT_UNAVAILABLE, MOVED)
+        if not fails:
+            rest.transactions.append((member.session, item))
+            continue
+        known: list[int] = []
+        for account, home in zip(accounts, item.homes, strict=True):
+            if home == convoy.coordinator:
+                known += (state.accounts[account].version, state.accounts[account].balance)
+            else:
+                known += reported.get(account, _UNKNOWN) if is_for_values else _UNKNOWN
+        yield i, member, item, status, tuple(known), ()

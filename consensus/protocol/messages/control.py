@@ -19,7 +19,7 @@ FEATURE_LEVEL = 7
 """Which stored data this release can read. A higher level needs a higher ``PROTOCOL_VERSION`` too.
 
 Level 3 has bulks, level 4 packed bulks, level 5 the bank's identity, level 6 convoys, and level 7 zero
-transfers.
+transfers and convoys of any shape.
 """
 RESTORES_FROM = 10**9
 """A restore that left no origin has at least this incarnation, because it took the Unix time for it."""

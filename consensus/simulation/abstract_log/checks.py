@@ -28,12 +28,15 @@ def check_bank(transfers: Sequence[Transfer], clusters: Sequence[Applied]) -> se
     """Returns the transfers that have committed. ``clusters`` is in the order of their ids.
 
     Raises:
-        ViolationError: money is made or lost, a transfer is torn or has run twice, or an audit is wrong.
+        ViolationError: money is made, lost or overdrawn, a transfer is torn or has run twice, or an audit
+            is wrong.
     """
     holdings = _holdings([each.machine.state for each in clusters])
     applied = {account: _applied_to(account, each.balance, transfers) for account, each in holdings.items()}
     committed = {transfer for each in applied.values() for transfer in each}
     for account, holding in holdings.items():
+        if holding.balance < 0:
+            raise ViolationError(f"account {account} is overdrawn")
         missing = [each for each in sorted(committed - applied[account]) if account in each.legs[::2]]
         if missing and holding.prepared != sum(_delta(each, account) for each in missing):
             raise ViolationError(

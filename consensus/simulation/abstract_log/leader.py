@@ -45,7 +45,16 @@ CLOCK_START_US: Final = 10**15
 WAIT_US: Final = 10_000_000
 """The clock stands still, but for this jump before a Wake. It outlasts every timeout."""
 IGNORED_FIELDS: Final = frozenset(
-    {"freezes", "_next_hint_index", "_asked_us", "_stuck", "_has_new_waits", "prepares", "_formed"}
+    {
+        "freezes",
+        "_next_hint_index",
+        "_asked_us",
+        "_stuck",
+        "_overdue",
+        "_has_new_waits",
+        "prepares",
+        "_formed",
+    }
 )
 """Statistics, counters, and what only decides who gives way. States that differ only in these are equal."""
 _EMPTY: Final[tuple[object, ...]] = (set(), {})

@@ -50,6 +50,7 @@ class Scope(msgspec.Struct, frozen=True):
         held_back_max: after this many slots or moves, each cluster is told separately what it may forget.
         revives: whether a new leader may choose any proposal of any earlier leader, even behind the entries
             of later ones. Plain Multi-Paxos allows that, and primary order forbids it.
+        failing: how many of the transfers cannot commit beside the others.
     """
 
     name: str
@@ -63,6 +64,7 @@ class Scope(msgspec.Struct, frozen=True):
     timeouts: int = 0
     held_back_max: int = HELD_BACK_MAX
     revives: bool = False
+    failing: int = 0
 
     @property
     def transfers(self) -> list[Transfer]:
@@ -104,6 +106,11 @@ def _bulk(payer: AccountId, *receivers: AccountId) -> SubmitPackedBulk:
 
 _FIRST, _SECOND = _submit(_pay(0, 1, 11)), _submit(_pay(1, 2, 12))
 _TOGETHER = _submit(_pay(0, 1, 11), _pay(1, 2, 11))
+_PAYOUTS = _submit(_pay(0, 1, 11, 21), _pay(1, 1, 12, 21))
+_OVERDRAFT = _submit(
+    Item(0, (1, -1, 11, -600, 2, 601), age_us=1), Item(1, (1, -10, 11, -700, 2, 710), age_us=2)
+)
+"""Account 11 can pay either, but not both."""
 _RESOLVE = ResolveRequest(SESSION, numbers=[0], payers=(1,))
 
 SCOPES: Final = {
@@ -126,6 +133,9 @@ SCOPES: Final = {
             timeouts=1,
         ),
         Scope("convoy", 2, (_TOGETHER, _submit(_pay(1, 2, 11)), _RESOLVE), elections=1),
+        Scope("payouts", 3, (_PAYOUTS, _RESOLVE), slots=1),
+        Scope("overdraft", 2, (_OVERDRAFT,), slots=3, ahead=0, failing=1),
+        Scope("giving-way", 2, (_FIRST, _submit(_pay(1, 11, 1))), ahead=0),
         Scope(
             "bulk", 3, (_bulk(1, 2, 11, 21),), (Relocation((21,), 3, 2),), slots=3, elections=1, timeouts=1
         ),

@@ -138,7 +138,9 @@ class LogSearch:
         except ViolationError as error:
             return str(error)
         has_moved = sum(each.machine.state.epoch for each in applied) == 2 * len(self.world.scope.moves)
-        self._has_got_through |= has_moved and len(committed) == len(self._transfers)
+        self._has_got_through |= has_moved and len(committed) + self.world.scope.failing == len(
+            self._transfers
+        )
         return ""
 
     def _shortened(self, path: list[Step]) -> list[Step]:

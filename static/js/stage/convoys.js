@@ -16,7 +16,10 @@ export function withConvoyOf(tx, trace) {
   const coordinators = new Set(events.filter((event) => event.convoy === convoy && !isShared(event)).map(({ n }) => n));
   // The other members want the same account, but do not compete for it.
   const others = new Set(events.filter((event) => event.convoy === convoy && event.tx !== tx).map((event) => event.tx));
+  // An attempt of its own has given way.
+  const isEarlier = (event) => event.tx === tx && !event.convoy && !["tx.submit", "tx.reply"].includes(event.k);
   return events
+    .filter((event) => !isEarlier(event))
     .filter((event) => !others.has(event.tx) && (!isShared(event) || standsIn(event)))
     .filter((event) => !(event.tx === convoy && event.k === "tx.apply" && coordinators.has(event.n)))
     .map((event) => {

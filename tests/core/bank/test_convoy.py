@@ -6,7 +6,16 @@ import pytest
 
 from consensus.core.bank import convoy
 from consensus.protocol.messages.client import Refusal, Status
-from consensus.protocol.messages.entries import Convoy, Decide, DecideRow, EvictSessions, Member, PartPrepare
+from consensus.protocol.messages.entries import (
+    Convoy,
+    Decide,
+    DecideRow,
+    EvictSessions,
+    Member,
+    OpenSession,
+    PartPrepare,
+    PlainConvoy,
+)
 from consensus.protocol.messages.txn import PrepareRow
 from consensus.protocol.types import CONVOY_SUFFIX
 from tests.core.bank.batches import (
@@ -45,10 +54,13 @@ def test_each_member_and_each_other_transfer_takes_one_position_at_the_participa
 CONVOY = bytes(10) + CONVOY_SUFFIX
 
 
-def convoy_of(*payers_and_numbers, id=0):
+def convoy_of(*payers_and_numbers, id=0, is_plain=False):
     legs = sum((pay(payer, 11, 1) for payer, _ in payers_and_numbers), ())
     members = tuple(Member(ALICE, number, 0, 1) for _, number in payers_and_numbers)
-    return Convoy(CONVOY, 0, cross_prepare_entry(id, legs).items, members)
+    items = cross_prepare_entry(id, legs, homes=(1, 2) * len(members)).items
+    if is_plain:
+        return PlainConvoy(CONVOY, 0, items, members)
+    return Convoy(CONVOY, 0, items, members, ((2,),) * len(members))
 
 
 def ways_to_use_number_0(payer):
@@ -66,10 +78,28 @@ def test_a_number_pays_once_in_whichever_two_ways_it_is_sent():
 def test_a_number_that_is_settled_or_still_being_cancelled_starts_nothing():
     settled = transact(1, pay(3, 4, 1), below=1)
     cancelled = cross_prepare_entry(0, pay(21, 11, 1), homes=(1, 2))
-    for first, second in product((settled, cancelled), list(ways_to_use_number_0(1))[1:]):
+    *_, member = ways = [convoy_of((1, 0), is_plain=True), *list(ways_to_use_number_0(1))[1:]]
+    for first, second in product((settled, cancelled), ways):
         machine = make_machine()
         apply(machine, first, second)
-        assert balances(machine)[0] == 100, (first, second)
+        runs_again_in_a_convoy = first is cancelled and second is member
+        assert balances(machine)[0] == 100 - runs_again_in_a_convoy, (first, second)
+
+
+def test_a_commit_whose_session_was_evicted_does_not_run_again_as_a_member_until_it_is_finished():
+    machine = make_machine()
+    apply(machine, cross_prepare_entry(0, pay(1, 11, 1)), Decide([DecideRow(ALICE, 0, 0, (1, 99, 1, 101))]))
+    apply(machine, EvictSessions([ALICE]), OpenSession(ALICE), convoy_of((1, 0)))
+    assert balances(machine)[0] == 99
+
+
+@pytest.mark.parametrize(("is_plain", "level"), [(True, 6), (False, 7)])
+def test_a_stored_convoy_without_shapes_applies_like_one_of_plain_transfers(is_plain, level):
+    machine = make_machine()
+    apply(machine, convoy_of((1, 0), (1, 1), is_plain=is_plain))
+    apply(machine, Decide([DecideRow(CONVOY, 0, 0, (1, 99, 1, 101, 2, 98, 2, 102), (2, 5, 3, 1, 4))]))
+    outcome = machine.state.sessions[ALICE].outcomes[1]
+    assert (outcome.legs, outcome.parts, machine.state.level) == ((2, 98, 2, 102), (2, 5, 4, 1, 4), level)
 
 
 @pytest.mark.parametrize("second", [(2, 0), (21, 1), (3, 1)], ids=["twice", "elsewhere", "locked"])
@@ -78,7 +108,7 @@ def test_one_member_that_cannot_pay_disbands_the_convoy(second):
     apply(machine, cross_prepare_entry(0, pay(3, 11, 1), session=BOB))
     before = balances(machine)
     (rest,) = apply(machine, convoy_of((1, 0), second))
-    assert [(item.legs[0], item.number) for _, item in rest.transfers] == [(1, 0), second]
+    assert [(item.legs[0], item.number) for _, item in rest.transactions] == [(1, 0), second]
     assert balances(machine) == before
 
 

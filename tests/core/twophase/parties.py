@@ -60,6 +60,7 @@ class CoordinatorHarness(Party):
         """The decisions that the coordinator wants to log."""
         self.finish_rows: list[TxRow] = []
         """The attempts that it wants to log as finished, since all participants acknowledged the decision."""
+        self.gave_way: list[object] = []
         self.coordinator = Coordinator(
             self.ctx,
             self.groups,
@@ -68,6 +69,7 @@ class CoordinatorHarness(Party):
             self.finish_rows.append,
             ShardMap(self.ctx.topology),
             advance=lambda: self.apply(),
+            give_way=self.gave_way.append,
         )
 
     def begin(self, number: int, legs: tuple[int, ...]) -> CrossPrepare:
@@ -109,6 +111,7 @@ class ParticipantHarness(Party):
             lambda: self.machine.state,
             is_open=lambda tx: True,
             is_decided=lambda party: self.participant.is_decided(party),
+            is_overdue=lambda party: self.participant.is_overdue(party),
             ask=lambda party: self.participant.ask(party),
         )
         self.participant = Participant(

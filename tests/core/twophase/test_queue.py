@@ -290,7 +290,9 @@ def test_no_kind_starves_while_every_kind_could_fill_each_batch(rows: int) -> No
 
 BIG = 1 << 62
 WIDE = (BIG,) * 24
-CONVOY = Convoy(BOB, 0, [CrossItem(BIG, BIG, WIDE, (1, 2) * 6)], (Member(ALICE, BIG, BIG, BIG),) * 6)
+CONVOY = Convoy(
+    BOB, 0, [CrossItem(BIG, BIG, WIDE, (1, 2) * 6)], (Member(ALICE, BIG, BIG, BIG),) * 6, ((2,),) * 6
+)
 
 
 def add_convoy(queue, number):

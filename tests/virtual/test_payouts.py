@@ -1,0 +1,101 @@
+"""Transactions of any shape that are sent together, and need the same accounts, do not abort each other."""
+
+import asyncio
+import random
+import time
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from consensus.protocol.messages.entries import Condition
+from consensus.supervisor.consistent_cut import take_cut
+from tests.virtual.bank import Setup, on_virtual_bank, until
+from tests.virtual.waiters import until_convoys
+
+pytestmark = pytest.mark.long
+FAR = Setup(clusters=3, nodes=1, balance=10**6, far_s=0.03)
+"""A two-phase commit takes so long that a line of 2,000 outlasts every timeout."""
+HUBS = (1, 2, 101, 102, 201, 202)
+
+
+def at_random(dice):
+    payer, *others = dice.sample(HUBS, dice.randint(1, 3)) + dice.sample(
+        range(10, 300, 7), dice.randint(1, 3)
+    )
+    deltas = {account: dice.randint(-2, 3) for account in others}
+    return [(payer, -sum(deltas.values()) - 1), *deltas.items(), (dice.choice((3, 103, 203)), 1)]
+
+
+SHAPES = {
+    "fee with the payer": lambda n, _: [(1, -10), (110 + n % 90, 9), (2, 1)],
+    "fee with the seller": lambda n, _: [(1, -10), (110 + n % 90, 9), (101, 1)],
+    "fee in a third cluster": lambda n, _: [(1, -10), (110 + n % 90, 9), (201, 1)],
+    "sellers everywhere": lambda n, dice: [(1, -10), (dice.randint(3, 300), 9), (2, 1)],
+    "buyers everywhere": lambda n, dice: [(dice.randint(3, 200), -10), (250 + n % 50, 9), (1, 1)],
+    "two payers": lambda n, _: [(1, -5), (101, -5), (210 + n % 90, 9), (2, 1)],
+    "opposite directions": lambda n, _: [((1, 101)[n % 2], -10), ((101, 1)[n % 2], 9), (201, 1)],
+    "a ring": lambda n, _: [(1 + n % 3 * 100, -10), (1 + (n + 1) % 3 * 100, 9), (2, 1)],
+    "at random": lambda n, dice: at_random(dice),
+}
+
+
+async def end_of(client, legs, conditions=()):
+    result = await client.submit(legs, conditions, deadline_s=600)
+    return result.reason or result.outcome
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+@on_virtual_bank(FAR)
+async def test_no_transaction_of_a_batch_aborts_for_another(bank, shape):
+    dice, count = random.Random(1), 300 if shape == "at random" else 2_000
+    async with bank.client() as client:
+        await until_convoys(bank)
+        ends = await asyncio.gather(*(end_of(client, SHAPES[shape](n, dice)) for n in range(count)))
+    assert Counter(ends) == {"committed": count}
+
+
+@on_virtual_bank(FAR)
+async def test_bystanders_pass_a_long_line_and_use_its_accounts(bank):
+    async with bank.client() as client:
+        await until_convoys(bank)
+        payouts = (end_of(client, SHAPES["fee with the seller"](n, None)) for n in range(8_000))
+        line = asyncio.gather(*payouts)
+        await asyncio.sleep(0.3)
+        for payer, receiver in ((5, 150), (205, 1), (5, 1), (150, 205), (205, 101), (101, 1)):
+            assert await end_of(client, [(payer, -1), (receiver, 1)]) == "committed" and not line.done()
+        assert set(await line) == {"committed"}
+
+
+@on_virtual_bank(FAR)
+async def test_the_lock_of_a_dead_coordinator_ends_the_wait_of_a_whole_line(bank):
+    async with bank.client() as client:
+        await until_convoys(bank)
+        client.submit_nowait((250, -1, 2, 1), lambda result: None)
+        await until(lambda: 2 in bank.leader(1).replica.machine.state.cross.locks)
+        bank.kill(3)
+        began_s = time.monotonic()
+        ends = await asyncio.gather(
+            *(end_of(client, SHAPES["fee with the payer"](n, None)) for n in range(500))
+        )
+        assert set(ends) == {"lock_timeout"} and time.monotonic() - began_s < 1.2
+
+
+@on_virtual_bank(replace(FAR, balance=500))
+async def test_a_batch_spends_what_another_cluster_has_and_the_rest_fails_for_that(bank):
+    async with bank.client() as client:
+        await until_convoys(bank)
+        floor = [(101, Condition.BALANCE_AT_LEAST, 201)]
+        pulls = (end_of(client, [(1 + n % 9, -1), (101, -1), (201, 2)], floor) for n in range(1_000))
+        assert Counter(await asyncio.gather(*pulls)) == {"committed": 300, "insufficient_funds": 700}
+
+
+@on_virtual_bank(replace(FAR, far_s=0.15, balance=100))
+async def test_a_cut_counts_the_versions_of_a_half_applied_convoy_whose_legs_cancel_out(bank):
+    async with bank.client() as client, bank.admin() as admin:
+        await until_convoys(bank)
+        there_and_back = [(1, -1), (101, 1), (102, 0)], [(1, -1), (101, -1), (102, 2)]
+        await asyncio.gather(*(end_of(client, legs) for legs in there_and_back))
+        assert bank.leader(2).replica.machine.state.cross.prepared
+        cut = await take_cut(admin.topology, admin.ask_one, lambda cluster: cluster.members, accounts=True)
+    assert {(101, 100, 2), (102, 102, 1)} <= {(row.id, row.balance, row.version) for row in cut.accounts}
