@@ -42,6 +42,8 @@ TOOLTIP_WORDS: Final = {
     "epoch": ("epoch",),
     "outcome": ("outcome",),
     "unknown": ("unknown",),
+    "write-ahead log": ("write-ahead log",),
+    "redo": ("redo",),
     "journal": ("journal",),
     "checkpoint": ("checkpoint",),
     "incarnation": ("incarnation",),
@@ -57,6 +59,9 @@ TOOLTIP_WORDS: Final = {
     "heartbeat": ("heartbeat", "heartbeats"),
     "shard": ("shard", "shards"),
     "lock": ("lock", "locks", "locked"),
+    "two-phase locking": ("two-phase locking", "2pl"),
+    "deadlock": ("deadlock", "deadlocks"),
+    "wait-die": ("wait-die",),
     "replica": ("replica", "replicas"),
 }
 """The glossary terms that get a tooltip on pages, each with the words that trigger it.
