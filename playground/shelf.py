@@ -149,12 +149,15 @@ def exercise_requests(shelf: dict[str, Any]) -> Iterator[dict[str, Any]]:
 
 
 def planner_requests(by_hand: dict[str, Any]) -> list[dict[str, Any]]:
-    graphs = [by_hand["example"], *(graph for story in by_hand["stories"] for graph in story["graphs"])]
+    graphs = [
+        *by_hand["examples"].values(),
+        *(graph for story in by_hand["stories"] for graph in story["graphs"]),
+    ]
     return [graph | {"steps": True} for graph in graphs]
 
 
 def practice_requests(by_hand: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    yield by_hand["example"] | {"moves": []}
+    yield from (graph | {"moves": []} for graph in by_hand["examples"].values())
     for exercise in by_hand["exercises"]:
         task = {"blind": True} if exercise["homework"] else {key: exercise[key] for key in ("start", "goal")}
         yield {key: exercise[key] for key in GRAPH} | task | {"moves": exercise["start"]}

@@ -32,10 +32,13 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.small import Steps
 
 EXAMPLE: Final = {
-    "nets": "1-4-8x3,1-4x2,7-11x3,7-12x3,11-12,3-5-9x3,3-5,6-10x2,2-10x2,8-11,4-7x2,5-6x2,9-10,5-11,4-6",
+    "nets": "1-4-8x3,1-4x4,7-11x3,7-12x3,11-12,3-5-9x3,3-5,6-10x2,2-10x2,8-11,4-7x2,5-6x2,9-10,5-11,4-6",
     "sides": "000000111111",
 }
-"""Four groups of three. FM climbs out of one dip and is caught in the next; coarsening finds the groups."""
+"""Four groups of three. FM climbs out of one dip and is caught in the next, however it breaks ties;
+coarsening finds the groups."""
+EXAMPLES: Final = {"1": EXAMPLE | {"nets": EXAMPLE["nets"].replace("1-4x4", "1-4x2")}, "2": EXAMPLE}
+"""By a link's ``example``. A link with a step or moves but no graph was made on the first."""
 _stepping: Final = asyncio.Lock()
 """Viewers may step any graph, and each takes a process."""
 
@@ -70,7 +73,7 @@ async def page(request: HttpRequest) -> HttpResponse:
 def shelf() -> dict[str, Any]:
     """What a link may name, for ``static/js/pages/byhand.js``."""
     return {
-        "example": EXAMPLE,
+        "examples": EXAMPLES,
         "stories": msgspec.to_builtins(graph_stories()),
         "exercises": [
             msgspec.to_builtins(each.published()) | {"number": number}

@@ -165,6 +165,16 @@ def test_visitor_moves_by_click_key_and_drag_and_fm_goes_on_from_there(visit: Vi
     assert checked_cut(page) == 8
 
 
+def test_a_link_keeps_the_example_on_which_it_was_made(visit: Visit) -> None:
+    page = opened(visit, "#practice=1&moves=move+J")
+    expect(page.locator(".hand-sheet p")).to_contain_text(re.compile(r"A\W+D\s\(2\)"))
+    page.goto(PATH)
+    page.get_by_role("button", name="Practise a pass").click()
+    pick(page, "J")
+    page.reload()
+    expect(page.locator(".hand-sheet p")).to_contain_text(re.compile(r"A\W+D\s\(4\)"))
+
+
 @pytest.mark.controls
 def test_it_opens_on_an_uploaded_graph_and_on_the_banks_traffic(visit: Visit, tmp_path: Path) -> None:
     visitor = visit()

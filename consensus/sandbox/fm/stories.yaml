@@ -180,7 +180,7 @@
   answers:
     - How does multilevel partitioning work?
   graphs:
-    - nets: 1-4-8x3,1-4x2,7-11x3,7-12x3,11-12,3-5-9x3,3-5,6-10x2,2-10x2,8-11,4-7x2,5-6x2,9-10,5-11,4-6
+    - nets: 1-4-8x3,1-4x4,7-11x3,7-12x3,11-12,3-5-9x3,3-5,6-10x2,2-10x2,8-11,4-7x2,5-6x2,9-10,5-11,4-6
       sides: "000000111111"
   beats:
     - say: "These twelve accounts form four groups that mostly trade within themselves: ADH, BFJ, CEI and GKL. The cut is 13."

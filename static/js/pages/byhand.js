@@ -22,7 +22,19 @@ const GRAPH = ["nets", "sides", "limit"];
 const LABELS = ["accounts", "clusters"];
 /** What a link says about where its graph comes from. */
 const ORIGIN = [...LABELS, "unweighted"];
-const FIELDS = ["exercise", "story", ...GRAPH, ...ORIGIN, "title", "task", "start", "goal", "homework", "practice"];
+const FIELDS = [
+  "exercise",
+  "story",
+  "example",
+  ...GRAPH,
+  ...ORIGIN,
+  "title",
+  "task",
+  "start",
+  "goal",
+  "homework",
+  "practice",
+];
 const UNCHECKED = "Nothing is checked here. To change a move, go back. In the end, copy your answer and hand it in.";
 
 const only = (fields, names) =>
@@ -63,6 +75,15 @@ function storyOf(link, { stories }) {
   const story = stories.find(({ name }) => name === link.story);
   if (link.story && !story) throw new Error(`There is no story “${link.story}”.`);
   return story;
+}
+
+/** A link without a graph is given the number of its example, so that it keeps its meaning when the example changes. */
+function withExample(link, { examples }) {
+  if (link.nets || link.story || link.exercise) return { ...link, example: undefined };
+  const [oldest, newest] = [0, -1].map((index) => Object.keys(examples).at(index));
+  const { example = link.at || link.moves || link.practice ? oldest : newest } = link;
+  if (!Object.hasOwn(examples, example)) throw new Error(`There is no example “${example}”.`);
+  return { ...link, example };
 }
 
 /** The exercise that a link holds, or names. */
@@ -149,10 +170,11 @@ class ByHand {
     });
   }
 
-  async #open(link) {
+  async #open(fields) {
+    const link = withExample(fields, this.shelf);
     const exercise = exerciseOf(link, this.shelf);
     const story = storyOf(link, this.shelf);
-    const graph = only(exercise ?? (link.nets ? link : this.shelf.example), GRAPH);
+    const graph = only(exercise ?? this.shelf.examples[link.example] ?? link, GRAPH);
     const at = stepOf(link);
     this.player.play(false);
     if (exercise || link.practice || link.moves) return this.#practise(link, graph, exercise, at);
@@ -269,7 +291,7 @@ class ByHand {
   /** The words on the button that leads on from here, and what it does. */
   #leadOnGraph() {
     const { practice, own, link } = this;
-    const subject = only(link, [...GRAPH, ...ORIGIN]);
+    const subject = only(link, ["example", ...GRAPH, ...ORIGIN]);
     if (own) return ["Let FM go on", () => go({ ...this.graphNow, at: 1 })];
     if (!practice) return ["Practise a pass", () => go({ ...subject, practice: 1 })];
     const { end, scene } = practice.beat;
@@ -302,7 +324,7 @@ class ByHand {
       moves: practice?.moves.join(),
       at: isLast || (!practice && !player.index) ? "" : String(player.index),
     };
-    replaceAddress(addressOf(own ? this.graphNow : { ...link, ...step }).replace(/#$/, ""));
+    replaceAddress(addressOf(own ? this.graphNow : { ...link, ...step }));
   }
 
   #copyAnswer() {
