@@ -105,6 +105,7 @@ form.addEventListener("submit", async (event) => {
     offerDownloads(answer, request);
   } catch (error) {
     showState("failed", error.message);
+    summary.scrollIntoView({ block: "nearest" });
   }
 });
 python.start();

@@ -440,5 +440,8 @@ def test_one_click_measures_what_a_redistribution_gains(browser, tmp_path) -> No
         expect_state(page, "result")
         page.get_by_role("link", name="Run 1", exact=True).click()
         expect(page.locator("#gain")).to_be_visible()
+        page.set_viewport_size({"width": 390, "height": 664})
+        page.goto("/benchmarks/")
+        assert page.locator("#ticks li > div").first.bounding_box()["width"] > 150, "its title has room"
         visitor.close()
         assert visitor.page_problems == []

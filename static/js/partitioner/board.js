@@ -1,6 +1,6 @@
 /** The picture of the partitioner by hand: two territories with accounts and nets, the gain buckets, and the cut's curve. */
 
-import { attribute, find, make, show, text } from "../base/dom.js";
+import { attribute, find } from "../base/dom.js";
 import { Asking } from "../stage/asking.js";
 import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
@@ -9,7 +9,7 @@ import { followPresentingKeys } from "../stage/presenting.js";
 import { cutSum, gainSum, netList, padlock, transfers } from "./cutsum.js";
 import { isCut, nameOf, namesOf, partOfGain, signed } from "./passes.js";
 import { Seating } from "./seats.js";
-import { netsInWords, tableOf } from "./table.js";
+import { Sheet } from "./sheet.js";
 import { mean, outlineOf, WeightPlaces } from "./weights.js";
 
 const GAP = 14;
@@ -52,38 +52,18 @@ export class HandPicture extends Picture {
     this.svg.classList.add("hand");
     /** The vertex that is being dragged, and where it is. */
     this.dragged = null;
-    this.rows = make("div", { tabindex: 0, role: "group", "aria-label": "The table of the pass" });
-    this.netList = make("p", { tabindex: 0 });
-    this.sheet = make("div", { class: "hand-sheet", hidden: "" }, this.rows, this.netList);
-    root.append(this.sheet);
+    this.sheet = new Sheet(root);
   }
 
-  /** The table is HTML, and lies where the panels would be. Its rows scroll, so that the list of nets stays in view. */
   show(scene) {
-    const { sheet, rows } = this;
-    if (scene.table && scene !== this.scene) {
-      const focused = sheet.contains(document.activeElement) && document.activeElement.dataset.keep;
-      const onKeep = scene.isPractice ? this.onPick.prefix : undefined;
-      rows.replaceChildren(tableOf(scene.table, scene.names, "The pass", onKeep));
-      text(this.netList, netsInWords(scene));
-      if (focused) find(`[data-keep="${focused}"]`, sheet)?.focus();
-    }
-    show(sheet, Boolean(scene.table));
-    attribute(sheet, "data-short", Number.isInteger(scene.chosen) && "");
+    if (scene !== this.scene) this.sheet.show(scene, scene.isPractice ? this.onPick.prefix : undefined);
     super.show(scene);
-  }
-
-  #scrollToRow() {
-    const { rows } = this;
-    const row = find("[data-row=kept], [data-row=refused], tbody tr:last-child", rows);
-    if (row) rows.scrollTop += row.getBoundingClientRect().bottom - rows.getBoundingClientRect().top - rows.clientHeight;
   }
 
   describe(width, height) {
     const { scene } = this;
     const layout = layOut(scene, width, height);
-    attribute(this.sheet, "data-narrow", layout.isNarrow && "");
-    if (scene.table) this.#scrollToRow();
+    this.sheet.fit(layout.isNarrow);
     const seats = this.#seats(layout).map((seat, vertex) => (vertex === this.dragged?.vertex ? this.dragged : seat));
     const context = { scene, layout, seats, canPick: "account" in this.onPick, hueOf: (side) => hue(scene, side) };
     return {

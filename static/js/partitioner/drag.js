@@ -7,9 +7,14 @@ const DRAG_PX = 6;
 /** @returns {{hasJustEnded: boolean}} true during the click that ends a drag, which is no move of its own */
 export function followDrags({ picture, player }, onMove) {
   const drags = { hasJustEnded: false };
+  const draggableAt = ({ target }) => picture.scene.sides && !picture.scene.depth && target.closest("[data-pick]");
+  // Chromium ignores `touch-action` on a part of an SVG, and on the whole it would keep a finger from scrolling the page.
+  picture.svg.addEventListener("touchmove", (touch) => draggableAt(touch) && touch.preventDefault(), {
+    passive: false,
+  });
   picture.svg.addEventListener("pointerdown", (down) => {
-    const account = Number(down.target.closest("[data-pick]")?.dataset.id);
-    if (Number.isNaN(account) || down.button !== 0 || !picture.scene.sides || picture.scene.depth > 0) return;
+    if (down.button !== 0 || !draggableAt(down)) return;
+    const account = Number(draggableAt(down).dataset.id);
     const isOver = new AbortController();
     const follow = (event) => {
       if (!picture.dragged && Math.hypot(event.x - down.x, event.y - down.y) < DRAG_PX) return;

@@ -46,10 +46,13 @@ function rowOf(table, names, row, onKeep) {
   );
 }
 
+export const canGoOn = ({ positions, moved }, names) =>
+  names.some((_, vertex) => ![...moved, ...positions.at(-1).blocked].includes(vertex));
+
 /** @param {Table} table */
 export function tableOf(table, names, title, onKeep = undefined) {
-  const { positions, moved } = table;
-  const goesOn = names.some((_, vertex) => ![...moved, ...positions.at(-1).blocked].includes(vertex));
+  const { positions } = table;
+  const goesOn = canGoOn(table, names);
   const rows = Array.from({ length: positions.length + goesOn }, (_, row) =>
     rowOf(table, names, row, goesOn ? undefined : onKeep),
   );

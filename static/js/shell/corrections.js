@@ -1,6 +1,7 @@
 /**
- * A form's errors describe what was sent, so they go once the visitor corrects it. An error is an alert of the class
- * `errors`, inside its form or with the form's id in `data-form`. If its id is a field's with `_error`, it is that field's.
+ * A form's errors describe what was sent, so they come into view, and go once the visitor corrects it. An error is an
+ * alert of the class `errors`, inside its form or with the form's id in `data-form`. If its id is a field's with `_error`,
+ * it is that field's.
  */
 
 import { findAll } from "../base/dom.js";
@@ -26,6 +27,14 @@ function dropErrorsOf(field) {
   }
 }
 
+/** On a phone, a refused form may be far below the top of the page that comes back. */
+const reveal = () =>
+  findAll(ALERT)
+    .find((error) => error.textContent && error.offsetParent)
+    ?.scrollIntoView({ block: "nearest" });
+
 export function startCorrections() {
+  reveal();
+  document.addEventListener("htmx:afterSettle", ({ detail }) => detail.requestConfig?.verb === "post" && reveal());
   document.addEventListener("input", ({ target }) => target.form && dropErrorsOf(target), { capture: true });
 }

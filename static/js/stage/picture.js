@@ -4,6 +4,7 @@
  */
 
 import { attribute, findAll, svg } from "../base/dom.js";
+import { storageScaleOf } from "./draw/memoryanddisk.js";
 import { drawingOf } from "./drawing.js";
 import { ringScaleOf, scaleOf } from "./layout.js";
 import { markOf, patch } from "./patch.js";
@@ -107,8 +108,10 @@ export class Picture {
 
   #scaleFor({ width, height }) {
     const scale = scaleOf(width, height, innerWidth);
-    const hasRings = this.drawing === drawingOf && this.scene.clusters && !this.scene.isMiniature;
-    return hasRings ? ringScaleOf(scale, width, height) : scale;
+    const { scene } = this;
+    if (this.drawing !== drawingOf || !scene.clusters || scene.isMiniature) return scale;
+    const ofRings = ringScaleOf(scale, width, height);
+    return scene.clusters[0]?.storage ? storageScaleOf(scene, ofRings, width, height) : ofRings;
   }
 
   #draw(travels) {

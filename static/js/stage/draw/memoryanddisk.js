@@ -24,6 +24,8 @@ const LANE = 36;
  */
 const WIDE = { 1: { gutter: 195, width: 900, row: 210 }, 2: { gutter: 290, width: 1040, row: 196 } };
 const ROW_MAX = 300;
+/** Three lines in each panel. */
+const ROW_MIN = 124;
 
 function nodeOf(node, { x, y, r }, pick) {
   const { id, state, tone, note } = node;
@@ -201,6 +203,11 @@ function bodyOf(scene, width, height, pick) {
     fault && words("fault", ...faultAt, `link ${fault}`, `is-bad ${isRoomy ? "centred" : "ended"}`, FONT),
     mark("g", "messages", {}, messagesOf(discs, context)),
   ];
+}
+
+/** A low window shortens the panels before it shrinks their words. */
+export function storageScaleOf({ clusters: { length } }, scale, width, height) {
+  return Math.max(scale, Math.min(1, width / WIDE[length].width, height / (BAND + 4 + length * ROW_MIN)));
 }
 
 /** A miniature has no requests. */

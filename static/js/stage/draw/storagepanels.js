@@ -9,15 +9,16 @@ const HEADING = 27;
 const PAD = 8;
 const FOLD = 7;
 const CHECKPOINT_WIDTH = 150;
+/** Before and after the state at a record's end. */
+const STATE_MARGINS = 20;
 
 const signed = (change) => `${change < 0 ? "−" : "+"}${count(Math.abs(change))}`;
 const balanceText = (balance) => count(balance).replace("-", "−");
 
 // --- lines: `{key, draw(width), isMinor?}`, each drawn around y = 0 ---
 
-const textLine = (key, text, look = "note", isMinor = false) => ({
+const textLine = (key, text, look = "note") => ({
   key,
-  isMinor,
   draw: (width) => [words("text", 0, 5, shortened(text, width + 8, FONT), look, FONT)],
 });
 
@@ -35,7 +36,7 @@ function recordLine(record, state, isRoomy) {
     const [left, y] = [tx ? 24 : 8, LINE / 2 - 1.5];
     const name = isVoid ? `${word} fails` : word;
     const detailX = left + (isRoomy ? Math.max(62, widthOf(name, FONT)) + 8 : widthOf(name, FONT) + 2);
-    const stateWidth = isRoomy ? widthOf(state, 13) : 0;
+    const stateWidth = isRoomy && state ? widthOf(state, 13) + STATE_MARGINS : 0;
     const detail = changesText(changes).replaceAll(": ", isRoomy ? ": " : ":");
     const forms = isRoomy && changes.length === 1 ? [`account ${detail}`, detail] : [detail];
     // Digits are narrower than the estimate.
@@ -146,13 +147,17 @@ const crashLine = (id, pick) => ({
   ],
 });
 
-/** "A, B committed; C aborted" */
-const outcomesText = (outcomes) =>
-  ["committed", "aborted"]
+/** "A, B committed; C aborted", with a label before it if that fits. */
+function outcomesLine(outcomes) {
+  const list = ["committed", "aborted"]
     .map((word) => [outcomes.filter((each) => each.word === word).map(({ tx }) => tx), word])
     .filter(([txs]) => txs.length > 0)
     .map(([txs, word]) => `${txs.join(", ")} ${word}`)
     .join("; ");
+  const forms = [`outcomes for clients: ${list}`, `outcomes: ${list}`];
+  const draw = (width) => textLine("", forms.find((form) => widthOf(form, FONT) <= width) ?? list).draw(width);
+  return { key: "outcomes", isMinor: true, draw };
+}
 
 function memoryLines({ nodes: [{ id }], storage: { memory, lost } }, { scene, isRoomy, pick }) {
   const losses = lost.map((record) => recordLine(record, "lost in the crash", isRoomy));
@@ -165,10 +170,6 @@ function memoryLines({ nodes: [{ id }], storage: { memory, lost } }, { scene, is
     ];
   const { accounts, unwritten, outcomes } = memory;
   const isEarly = scene.sentEarly?.includes(id) && pick("crash", id).role;
-  const answers =
-    outcomes.length > 0
-      ? [textLine("outcomes", `${isRoomy ? "outcomes for clients: " : ""}${outcomesText(outcomes)}`, "note", true)]
-      : [];
   return [
     ...accounts.flatMap((account) => accountLines(account, isRoomy, pick)),
     ...unwritten.map((record) => recordLine(record, "not on disk", isRoomy)),
@@ -176,7 +177,7 @@ function memoryLines({ nodes: [{ id }], storage: { memory, lost } }, { scene, is
     ...(isEarly ? [crashLine(id, pick)] : []),
     ...losses,
     ...lossNote,
-    ...answers,
+    ...(outcomes.length > 0 ? [outcomesLine(outcomes)] : []),
   ];
 }
 
@@ -189,6 +190,18 @@ function checkpointLines(checkpoint) {
     ...undo.map(({ change }) => textLine(`undo ${id}`, `undo record: ${signed(change)}`, "undo")),
   ]);
 }
+
+/** It stands in the log where it was written, as a rule across it. */
+const checkpointRule = {
+  key: "saved",
+  draw: (width) => [
+    words("text", 0, 5, "checkpoint", "strong", FONT),
+    mark("path", "rule", {
+      class: "checkpoint-rule",
+      d: `M${round(widthOf("checkpoint", FONT) + 4)} 0H${round(width)}`,
+    }),
+  ],
+};
 
 /** A log keeps its last lines. */
 function lastOf(lines, room) {
@@ -245,20 +258,17 @@ export function diskOf({ nodes: [{ id }], storage: { log, checkpoint } }, place,
       : [textLine("none", "no record yet")];
   const attributes = { "data-disk": id };
   const heading = ["Disk", "write-ahead log"];
-  // Only two nodes on a wide screen lack the height for a checkpoint below the log.
+  // Only two nodes on a wide screen lack the height for a checkpoint within the log.
   if (!isRoomy || scene.clusters.length === 1) {
-    const saved = checkpoint
-      ? [textLine("saved", "checkpoint:"), ...checkpointLines(checkpoint)].slice(0, room - 1)
-      : [];
+    const saved = checkpoint ? [checkpointRule, ...checkpointLines(checkpoint)].slice(0, room - 1) : [];
     const redone = log.filter(({ isRedone }) => isRedone).map(({ tx, word }) => tx || word);
     const last =
       !isRoomy && redone.length > 0
         ? [textLine("redone", `redone: ${[...new Set(redone)].join(", ")}`, "strong fate")]
         : [];
-    const lines = [...lastOf(records, Math.max(1, room - saved.length - last.length)), ...last, ...saved].slice(
-      0,
-      room,
-    );
+    const kept = lastOf(records, Math.max(1, room - saved.length - last.length));
+    const covered = Math.max(0, kept.length - log.filter(({ isCovered }) => !isCovered).length);
+    const lines = [...kept.toSpliced(covered, 0, ...saved), ...last].slice(0, room);
     return panelOf("disk", place, heading, attributes, column("log", PAD, place.width - 2 * PAD, lines));
   }
   const x = place.width - CHECKPOINT_WIDTH;
