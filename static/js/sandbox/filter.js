@@ -21,17 +21,8 @@ export function searchIn(lunr, cards) {
   const isTelling = (word) => lunr.stopWordFilter(word) && !FRAMING.includes(word);
   const stemOf = (word) => String(lunr.stemmer(new lunr.Token(word)));
   const stemsOf = (text) => wordsOf(text).filter(isTelling).map(stemOf);
-  const vocabulary = [
-    ...new Set(
-      cards.flatMap((card) =>
-        wordsOf(
-          Object.keys(BOOSTS)
-            .map((field) => card[field])
-            .join(),
-        ),
-      ),
-    ),
-  ];
+  const texts = cards.flatMap((card) => Object.keys(BOOSTS).map((field) => card[field]));
+  const vocabulary = [...new Set(wordsOf(texts.join()))];
   const index = lunr((builder) => {
     builder.pipeline.reset();
     builder.searchPipeline.reset();
