@@ -38,6 +38,7 @@ export class BeatPlayer extends EventTarget {
     /** Whether Space and the keys that step act on the beats. */
     this.hasKeys = true;
     this.parts = Object.fromEntries(findAll("[data-beat]", root).map((element) => [element.dataset.beat, element]));
+    this.parts.phases?.replaceChildren(); // a saved page comes with buttons that do nothing
     this.actions = {
       back: () => this.step(-1),
       forward: () => this.step(1),
