@@ -30,6 +30,7 @@ from consensus.client.admin_client import Ask
 from consensus.protocol.types import ClusterId, NodeId
 from consensus.redistribution.mover import MoveBatch
 from consensus.trace import fold
+from consensus.trace.copy_on_write import State
 from consensus.trace.events import FAULT_STATES, TraceEvent
 
 _log = logging.getLogger(__name__)
@@ -59,7 +60,7 @@ class BatchClips:
         self._row, self._ask = row, ask
         self._jobs = Jobs("the clip of a batch")
         self._fed: deque[TraceEvent] = deque(maxlen=FEED_EVENTS_MAX)
-        self._states_before: dict[int, fold.State] = {}
+        self._states_before: dict[int, State] = {}
         self._fault_s: dict[ClusterId, float] = {}
         self._retries_left = RETRIES_MAX
         self._claims: dict[ClipRole, Claim] = {}
@@ -107,7 +108,7 @@ class BatchClips:
         self._claims |= won
         return list(won)
 
-    async def _keep(self, batch: MoveBatch, role: ClipRole, state: fold.State) -> None:
+    async def _keep(self, batch: MoveBatch, role: ClipRole, state: State) -> None:
         clusters = (batch.source, batch.target)
         nodes = [node for cluster in clusters for node in topology().cluster_by_id[cluster].members]
         held = await self._held_events(nodes, batch.began_s - LEAD_S)
@@ -140,7 +141,7 @@ class BatchClips:
         return events
 
 
-def cut(plan: str, batch: MoveBatch, state: fold.State, events: list[TraceEvent]) -> bytes | None:
+def cut(plan: str, batch: MoveBatch, state: State, events: list[TraceEvent]) -> bytes | None:
     """The clip as compressed JSON, with the batch's id in the trace as ``move``; None unless whole."""
     own = [event for event in events if event.get("plan") == plan and event.get("part") == batch.number]
     if not own:
