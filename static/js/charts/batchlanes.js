@@ -52,7 +52,7 @@ export function extentOf(bars, { latency, span_us: spanUs }) {
 
 /** The part `[from, to]` of `extent` that is `width` wide, and as nearly around `middle` as it can be. */
 export function viewAround(middle, width, [first, last]) {
-  if (width >= last - first) return null;
+  if (width > 0.999 * (last - first)) return null; // zooming in and out again is not exact
   const from = Math.max(first, Math.min(last - width, middle - width / 2));
   return [from, from + width];
 }
