@@ -29,7 +29,7 @@ SMALLEST = replace(SCOPES["one-transfer"], window=1, elections=0, timeouts=0)
     "scope",
     [
         SCOPES["one-transfer"],
-        replace(SCOPES["convoy"], elections=0, ahead=0),
+        replace(SCOPES["convoy"], elections=0),
         SCOPES["overdraft"],
         replace(SCOPES["bulk"], timeouts=0),
     ],
