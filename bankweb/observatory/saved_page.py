@@ -38,6 +38,7 @@ ENTRIES: Final = (
     "pages/cluster.js",
     "pages/judgedrun.js",
     "panels/momentmap.js",
+    "panels/recall.js",
     "panels/scenariosteps.js",
     "stage/episodes.js",
     "panels/drawings.js",

@@ -13,7 +13,7 @@ from tests.browser.accessibility import serious_violations
 from tests.browser.bank import running_bank, write_long_timeout_config
 from tests.browser.conftest import Visitor
 from tests.browser.stage import open_view, start_transfer, step_to
-from tests.browser.test_consensus import api_post
+from tests.browser.test_consensus import api_get, api_post
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 from tests.waiting import until_blocking
 
@@ -89,21 +89,36 @@ def test_account_page_lists_its_transactions_and_updates_live(visit: Visit, axe:
     expect(page.get_by_role("heading", level=1)).to_contain_text("2861 pays 2 to 2863")
 
 
-def test_transfer_sent_by_hand_plays_whole_after_a_restart_without_its_recording(
-    browser: Browser, tmp_path: Path
-) -> None:
+def test_transfers_and_links_play_after_a_restart_from_what_is_left(browser: Browser, tmp_path: Path) -> None:
     folder = tmp_path / "bank"
     options = write_long_timeout_config(tmp_path / "bank.yaml")
     with running_bank(folder, *options) as url:
         visitor = Visitor(browser, url)
         visitor.sign_in_without_page()
         start_transfer(visitor.open_live_page(), "21", "7000", "2")
+        sent = api_post(visitor, "/api/transactions/", sender=200, receiver=7200, amount=2)
+        steps_url = f"/api/transactions/{sent['id']}/steps/"
+        until_blocking(lambda: api_get(visitor, steps_url)["settled"], timeout_s=60)
+        lock = next(step for step in api_get(visitor, steps_url)["steps"] if step["k"] == "tx.lock")
         until_blocking(lambda: list(folder.glob("clips/*.gz")), timeout_s=60)
         visitor.close()
-    shutil.rmtree(folder / "recordings")
+    (earlier_recording,) = folder.glob("recordings/live-*")
+    to_transfer = f"/transactions/{sent['id']}/", f"/?follow=tx:{sent['id']}@{lock['ts']}"
+    to_slot = f"/?follow=slot:{lock['cl']}.{lock['s']}@{lock['ts']}"
     with running_bank(folder, *options) as url:
         visitor = Visitor(browser, url)
         visitor.sign_in_without_page()
+        for link in (*to_transfer, to_slot):
+            step_to(visitor.open_live_page(link), "chosen")
+
+        shutil.rmtree(earlier_recording)
+        for link in to_transfer:
+            page = visitor.open_live_page(link)
+            page.get_by_role("button", name="Unlock").click()
+            expect(page.locator("[data-caption]")).to_contain_text("Committed in cluster 3")
+            expect(page.locator("#stage")).to_contain_text("Its Paxos rounds are no longer recorded")
+        expect(visitor.open_live_page(to_slot).locator(".toast")).to_contain_text("no longer recorded")
+
         page = visitor.open_live_page("/recordings/")
         page.locator(".transactions").get_by_role("link", name="Play").click()
         page.get_by_role("button", name="Unlock").wait_for()

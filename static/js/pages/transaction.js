@@ -1,12 +1,10 @@
 /** The page of one transaction. It polls the transaction's traced steps until all nodes have reported them. */
 
 import { find, show } from "../base/dom.js";
-import { jsonOf } from "../base/json.js";
 import { fetchJson } from "../base/rest.js";
 import { BankStage } from "../panels/bankstage.js";
+import { clipBeats } from "../panels/recall.js";
 import { startStageViews } from "../panels/stageviews.js";
-import { begin } from "../feed/reducer.js";
-import { beatsOf } from "../stage/beats.js";
 
 const POLL_MS = 500;
 const ATTEMPTS_MAX = 40;
@@ -26,28 +24,18 @@ export async function start(shell) {
   pollSteps(root, new Steps(root, shell), async (reply) => (await isPlaying) || play(shell.store, stage, reply));
 }
 
-/** Resolves to whether the site has kept the whole transfer (bankweb/ledger/clips.py). */
+/** A clip need not wait for the steps. Resolves to whether it has the whole transfer. */
 async function playClip(stage, tx) {
-  const response = await fetch("?part=clip");
-  if (response.status !== 200) return false;
-  const { state, events } = await jsonOf(response);
-  const { beats, isOver } = beatsOf(state, events, { tx });
+  const { beats, isOver } = await clipBeats(tx);
   if (isOver) stage.stage.play(beats);
   return isOver;
 }
 
-/** Play the transaction from the recording. If that no longer has it, its stored steps still show all but Paxos. */
-async function play(store, stage, { id, steps, clusters }) {
+async function play(store, stage, { id, steps }) {
   show(stage.root, steps?.length > 0);
   if (stage.root.hidden) return;
   await store.sourceOpened;
-  if (await stage.follow(`tx:${id}@${steps[0].ts}`, "")) return;
-  const state = begin({ t0: steps[0].ts, topology: { clusters } });
-  for (const node of Object.values(state.nodes)) node.up = "up";
-  const { beats } = beatsOf(state, steps.map((step, index) => ({ ...step, q: index + 1 })), { tx: id });
-  const note = "Its Paxos rounds are no longer in the recording, so they are not drawn.";
-  const withoutLogs = (scene) => ({ ...scene, clusters: scene.clusters.map((one) => ({ ...one, slots: [] })) });
-  stage.stage.play(beats.map((beat) => ({ ...beat, note, scene: withoutLogs(beat.scene) })));
+  await stage.follow(`tx:${id}@${steps[0].ts}`);
 }
 
 async function pollSteps(root, stepsPanel, onSettled) {

@@ -10,10 +10,9 @@ import { VERBS } from "../base/declared.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, show } from "../base/dom.js";
 import { afterPress } from "../base/morph.js";
-import { jsonOf } from "../base/json.js";
 import { Paced } from "../base/paced.js";
 import { rangeWords } from "../feed/select.js";
-import { Awaited, recordedBeats } from "../stage/awaited.js";
+import { Awaited } from "../stage/awaited.js";
 import { clockOf } from "../stage/player.js";
 import { instantScene, restScene } from "../stage/scene.js";
 import { Stage } from "../stage/stage.js";
@@ -38,14 +37,6 @@ const INSTANT_EVENTS = 600;
 const NEAR_US = 1_500_000;
 
 const loadBeats = async () => (await import("bank/stage/beats.js")).beatsOf;
-
-/** The beats of a batch that was kept (bankweb/redistribution/batch_clips.py). */
-async function clipBeats({ clip, number }, beatsOf) {
-  const response = await fetch(clip);
-  if (response.status !== 200) throw new Error("this batch is no longer kept");
-  const { state, events, move } = await jsonOf(response);
-  return beatsOf(state, events, { move, called: number });
-}
 
 /** The cards of a batch or a bulk stand for many accounts. */
 const openStatement = (id) => location.assign(/^\d+$/.test(id) ? `/accounts/${id}/` : "/accounts/");
@@ -173,30 +164,24 @@ export class BankStage {
     return this.pending;
   }
 
-  /** Play a subject of the past. Resolves to whether it was recorded. */
-  async follow(word, missing = "That is not in the recording: under load, only a sample is recorded.") {
+  /** Play a subject of the past, or say why it cannot be played. */
+  async follow(word) {
     const pending = this.#begin("Reading the recording…");
     if (!this.store.live) this.shell.moves.play(false);
-    const kept = parseClipWord(word);
-    let beats = [];
-    let problem = missing;
-    try {
-      const beatsOf = await loadBeats();
-      ({ beats } = await (kept ? clipBeats(kept, beatsOf) : recordedBeats(this.store, word, beatsOf)));
-    } catch (error) {
-      problem = `The recording cannot be read: ${error.message}`;
-    }
-    if (this.pending !== pending) return true;
+    const { beats, problem } = await import("bank/panels/recall.js")
+      .then(({ recall }) => recall(this.store, word))
+      .catch((error) => ({ beats: [], problem: `The recording cannot be read: ${error.message}` }));
+    if (this.pending !== pending) return;
     this.pending = null;
     if (beats.length === 0) {
       this.close();
-      if (problem) toast(problem, "warn");
-      return false;
+      if (this.paced) toast(problem, "warn");
+      else this.player.say(problem);
+      return;
     }
     if (this.paced) writeToUrl({ follow: word });
-    this.#leadBackTo(kept?.back);
+    this.#leadBackTo(parseClipWord(word)?.back);
     this.stage.play(beats);
-    return true;
   }
 
   /**

@@ -68,7 +68,7 @@ export function withStartsJoined(rows) {
 const FULLY_TRACED_PREFIX = "6b656570";
 
 /** Whether a transaction has a details page. Recordings have no such pages, because they may be from another bank. */
-const hasPage = (txId) => typeof txId === "string" && txId.startsWith(FULLY_TRACED_PREFIX) && "live" in document.body.dataset;
+export const hasPage = (txId) => typeof txId === "string" && txId.startsWith(FULLY_TRACED_PREFIX) && "live" in document.body.dataset;
 
 /** The `data-why` value for an event's Why button (see why.js), or "" if the event has no such button. */
 export function whyQuestionOf(event) {

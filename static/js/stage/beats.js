@@ -4,6 +4,7 @@ import { reachesMajority } from "../feed/select.js";
 import { captionOf, tellsWhatIsChosen } from "./captions.js";
 import { inCausalOrder } from "./causalorder.js";
 import { withConvoyOf } from "./convoys.js";
+import { withImpliedSlots } from "./impliedslots.js";
 import { MINOR } from "./nodemoves.js";
 import { phaseOf } from "./phases.js";
 import { Run } from "./run.js";
@@ -22,7 +23,7 @@ const BEATS_MAX = 120;
  */
 export function beatsOf(state, trace, subject) {
   const ordered = inCausalOrder(trace.filter(({ inc }) => !inc || !state.inc || inc === state.inc));
-  const events = withConvoyOf(subject.tx, ordered);
+  const events = withImpliedSlots(subject.tx, withConvoyOf(subject.tx, ordered), state);
   const story = select(state, events, subject);
   if (!story) return { beats: [], isOver: false };
   const told = new Teller(new Run(state, events, story)).tell();
@@ -146,6 +147,8 @@ function isHeldUp({ k, n, b }, events, { world: { cuts, nodes }, story }) {
 }
 
 function noteOn({ heads, events }, run) {
+  if (run.state.src === "steps") return "Its Paxos rounds are no longer recorded, so they are not drawn.";
+  if (heads[0].isImplied) return "The Paxos round of this slot was not recorded, so it is not drawn.";
   const unsent = events.find((event) => event.k === "msg.recv" && !run.sendOf.has(event));
   if (unsent) return `n${unsent.n}'s sending of a message to n${unsent.to} was not recorded, so it is not drawn.`;
   const waiting = heads.filter((event) => isHeldUp(event, events, run)).map(({ n }) => `n${n}`);

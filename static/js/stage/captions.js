@@ -7,7 +7,7 @@ import { inWords } from "../base/words.js";
 import { isZero } from "../feed/fold/tx.js";
 import { reachesMajority } from "../feed/select.js";
 import { ballotText, filled, isBetweenClusters } from "./notation.js";
-import { clusterOf, list, membersOf, names, rangeText, sent, slotsText, they, valueWords } from "./phrases.js";
+import { clusterOf, list, membersOf, rangeText, sent, slotsText, they, valueWords } from "./phrases.js";
 import { promise, proposeView } from "./takeover.js";
 import { accountsText } from "./storycards.js";
 import { entryOf, messageLabel } from "./storyscene.js";
@@ -158,6 +158,10 @@ function appliedLock(cluster, account, lock, { members, request }) {
 }
 
 function appliedDecision(cluster, { id, balance, locked, isShared }, { outcome }) {
+  if (balance === undefined)
+    return outcome === "committed"
+      ? `Committed in cluster ${cluster}: the change stays, and account ${id} is unlocked.`
+      : `Aborted in cluster ${cluster}: the change in the undo record is taken back, and account ${id} is unlocked.`;
   if (outcome === "committed" && (locked || isShared))
     return `Committed in cluster ${cluster}: A releases account ${id}${locked ? ", and the next transfer locks it at once" : ""}.`;
   if (outcome === "committed")
@@ -173,6 +177,7 @@ function appliedPlainly(moment, accounts, result) {
     const resumes = holdsLock(moment, head.n) ? " It finds A undecided in its log, and takes it up." : "";
     return `NEW-VIEW is applied: n${head.n} now serves requests.${resumes}`;
   }
+  if (head.isImplied) return `n${head.n} applies slot ${head.s}, and the transfer commits.`;
   const changed = accounts.filter(({ slot, balance, was }) => slot === head.s && balance !== was);
   return `n${head.n} applies slot ${head.s}${changed.length > 0 ? `: ${list(changed.map(({ id, balance }) => `account ${id} has ${count(balance)}`))}` : ""}.`;
 }
@@ -418,7 +423,8 @@ const CAPTIONS = {
   send: (moment) => {
     const { head } = moment;
     if (head.k === "msg.drop") return `${messageLabel(head, moment)} from n${head.n} does not reach n${head.to}.`;
-    if (head.k !== "msg.send") return CAPTIONS.step(moment);
+    if (head.k !== "msg.send")
+      return `At n${head.n}, the transfer is ${head.outcome ?? "prepared"}${because(head.why)}.`;
     if (head.m === "accepted") return `${they(moment.heads, "send")} Accepted to n${head.to}.`;
     if (!tellsWhatIsChosen(head)) return resend(moment);
     const told = moment.events.filter((event) => event.n === head.n && tellsWhatIsChosen(event));
@@ -428,10 +434,6 @@ const CAPTIONS = {
     moment.events.includes(moment.story.closing)
       ? `The acknowledgement arrives. ${moment.story.batch ? "The migration of this batch" : "Two-phase commit"} is over.`
       : `n${moment.head.to} receives ${messageLabel(moment.head, moment)} from n${moment.head.n}.`,
-  step: ({ head, heads }) =>
-    head.k === "tx.lock" && !isZero(head.tx)
-      ? `${they(heads, "lock")} account ${list(head.accounts ?? [])}.`
-      : `At ${names(heads)}, the transfer is ${head.outcome ?? "prepared"}${because(head.why)}.`,
 };
 
 export function captionOf(moment) {

@@ -50,10 +50,7 @@ function kindOf(event, story) {
 }
 
 /** The kind of move that such an event is after all, if there is no other that it can go with. */
-function loneKindOf({ k, m }, id, { story, world }) {
-  if (k.startsWith("tx.")) return story.slots[world.nodes[id]?.cluster]?.length ? "send" : "step";
-  return k === "msg.drop" || (k === "msg.send" && QUIET_SENDS.has(m)) ? "send" : "resend";
-}
+const loneKindOf = ({ k, m }) => (k.startsWith("tx.") || k === "msg.drop" || QUIET_SENDS.has(m) ? "send" : "resend");
 
 /** Whether `event` goes with what the node has done so far: its `move`, or else only the `receipt` of messages. */
 function belongs(event, { move, receipt }, run) {
@@ -64,7 +61,7 @@ function belongs(event, { move, receipt }, run) {
 
 function isNextMove(event, move, run) {
   const kind = kindOf(event, run.story);
-  const isOtherHead = kind && (kind !== move.kind || kind === "timeout" || kind === "request");
+  const isOtherHead = kind && (kind !== move.kind || kind === "timeout" || kind === "request" || event.isImplied);
   const isLossOfUnsent = event.k === "msg.drop" && run.sendOf.get(event)?.ts < event.ts && !run.hasBeenSent(event);
   return isOtherHead || isLossOfUnsent || event.ts - move.head.ts > CONCURRENT_US;
 }
@@ -79,7 +76,7 @@ function takesAlong(event, next, move, story) {
 /** The node's move once `event`, at `index` of its queue, is part of it. */
 function withEvent(move, id, index, run) {
   const [event, next] = [index, index + 1].map((place) => run.queues.get(id)[place]);
-  const begun = move ?? { id, kind: kindOf(event, run.story) || loneKindOf(event, id, run), head: event };
+  const begun = move ?? { id, kind: kindOf(event, run.story) || loneKindOf(event), head: event };
   return { ...begun, end: index + (next && takesAlong(event, next, begun, run.story) ? 2 : 1) };
 }
 

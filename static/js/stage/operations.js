@@ -18,7 +18,8 @@ const ENTRY_BY_STATE = {
 
 const isAbout = (event, tx) => event.tx === tx || Boolean(event.txs?.includes(tx));
 const isRefusal = (event) => event?.k === "tx.reply" && event.outcome === "refused";
-const accountsOf = (request) => request.legs?.filter((_, index) => index % 2 === 0) ?? [request.from, request.to];
+export const accountsOf = (request) =>
+  request.legs?.filter((_, index) => index % 2 === 0) ?? [request.from, request.to];
 
 /**
  * The attempts of a transaction, each as the list of its events at leaders. An attempt ends with a refusal. Of those

@@ -124,7 +124,8 @@ export class Run {
   }
 
   #mainOf(moves) {
-    const barrier = moves.findIndex(({ kind }) => BARRIERS.has(kind));
+    // No recorded message leads to an implied slot (impliedslots.js), so only the time tells what has caused it.
+    const barrier = moves.findIndex(({ kind, head }) => BARRIERS.has(kind) || head.isImplied);
     const free = barrier < 0 ? moves : moves.slice(0, Math.max(1, barrier));
     const major = free.filter(({ kind }) => !MINOR.has(kind));
     return (
@@ -141,7 +142,8 @@ export class Run {
     // A leader's count of votes stands still for the beat in which it is reached, and while another cluster acts.
     const isVote = m === "accepted" && s > this.world.nodes[move.id]?.chosen && isElsewhere;
     if (ts > main.head.ts + CONCURRENT_US || (move.kind === "receive" && (move.id === main.id || isVote))) return false;
-    return MINOR.has(move.kind) || (move.kind === main.kind && !isElsewhere && move.kind !== "timeout");
+    const standsAlone = move.kind === "timeout" || move.head.isImplied;
+    return MINOR.has(move.kind) || (move.kind === main.kind && !isElsewhere && !standsAlone);
   }
 
   /** The moves of the next beat, the one that it is about first; null at the end. */

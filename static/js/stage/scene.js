@@ -95,13 +95,13 @@ function nodeOf(node, slots, nodes) {
 }
 
 export function clustersOf(state, world, slotsOf) {
-  return Object.values(state.clusters).map(({ id, nodes: ids }, index) => {
+  return Object.values(state.clusters).map(({ id, nodes: ids }) => {
     const nodes = ids.map((node) => world.nodes[node]);
     const wanted = slotsOf(id, nodes);
-    const slots = state.src === "judged" ? [] : columnsOf(wanted);
+    const slots = ["judged", "steps"].includes(state.src) ? [] : columnsOf(wanted);
     return {
       id,
-      hue: index + 1,
+      hue: id,
       slots,
       last: wanted.at(-1),
       nodes: nodes.map((node) => nodeOf(node, slots, nodes)),

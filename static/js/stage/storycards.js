@@ -101,7 +101,17 @@ export function accountsOf(cluster, past, moment) {
   return story.accounts
     .filter((account) => account.cluster === cluster.id)
     .map((account) => accountOf(account, cluster, moment))
+    .map((card) => (moment.state.src === "steps" ? { ...card, text: changeText(card.id, past, story) } : card))
     .map((card) => ({ ...card, ...lockOf(card, cluster, moment), isNew: isApplying && card.slot >= head.s }));
+}
+
+/** Stands for the balance, which stored steps do not have. */
+function changeText(id, past, { request: { legs, from, amt } }) {
+  const change = legs?.find((_, index) => index % 2 === 1 && legs[index - 1] === id) ?? (id === from ? -amt : amt);
+  const outcome = past.findLast(({ k }) => k === "tx.apply")?.outcome;
+  if (outcome === "aborted") return "unchanged";
+  const [debit, credit] = outcome ? ["has paid", "has got"] : ["is to pay", "is to get"];
+  return change < 0 ? `${debit} ${count(-change)}` : `${credit} ${count(change)}`;
 }
 
 /** What the replica that is furthest ahead has under `id` in its `accounts` or `batches`. */

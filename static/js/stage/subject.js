@@ -46,7 +46,7 @@ export function select(state, events, subject) {
   const led = new Set();
   const world = worldOf(state);
   for (const event of events) {
-    if (world.nodes[reporterOf(event)]?.role === "leader") led.add(event);
+    if (event.isImplied || world.nodes[reporterOf(event)]?.role === "leader") led.add(event);
     advance(world, event);
   }
   const clusterAt = (event) => state.nodes[reporterOf(event) || event.a]?.cluster;

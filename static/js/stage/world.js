@@ -169,6 +169,10 @@ const HANDLERS = {
     if (node.role === "learner" && status.role !== "learner") node.role = "follower";
     choose(node, status.watermark ?? 0, world);
   },
+  leads(node, _, { nodes }) {
+    for (const other of Object.values(nodes).filter(({ cluster }) => cluster === node.cluster))
+      other.role = other === node ? "leader" : "follower";
+  },
   "timer.fire"(node, event) {
     if (event.name !== "election") return;
     // The event's `since_ms` counts from the last heartbeat, so it is the timer's length only the first time.
