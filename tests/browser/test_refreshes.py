@@ -10,6 +10,7 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.browser.conftest import Visitor
+from tests.browser.stage import open_view
 from tests.browser.test_consensus import api_post, auth_headers
 
 Visit = Callable[..., Visitor]
@@ -58,15 +59,20 @@ def keep_changing(page: Page) -> None:
     def answer(route: Route) -> None:
         request = route.request
         is_of_parts = "x-refresh" in request.headers
-        if "part=" in request.url or not (is_of_parts or "hx-request" in request.headers):
+        if not (is_of_parts or "hx-request" in request.headers):
             route.fallback()
             return
-        if is_of_parts not in answers:
-            answers[is_of_parts] = route.fetch(url=re.sub(r"seen=[^&]*", "", request.url)).text()
-        lines = "<p>news</p>" * (1 + next(turns) % 3)
-        start = PART_START if is_of_parts else FIRST_TAG
-        body = start.sub(rf"\g<0>{lines}", answers[is_of_parts], count=0 if is_of_parts else 1)
-        route.fulfill(body=body, content_type="text/html")
+        kind = is_of_parts, "part=" in request.url
+        if kind not in answers:
+            first = route.fetch(url=re.sub(r"seen=[^&]*", "", request.url))
+            answers[kind] = (
+                first.text(),
+                {name: value for name, value in first.headers.items() if "hx-" in name},
+            )
+        html, headers = answers[kind]
+        lines = rf"\g<0>{'<p>news</p>' * (1 + next(turns) % 3)}"
+        html = PART_START.sub(lines, html) if is_of_parts else FIRST_TAG.sub(lines, html, count=1)
+        route.fulfill(body=html, headers=headers, content_type="text/html")
 
     page.unroute_all(behavior="ignoreErrors")
     page.goto("about:blank")
@@ -127,26 +133,46 @@ def test_a_click_that_spans_a_refresh_arrives_on_every_page(visitor: Visitor, lo
     api_post(visitor, "/api/transactions/", sender=2811, receiver=2812, amount=1)
     plan = api_post(visitor, "/api/redistributions/", dry_run=True)
     scenario = api_post(visitor, "/api/scenarios/", name="first-transfer", bank="shown", by_step=True)
+    simulation = api_post(visitor, "/api/verdicts/", kind="simulation", seed=1, last=50)
     for path, parts, expected in [
+        (f"/lab/{simulation['id']}/", "#verdict-state", "Cancel"),
         (f"/benchmarks/{load}/", "#bench-state", "Cancel"),
         ("/benchmarks/", "#runs", f"run-{load}"),
         (f"/lab/{scenario['id']}/", "#scenario-panel", "Cancel"),
         ("/lab/scenarios/", "#verdicts", f"verdict-{scenario['id']}"),
         ("/transactions/", "#rows", "Play"),
+        ("/accounts/2811/", "#account-history", "Download"),
         ("/shards/", "#plans", f"/redistributions/{plan['id']}/"),
     ]:
         keep_changing(page)
         visitor.open_live_page(path).locator(parts).scroll_into_view_if_needed()
         assert expected in " ".join(hold_each_control(page, parts)), path
-    assert visitor.context.request.delete(
-        f"/api/verdicts/{scenario['id']}/", headers=auth_headers(visitor)
-    ).ok
+    for run in (simulation, scenario):
+        visitor.context.request.delete(f"/api/verdicts/{run['id']}/", headers=auth_headers(visitor))
 
     run = api_post(visitor, "/api/testsets/", file="one-node.csv")
     keep_changing(page)
     page.goto(f"/testsets/{run['id']}/")
     page.locator("#next-set").click()
     assert "Stop" in " ".join(hold_each_control(page, "#run"))
+
+
+def test_the_list_of_events_stands_still_while_one_of_its_buttons_is_pressed(visit: Visit) -> None:
+    visitor = visit()
+    with visitor.page.expect_websocket() as socket:
+        page = visitor.open_live_page()
+    open_view(page, "Events")
+    first = api_post(visitor, "/api/transactions/", sender=2813, receiver=2814, amount=1)
+    page.locator(f"[data-feed-list] [data-follow*='{first['id']}@']").hover()
+    page.mouse.down()
+    frames: list[str] = []
+    socket.value.on("framereceived", lambda frame: frames.append(str(frame)))
+    second = api_post(visitor, "/api/transactions/", sender=2815, receiver=2816, amount=1)
+    while not any(second["id"] in frame and "tx.reply" in frame for frame in frames):
+        socket.value.wait_for_event("framereceived")
+    page.evaluate("new Promise((resolve) => setTimeout(resolve, 400))")  # the list's own pace
+    page.mouse.up()
+    expect(page).to_have_url(re.compile(f"follow=tx.*{first['id']}"))
 
 
 def test_a_list_that_grows_keeps_its_scroll_position_selection_and_focus(visitor: Visitor) -> None:

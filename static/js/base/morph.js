@@ -46,6 +46,34 @@ const callbacks = {
   beforeAttributeUpdated: (attribute, element) => !isVisitors(attribute, element),
 };
 
+const isInUse = (element) => element.matches(":focus, details[open]") || element.scrollTop + element.scrollLeft > 0;
+
+const lookOf = (element) =>
+  [
+    element.tagName,
+    element.form?.getAttribute("action"),
+    ...["class", "href", "name", "aria-label"].map((name) => element.getAttribute(name)),
+  ].join();
+
+/** The element of `fresh` that looks like `element`, below the same id, and after as many others that do. */
+function twinOf(element, part, fresh) {
+  const scope = element.parentElement.closest("[id]");
+  const [here, there] =
+    scope !== part && part.contains(scope) ? [scope, fresh.getElementById(scope.id)] : [part, fresh];
+  const alikeIn = (root) => findAll(element.localName, root).filter((other) => lookOf(other) === lookOf(element));
+  return there && alikeIn(there)[alikeIn(here).indexOf(element)];
+}
+
+/** Idiomorph is sure to keep only elements with an id. Lends one to those in use and their twins, and returns the former. */
+function lendIds(part, fresh) {
+  const pairs = findAll(":not([id])", part)
+    .filter(isInUse)
+    .map((element) => [element, twinOf(element, part, fresh)])
+    .filter(([, twin]) => twin && !twin.id);
+  for (const [index, pair] of pairs.entries()) for (const element of pair) element.id = `in-use-${index}`;
+  return pairs.map(([element]) => element);
+}
+
 /** Moving a node drops the selection in it. */
 function keepingSelection(change) {
   const { isCollapsed, anchorNode, anchorOffset, focusNode, focusOffset } = getSelection();
@@ -61,12 +89,15 @@ function keepingSelection(change) {
  * @param {Iterable<Node | string>} nodes
  */
 export function morph(part, nodes, morphStyle = "innerHTML") {
-  const content = [...nodes];
+  const fresh = new DocumentFragment();
+  fresh.append(...nodes);
   afterPress(part, () => {
     if (!part.isConnected) return;
     const hadFocus = part.contains(document.activeElement);
     const senders = findAll("[hx-trigger]", part);
-    keepingSelection(() => Idiomorph.morph(part, content, { morphStyle, callbacks }));
+    const borrowers = lendIds(part, fresh);
+    keepingSelection(() => Idiomorph.morph(part, [...fresh.childNodes], { morphStyle, callbacks }));
+    for (const element of borrowers) element.removeAttribute("id");
     // htmx has to see an element that has lost its trigger, or it goes on polling.
     const changed = [...senders, ...(morphStyle === "innerHTML" ? part.children : [part])];
     for (const element of changed) if (element.isConnected) globalThis.htmx?.process(element);
