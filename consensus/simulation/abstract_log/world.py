@@ -21,7 +21,7 @@ import msgspec
 from consensus.core.step_io import Input, Move, Receive, Requests, Wake
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Replies, ResolveRequest
-from consensus.protocol.messages.entries import Entry, MovePrepare
+from consensus.protocol.messages.entries import Convoy, Entry, MovePrepare
 from consensus.protocol.messages.migration import MapNews
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import ClusterId
@@ -167,6 +167,8 @@ class World:
         """What the leader can send and stay as it is, and the steps that change it."""
         cluster, sent = leader.cluster, 0
         steps = [Step(cluster, "choose")] if leader.in_flight else []
+        if steps and self._runs_again_too_late(self.effect(leader, steps[0]).leader):
+            steps = []
         if self.scope.elections:
             survivals = product((True, False), repeat=len(leader.in_flight))
             steps += [Step(cluster, "elect", kept=kept) for kept in survivals]
@@ -189,6 +191,14 @@ class World:
         return any(
             slot > self.scope.slots and takes_a_number(entries) and not isinstance(entries[0], MovePrepare)
             for slot, entries in after.in_flight[len(before.in_flight) :]
+        )
+
+    def _runs_again_too_late(self, leader: LeaderState) -> bool:
+        """An applied abort queues the members of a convoy again, which can give way without end."""
+        last_slot = self.scope.slots + self.scope.elections
+        return any(
+            slot > last_slot and any(isinstance(entry, Convoy) for entry in entries)
+            for slot, entries in leader.in_flight
         )
 
     def effect(self, leader: LeaderState, step: Step) -> Effect:
