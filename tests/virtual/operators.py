@@ -8,6 +8,7 @@ from functools import partial
 
 from consensus.client.errors import OperatorError
 from consensus.client.results import UNKNOWN
+from consensus.client.sealing import Sealing
 from consensus.protocol.seals import is_void
 from consensus.redistribution.mover import AccountMove, BankResetError, Mover
 from consensus.supervisor import backup, backup_file
@@ -174,6 +175,14 @@ class Operators:
                     if saved is RESET:
                         return await admin.reset()
                     return await backup.restore(admin, saved, report=lambda line: None)
+
+    async def free_sealed_nodes(self):
+        """As the site does. A node that has missed the withdrawal of a seal follows no lower number."""
+        await until(lambda: len(self._bank.nodes) == len(self._topology.nodes))
+        if any(node.folder.seals for node in self._bank.nodes.values()):
+            async with self._bank.admin() as admin:
+                await Sealing(self._topology, admin.call, "The site").settle()
+            self._world.seen["seals settled"] += 1
 
     async def _call_or_break(self, call, node, name, **arguments):
         """Under faults, a step of the command loses its request or its reply."""

@@ -141,6 +141,7 @@ class World:
             self._faults.run(self.plan.faults, self.plan.fault_gap_s, self._closes_at_s),
             *(self._supervise(name, program) for name, program in programs.items()),
         )
+        await self._operators.free_sealed_nodes()
         await self.bank.healthy()
         if self.plan.is_troubled:
             await self.bank.caught_up()  # with no load that could help
