@@ -59,9 +59,9 @@ def _refusal(
 ) -> Iterator[News]:
     txs = (request.letter,)
     if refusal.reason == Refusal.MIGRATING:
-        kind, accounts, cluster = request.obstacle
+        obstacle, accounts, cluster = request.obstacle
         names = tuple(moment.bank.shape.names[account] for account in accounts)
-        cause = fact(kind, node, txs=txs, accounts=names, clusters=(cluster,) if cluster else ())
+        cause = fact(obstacle, node, txs=txs, accounts=names, clusters=(cluster,) if cluster else ())
         yield News([cause], node, ("frozen", txs))
     elif refusal.reason == Refusal.WRONG_OWNER:
         yield News(list(_wrong_owner(moment, node, request, refusal)), node, ("wrong owner", node))
