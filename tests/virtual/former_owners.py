@@ -112,7 +112,7 @@ async def _check_forgetting(world, owners, dead, random):
         await _pay(client, world.books, free[first], free[second])
         old_slot = bank.leader(first).replica.applied
         await asyncio.sleep(2 * bank.topology.timings.twopc_ms / 1e3)  # these attempts are decided by then
-        for _ in range(bank.setup.constants[HELD_BACK_MAX] // 2 + 3):  # each takes two slots or more
+        while bank.leader(first).replica.applied < old_slot + bank.setup.constants[HELD_BACK_MAX] + 6:
             await _pay(client, world.books, free[first], free[second])
     waits = bank.leader(first).replica.machine.state.cross.unfinished.values()
     if any(each.commit and {dead, second} <= set(each.participants) for each in waits):
