@@ -23,7 +23,7 @@ def branches_in(page: Page) -> set[str]:
 def test_the_filter_finds_a_scenario(visit: Visit) -> None:
     page = visit().page
     page.goto("/lab/")
-    page.get_by_role("searchbox").fill("hot account")
+    page.get_by_role("searchbox").fill("ninety accounts")
     expect(page.locator("[data-found]")).to_contain_text("found")
     page.locator("[data-scenario] a:visible, a[data-scenario]:visible").click()
     expect(page).to_have_url(re.compile("/lab/scenarios/hot-account/"))

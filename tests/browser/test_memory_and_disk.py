@@ -23,7 +23,7 @@ FIRST_FOUND = {
     "why do we need a majority": "Why is a majority enough?",
     "idempotent": "A retry at the new owner",
     "two-phase locking": "Strict two-phase locking",
-    "hot accounts": "Ninety accounts",
+    "losing a majority": "Lose a majority",
 }
 
 
