@@ -204,7 +204,9 @@ def _look_at_the_search_and_the_charts(visitor: Visitor, url: str) -> None:
         expect(chart).to_have_attribute("aria-label", re.compile(r", at -?\d"))
     page.get_by_text("All figures, and").click()
     measured = page.get_by_role("row", name="measured").get_by_role("cell").nth(1).inner_text()
-    expect(page.locator("[data-of=measured] + strong").last).to_have_text(measured.removesuffix(" /s"))
+    is_ascribed = shown_run(visitor)["speedup"] is not None  # on a busy machine it may not be
+    rates = page.locator(".state-bars[data-unit=''] [data-of=measured] + strong")
+    expect(rates).to_have_text([measured.removesuffix(" /s")] if is_ascribed else [])
     page.locator("#state").get_by_role("link", name="moves").click()
     expect(page).to_have_url(re.compile("/moves/$"))
 
@@ -318,6 +320,10 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     click(page, "Resume")
     expect_state(page, "result")
     assert expect_dots(page, planned) == shard_map(visitor)
+    page.get_by_role("link", name="Play a rollback").click()
+    expect(page.get_by_role("group", name="Phases")).to_contain_text(re.compile("Freeze.*Roll back.*Drop"))
+    page.get_by_role("link", name="Back to the time line").click()
+    expect(page.locator(".timeline-batch")).to_contain_text("roll")
 
     until_blocking(lambda: api_get(visitor, f"/api/nodes/{leader}/")["connected"])
     for pair in ((1, 2), (1, 3), (2, 3)):

@@ -306,10 +306,11 @@ export class BatchChart {
       .filter(({ at }) => at >= left && at <= left + width);
     const taken = [];
     ctx.textAlign = "left";
+    for (const { at, kind } of marks) {
+      ctx.fillStyle = this.colours[MARK_COLOURS[kind]];
+      ctx.fillRect(Math.round(at), top - px / 3, devicePixelRatio, height + px / 3);
+    }
     for (const [index, { at, kind, text }] of marks.entries()) {
-      const paint = this.colours[MARK_COLOURS[kind]];
-      ctx.fillStyle = paint;
-      ctx.fillRect(Math.round(at), top - px, devicePixelRatio, height + px);
       const size = ctx.measureText(text).width;
       const sides = [at + px / 4, at - px / 4 - size];
       if (marks[index + 1]?.at < at + size + px / 2) sides.reverse();
@@ -318,7 +319,7 @@ export class BatchChart {
       const start = sides.find(isFree);
       if (start === undefined) continue;
       taken.push([start - px / 4, start + size + px / 4]);
-      this.#write(ctx, text, start, top - 0.6 * px, paint);
+      this.#write(ctx, text, start, top - 0.7 * px, this.colours[MARK_COLOURS[kind]]);
     }
   }
 
