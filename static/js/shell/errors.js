@@ -14,7 +14,8 @@ const adviceAfter = ({ detail }) => (detail.requestConfig.verb === "get" ? "Try 
 function causeIn(xhr) {
   const isProblem = xhr.getResponseHeader("content-type")?.startsWith("application/problem+json");
   const { title, detail } = isProblem ? JSON.parse(xhr.responseText) : {};
-  return detail ? `${title}: ${detail.replace(/\.?$/, ".")}` : `The site answered ${xhr.status}.`;
+  if (!detail) return `The site answered ${xhr.status}.`;
+  return detail.endsWith(".") ? detail : `${title}: ${detail}.`;
 }
 
 /** Report the requests of htmx that fail, and drop errors at the visitor's next action. */
