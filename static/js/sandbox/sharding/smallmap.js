@@ -16,8 +16,8 @@
 
 import { pickerOf } from "../../stage/drawing.js";
 import { box, classes, group, mark, round, widthOf, words } from "../../stage/marks.js";
-import { PLACEMENTS, TRAFFIC, mapBeatsOf, menuOf, pointedOnMap } from "./choices.js";
-import { clustersOf } from "./clusters.js";
+import { PLACEMENTS, TRAFFIC, mapBeatsOf, menuOf, pointedOnMap } from "./mapchoices.js";
+import { clustersOf } from "./dials.js";
 import { lookupOf } from "./lookup.js";
 
 const PHONE_WIDTH = 700;
@@ -153,6 +153,6 @@ export const SMALL_MAP = {
   menuOf,
   pointed: pointedOnMap,
   subject: "The accounts, their clusters and their transfers",
-  entry: "../sandbox/sharding/savedmap.js",
+  entry: "../sandbox/sharding/savedsmallmap.js",
   styles: ["smallmap"],
 };
