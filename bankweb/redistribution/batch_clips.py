@@ -12,6 +12,7 @@ import gzip
 import logging
 import math
 import time
+from bisect import bisect_left
 from collections import deque
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
@@ -31,7 +32,7 @@ from consensus.protocol.types import ClusterId, NodeId
 from consensus.redistribution.mover import MoveBatch
 from consensus.trace import fold
 from consensus.trace.copy_on_write import State
-from consensus.trace.events import FAULT_STATES, TraceEvent
+from consensus.trace.events import FAULT_STATES, RETURN_KINDS, TraceEvent
 
 _log = logging.getLogger(__name__)
 
@@ -41,7 +42,9 @@ LEAD_S: Final = 0.3
 """The nodes are asked for the events of a span, since their clocks differ. This covers the way there."""
 OUTAGE_S: Final = 1.0
 """A fault this long before a batch begins can still hold it up."""
-FEED_EVENTS_MAX: Final = 20_000
+FEED_EVENTS_MAX: Final = 50_000
+NEAR_US: Final = 500_000
+"""Of a long wait, a clip has only what is this near to a round of its batch, a fault or an election."""
 BYTES_MAX: Final = 256 << 10
 RETRIES_MAX: Final = 10
 """So many times, another batch takes the role of one whose clip lacks a round."""
@@ -49,6 +52,9 @@ _ROUNDS: Final = {
     "flipped": {"frozen", "copied", "flipped", "active"},
     "rolled_back": {"frozen", "rolled back", "dropped"},
 }
+_UPHEAVALS: Final = frozenset(
+    (*FAULT_STATES, *RETURN_KINDS, "node.up", "link.cut", "link.heal", "paxos.leader")
+)
 _UNPLAYED_STATE: Final = ("tx", "series", "heat", "owners", "moves")
 
 Claim = tuple[float, ...]
@@ -151,6 +157,10 @@ def cut(plan: str, batch: MoveBatch, state: State, events: list[TraceEvent]) -> 
         return None
     clusters = (0, batch.source, batch.target)
     wanted = [event for event in events if _is_played(event) and _cluster_of(event) in clusters]
+    turns = sorted(
+        event["ts"] for event in wanted if event["k"] in _UPHEAVALS or move in event.get("batches", ())
+    )
+    wanted = [event for event in wanted if _is_near(event["ts"], turns)]
     # An event may have been both held and reported. Those of the site have no ``ns``.
     distinct = {
         (_reporter(event), event["ts"], event.get("ns") or -event["q"]): event for event in wanted + own
@@ -163,6 +173,11 @@ def cut(plan: str, batch: MoveBatch, state: State, events: list[TraceEvent]) -> 
     bare_state = state | {name: fold.empty()[name] for name in _UNPLAYED_STATE}
     data = gzip.compress(msgspec.json.encode({"move": move, "state": bare_state, "events": numbered}), 6)
     return data if len(data) <= BYTES_MAX else None
+
+
+def _is_near(time_us: int, sorted_us: list[int]) -> bool:
+    index = bisect_left(sorted_us, time_us - NEAR_US)
+    return index < len(sorted_us) and sorted_us[index] <= time_us + NEAR_US
 
 
 def _is_played(event: TraceEvent) -> bool:

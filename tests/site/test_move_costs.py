@@ -120,3 +120,16 @@ async def test_the_oldest_clips_give_way(site, monkeypatch):
     for number, role in enumerate(("first", "fault", "fault", "rolled_back")):
         await records.save_clip(row, number, role, b"")
     assert sorted([clip.number async for clip in Clip.objects.all()]) == [2, 3]
+
+
+async def test_a_clip_leaves_out_the_middle_of_a_long_wait(site):
+    events = [{"k": "mig.start", "plan": "p", "part": 0, "batch": 1, "ts": 0}]
+    events += [
+        {"k": "paxos.applied", "batches": {"1.1": state}, "ts": ts}
+        for state, ts in zip(ROLLBACK, (0, 300_000, 60_000_000), strict=True)
+    ]
+    events += [{"k": "msg.drop", "move": "1.1", "ts": 1_000_000 * second} for second in range(61)]
+    events = [event | {"n": 1, "ns": number} for number, event in enumerate(events, 1)]
+    data = batch_clips.cut("p", batch(0, 300, "rolled_back"), live_feed().state, events)
+    kept = json.loads(gzip.decompress(data))["events"]
+    assert [event["ts"] for event in kept if event["k"] == "msg.drop"] == [0, 60_000_000]
