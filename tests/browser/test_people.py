@@ -58,6 +58,33 @@ def test_admin_changes_a_role_and_a_password_and_finds_that_in_the_log(visit: Vi
     expect(page.locator("#log li")).to_have_text("No action matches.")
 
 
+def test_an_admin_is_asked_before_she_steps_down(visit: Visit, axe: str) -> None:
+    visitor = visit()
+    add_viewer(visitor, "dora")
+    page = visitor.page
+
+    def save(role: str) -> None:
+        page.locator("summary", has_text="of dora").click()
+        page.get_by_label("Role of dora").select_option(role)
+        page.get_by_role("button", name="Save dora").click()
+
+    save("admin")
+    expect(page.get_by_text("dora is an admin.")).to_be_visible()
+    page.goto("about:blank")  # an open page would go on asking, and be refused
+    visitor.context.clear_cookies()
+    page.goto("/people/")
+    page.get_by_label("Name").fill("dora")
+    page.get_by_label("Password").fill(PASSWORD)
+    page.get_by_role("button", name="Sign in").click()
+    save("viewer")
+    page.get_by_role("link", name="Stay an admin").click()
+    save("viewer")
+    expect(page.get_by_role("heading", name="Give up being an admin?")).to_be_visible()
+    assert problems_by_layout(page, axe) == {}
+    page.get_by_role("button", name="Give it up").click()
+    expect(page.get_by_text("dora is a viewer.")).to_be_visible()
+
+
 def test_a_search_of_the_log_goes_on_to_earlier_actions(visit: Visit) -> None:
     visitor = visit()
     for _ in range(21):
