@@ -146,23 +146,30 @@ class LinkFaultsAtConnection(Listener):
                 connections().on_event(_link_event(link, _now_us()))
 
 
-async def heal(actor: str, scenario: str = "", cluster: ClusterId | None = None) -> str:
-    """End every fault, or those of the nodes of ``cluster``: heal links, and recover, resume or restart."""
-    await processes.refresh()
-    if cluster is None:
-        await run_logged(actor, "heal", {}, partial(_heal, connections().nodes), scenario)
-        return "Every fault is healed."
+async def heal_cluster(actor: str, cluster: ClusterId) -> str:
+    """End the faults of its nodes and links, each as an action of its own, since "heal" means all faults."""
     if cluster not in topology().cluster_by_id:
         raise Problem("not_found", f"there is no cluster {cluster}")
-    members = topology().cluster_by_id[cluster].members
-    await run_logged(actor, "heal", {"cluster": cluster}, partial(_heal, members), scenario)
+    await processes.refresh()
+    for node in topology().cluster_by_id[cluster].members:
+        if ending := ENDING.get(state_of(node)):
+            await act_on_node(actor, node, ending.name)
+    if links := faults.links_of(cluster):
+        await set_link(actor, [link._replace(fault=LinkFault()) for link in links])
     return f"Cluster {cluster} is healed."
 
 
-async def _heal(nodes: Iterable[NodeId]) -> None:
+async def heal(actor: str, scenario: str = "") -> str:
+    """End every fault: heal links, and recover, resume or restart the nodes that need it."""
+    await processes.refresh()
+    await run_logged(actor, "heal", {}, _heal, scenario)
+    return "Every fault is healed."
+
+
+async def _heal() -> None:
     repairs: list[Awaitable[Any]] = []
     nodes_with_link_faults = {link.source for link in faults.links()}
-    for node in nodes:
+    for node in connections().nodes:
         state = state_of(node)
         ending = ENDING.get(state)
         if ending is not None and ending.is_on_process:

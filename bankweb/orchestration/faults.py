@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from bankweb.orchestration import nodes
 from bankweb.orchestration.bank import topology
 from consensus.protocol.faults import ENDING, LinkFault
-from consensus.protocol.types import NodeId
+from consensus.protocol.types import ClusterId, NodeId
 
 
 class FaultyLink(NamedTuple):
@@ -42,6 +42,12 @@ def forget_links(node: NodeId | None = None) -> None:
 
 def links() -> list[FaultyLink]:
     return [_faulty_links[key] for key in sorted(_faulty_links)]
+
+
+def links_of(cluster: ClusterId) -> list[FaultyLink]:
+    """Those from or to one of its nodes."""
+    members = topology().cluster_by_id[cluster].members
+    return [link for link in links() if link.source in members or link.target in members]
 
 
 def active() -> list[dict[str, Any]]:

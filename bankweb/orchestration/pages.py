@@ -47,8 +47,13 @@ async def link_fault(request: HttpRequest) -> HttpResponse:
 
 
 @require_POST
-async def heal(request: HttpRequest, cluster: int | None = None) -> HttpResponse:
-    return await _act(request, actions.heal(actor_of(request), cluster=cluster))
+async def heal(request: HttpRequest) -> HttpResponse:
+    return await _act(request, actions.heal(actor_of(request)))
+
+
+@require_POST
+async def heal_cluster(request: HttpRequest, cluster: int) -> HttpResponse:
+    return await _act(request, actions.heal_cluster(actor_of(request), cluster))
 
 
 @require_http_methods(["GET", "HEAD", "POST"])

@@ -191,11 +191,10 @@ async def cluster_menu(request: HttpRequest, cluster: ClusterId) -> HttpResponse
     active_count = sum(each.state == "active" for each in standings.values())
     command = "drain" if standing.state == "active" else "rejoin"
     row = cluster_row(topology().cluster_by_id[cluster])
-    cut_nodes = {link.source for link in faults.links()}
     context = {
         "title": f"Cluster {cluster}",
         "leader": row.leader,
-        "has_faults": any(node.state in ENDING or node.id in cut_nodes for node in row.nodes),
+        "has_faults": faults.links_of(cluster) or any(node.state in ENDING for node in row.nodes),
         "cluster": cluster,
         "standing": standing,
         "is_last": standing.state == "active" and active_count == 1,

@@ -645,3 +645,19 @@ async def test_action_continues_when_the_browser_disconnects(site: Site, workers
     await asyncio.gather(*tasks._tasks, return_exceptions=True)
     logged_results = [action.result async for action in Action.objects.filter(command="reset")]
     assert len(logged_results) == 1 and logged_results[0].startswith("the reset is not complete: cluster 2")
+
+
+async def test_healing_a_cluster_is_logged_as_what_it_does_and_ends_both_ways_of_a_cut(
+    site: Site, workers: Workers
+) -> None:
+    from bankweb.identity.models import Action
+    from bankweb.orchestration import actions, faults
+
+    await _wait_for_reports(workers)
+    for source, target in ((1, 4), (5, 6)):
+        await site.post("/api/links/", {"from": source, "to": target, "cut": True, "both": True})
+    await site.post("/api/nodes/2/fail/")
+    await actions.heal_cluster("ada", 1)
+    assert [(link.source, link.target) for link in faults.links()] == [(5, 6), (6, 5)]
+    logged = Action.objects.filter(actor="ada").order_by("pk")
+    assert [action.command async for action in logged] == ["recover", "link"]

@@ -223,10 +223,9 @@ SCENARIOS = {
     "resume": node_scenario("resume", "pause"),
     "counters": Scenario((RequestSpec("api-performance-reset"),), "reset-counters"),
     "link": Scenario((CUT_LINK, RequestSpec("link-fault", {"source": 1, "target": 2, "cut": "on"})), "link"),
-    "heal": Scenario(
-        (RequestSpec("api-heal"), RequestSpec("heal"), RequestSpec("heal-cluster", None, (1,))),
-        "heal",
-        after_requests(CUT_LINK),
+    "heal": Scenario((RequestSpec("api-heal"), RequestSpec("heal")), "heal", after_requests(CUT_LINK)),
+    "heal a cluster": Scenario(
+        (RequestSpec("heal-cluster", None, (1,)),), "recover", node_scenario("recover", "fail").setup
     ),
     "reset": Scenario(
         (RequestSpec("api-reset"), RequestSpec("reset"), RequestSpec("api-reset", {"forget_keys": True})),
