@@ -9,7 +9,7 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -18,10 +18,10 @@ from bankweb.benchmarks.schemas import MarkKind
 from bankweb.observatory.live import live_feed, now_us
 from bankweb.orchestration.node_connections import connections
 from bankweb.redistribution import records, schemas
-from bankweb.redistribution.latency import REPLIES_MIN
+from bankweb.redistribution.latency import latency_ms, p99_ms_of, quantile
 from bankweb.redistribution.models import Redistribution
 from consensus.redistribution.mover import MoveBatch
-from consensus.trace.events import TraceEvent, hist_bound_us
+from consensus.trace.events import TraceEvent
 
 BEFORE_US: Final = 5_000_000
 """The latency "before" is that of so long before the first batch."""
@@ -31,7 +31,6 @@ MARKS_MAX: Final = 200
 REMEMBERED_MAX: Final = 100_000
 """A transfer that is turned away again counts once, unless so many others were turned away in between."""
 
-Number = TypeVar("Number", int, float)
 Histogram = dict[int, int]
 
 
@@ -144,22 +143,17 @@ class CostMeter:
     def fields(self) -> dict[str, Any]:
         """The row's ``costs`` and ``timeline``."""
         counts, frozen = self._counts, self._accounts_by_frozen_ms
-        p99_ms = {
-            period: _latency_ms(histogram, 0.99) if sum(histogram.values()) >= REPLIES_MIN else None
-            for period in ("before", "during", "after")
-            for histogram in [counts.periods.get(period, {})]
-        }
         costs = schemas.Costs(
             batches=self._batches_by_phase.total(),
             rolled_back=self._batches_by_phase["rolled_back"],
-            frozen_median_ms=_quantile(frozen, 0.5) if frozen else None,
+            frozen_median_ms=quantile(frozen, 0.5) if frozen else None,
             frozen_longest_ms=max(frozen, default=None),
             transfers=counts.transfers,
             waited=counts.turned_away.get("migrating", 0),
             rerouted=counts.turned_away.get("wrong_owner", 0),
-            p99_before_ms=p99_ms["before"],
-            p99_during_ms=p99_ms["during"],
-            p99_after_ms=p99_ms["after"],
+            p99_before_ms=p99_ms_of(counts.periods.get("before", {})),
+            p99_during_ms=p99_ms_of(counts.periods.get("during", {})),
+            p99_after_ms=p99_ms_of(counts.periods.get("after", {})),
         )
         return {"costs": msgspec.to_builtins(costs), "timeline": records.packed(counts)}
 
@@ -169,7 +163,7 @@ async def timeline(row: Redistribution) -> schemas.Timeline:
     return schemas.Timeline(
         span_us=counts.span_us,
         latency=[
-            schemas.TimelineLatency(start_us, _latency_ms(histogram, 0.5), _latency_ms(histogram, 0.99))
+            schemas.TimelineLatency(start_us, latency_ms(histogram, 0.5), latency_ms(histogram, 0.99))
             for start_us, histogram in sorted(counts.spans.items())
         ],
         marks=sorted(counts.marks, key=lambda mark: mark.at_us),
@@ -180,17 +174,3 @@ async def timeline(row: Redistribution) -> schemas.Timeline:
 def _add(histogram: Histogram, more: Histogram) -> None:
     for bucket, count in more.items():
         histogram[bucket] = histogram.get(bucket, 0) + count
-
-
-def _quantile(counts: Mapping[Number, int], share: float) -> Number:
-    """The least value that ``share`` of the counted ones do not exceed."""
-    left = share * sum(counts.values())
-    for value in sorted(counts):
-        left -= counts[value]
-        if left <= 0:
-            return value
-    raise ValueError("nothing was counted")
-
-
-def _latency_ms(histogram: Histogram, share: float) -> float:
-    return round(hist_bound_us(_quantile(histogram, share)) / 1_000, 2)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import time
 from collections import Counter, deque
+from collections.abc import Mapping
 from functools import cache
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
 from bankweb.orchestration.node_connections import IDLE_HZ, Listener, connections
 from consensus.protocol.types import NodeId
@@ -15,6 +16,26 @@ P99_SPAN_S: Final = 2.0
 """The 99th percentile is computed over this many seconds."""
 REPLIES_MIN: Final = 50
 """Minimum number of replies needed to compute a 99th percentile."""
+
+Number = TypeVar("Number", int, float)
+
+
+def quantile(counts: Mapping[Number, int], share: float) -> Number:
+    """The least value that ``share`` of the counted ones do not exceed."""
+    left = share * sum(counts.values())
+    for value in sorted(counts):
+        left -= counts[value]
+        if left <= 0:
+            return value
+    raise ValueError("nothing was counted")
+
+
+def latency_ms(replies_by_bucket: Mapping[int, int], share: float) -> float:
+    return round(hist_bound_us(quantile(replies_by_bucket, share)) / 1_000, 2)
+
+
+def p99_ms_of(replies_by_bucket: Mapping[int, int]) -> float | None:
+    return latency_ms(replies_by_bucket, 0.99) if sum(replies_by_bucket.values()) >= REPLIES_MIN else None
 
 
 class _Interval(NamedTuple):
@@ -63,15 +84,7 @@ class LatencyWatch(Listener):
             if interval.arrived_at >= span_start:
                 for bucket, count in interval.histogram.items():
                     replies_by_bucket[int(bucket)] += count
-        if replies_by_bucket.total() < REPLIES_MIN:
-            return None
-        # Walk down from the slowest bucket until 1 % of the replies have been skipped.
-        replies_to_skip = replies_by_bucket.total() / 100
-        for slow_bucket in sorted(replies_by_bucket, reverse=True):
-            replies_to_skip -= replies_by_bucket[slow_bucket]
-            if replies_to_skip <= 0:
-                return round(hist_bound_us(slow_bucket) / 1_000, 2)
-        return None
+        return p99_ms_of(replies_by_bucket)
 
     def tps(self, span_s: float = 1.0, until_s: float = 0.0) -> float:
         """Commits per second, over a period of ``span_s`` seconds that ended ``until_s`` seconds ago.
