@@ -54,7 +54,7 @@ async def explain_move(row: Redistribution, account: AccountId) -> MoveReason:
         phase=(batch.phase or "moving") if batch else None,
         moved=has_moved,
         pending=not has_moved and row.ended is None and not is_outlived(row),
-        began_us=(round(batch.began_s * 1e6) or None) if batch else None,
+        began_us=(round((batch.frozen_s or batch.began_s) * 1e6) or None) if batch else None,
         took_ms=batch.took_ms if batch and batch.phase else None,
         together=len(batch.accounts) if batch else 0,
     )

@@ -5,7 +5,8 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
 
-import { extentOf, latencyRows, layOut, slowestOf, viewAround } from "../../static/js/charts/batchlanes.js";
+import { extentOf, latencyRows, layOut, partWords, slowestOf, viewAround } from "../../static/js/charts/batchlanes.js";
+import { flippedAt, frozenAt } from "../../static/js/map/dots.js";
 import { clipAddress, parseClipWord } from "../../static/js/stage/address.js";
 import { beatsOf } from "../../static/js/stage/beats.js";
 
@@ -27,6 +28,15 @@ test("each batch has one bar in the lane of its clusters, which lasts while its 
     [2, 5, 65, "copy,flip,activate"], [0, 1_005, 1_315, "copy,rollback"], [2, 2_000, 2_500, "unsplit"], [1, 3_000, 3_000, ""], [0, 4_000, 4_200, "moving"],
   ]);
   assert.equal(slowestOf(bars).batch.number, 2);
+});
+
+test("the map's replay freezes a batch for as long as its bar lasts", () => {
+  for (const bar of layOut(BATCHES.slice(0, 3), 0).bars) assert.deepEqual([frozenAt(bar.batch), flippedAt(bar.batch)], [bar.from, bar.to]);
+});
+
+test("no batch of an ended plan is under way", () => {
+  const [{ parts, batch: open }] = layOut(BATCHES.slice(4), 5e6).bars;
+  assert.deepEqual([false, true].map((hasEnded) => partWords(parts[0], open, hasEnded) === "under way"), [true, false]);
 });
 
 test("the axis has some latency around the moves, whose line breaks where nothing was answered", () => {

@@ -327,7 +327,8 @@ export class BatchChart {
   #drawBar(ctx, { batch, from, to, parts, lane }, { x, y, thickness }) {
     const [top, least] = [y(lane) - thickness / 2, (BAR_MIN_PX * devicePixelRatio) / 2];
     ctx.fillStyle = this.colours.copy;
-    ctx.fillRect(x(batch.began_us), y(lane), Math.max(2 * least, x(from) - x(batch.began_us)), devicePixelRatio);
+    const asked = x(Math.min(from, batch.began_us)); // a restarted site asks again
+    ctx.fillRect(asked, y(lane), Math.max(2 * least, x(from) - asked), devicePixelRatio);
     const isShort = x(to) - x(from) < parts.length * least;
     let start = from;
     for (const { name, ms } of isShort ? [{ ...parts.at(-1), ms: (to - from) / 1e3 }] : parts) {

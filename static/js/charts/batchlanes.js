@@ -77,8 +77,8 @@ export function latencyRows({ latency, span_us: spanUs }) {
 }
 
 /** What a part of a bar is called. A batch lacks phases if the source's leader changed, or an earlier release moved it. */
-export function partWords({ name, ms }, { phase }) {
-  if (name === "moving") return "under way";
+export function partWords({ name, ms }, { phase }, hasEnded) {
+  if (name === "moving") return hasEnded ? "the plan ended before its outcome was known" : "under way";
   if (name !== "unsplit") return `${name} ${millis(ms)} ms`;
   return `${phase === "rolled_back" ? "rolled back" : "moved"} within ${millis(ms)} ms; no leader timed all its phases`;
 }

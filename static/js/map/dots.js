@@ -67,7 +67,8 @@ export function dotOf(picture, owners, account, cluster) {
 /** Ties as the site measures them, `[account, account, cluster, cluster]`, as pairs of dots. */
 export const tiesBetween = (picture, owners, measured) => measured.map(([a, b, ofA, ofB]) => [dotOf(picture, owners, a, ofA), dotOf(picture, owners, b, ofB)]);
 
-export const flippedAt = (batch) => batch.began_us + 1_000 * batch.took_ms;
+export const frozenAt = (batch) => batch.frozen_us ?? batch.began_us;
+export const flippedAt = (batch) => frozenAt(batch) + 1_000 * batch.took_ms;
 
 /** The batches that had flipped at the time `until`. */
 export const flippedBy = (batches, until = Infinity) => batches.filter((batch) => batch.phase === "flipped" && flippedAt(batch) <= until);

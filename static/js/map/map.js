@@ -7,7 +7,7 @@ import { attribute, find, make, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
 import { BeatPlayer } from "../stage/player.js";
 import { AccountCard } from "./card.js";
-import { crossing, flippedAt, flippedBy, FLOWS_MAX, flowsBetween, ownersAfter, sizesAfter, tiesAfter, tiesBetween } from "./dots.js";
+import { crossing, flippedAt, flippedBy, FLOWS_MAX, flowsBetween, frozenAt, ownersAfter, sizesAfter, tiesAfter, tiesBetween } from "./dots.js";
 import { figuresOf } from "./figures.js";
 import { hueOf } from "./paint.js";
 import { MapPicture } from "./motion.js";
@@ -210,7 +210,7 @@ export class BankMap {
     const flipped = this.#flippedBy(isAfter ? time : 0);
     const isPresent = present && !replay && (state === "move" || !run?.progress.total);
     const { owners, frozen } = isPresent ? present : {
-      owners: flipped.owners, frozen: replay ? batches.filter((batch) => batch.began_us <= time && time < flippedAt(batch)).flatMap(({ dots }) => dots) : [],
+      owners: flipped.owners, frozen: replay ? batches.filter((batch) => frozenAt(batch) <= time && time < flippedAt(batch)).flatMap(({ dots }) => dots) : [],
     };
     const sizes = (isPresent && now?.sizes) || sizesAfter(picture, flipped.batches);
     const { layout } = this.player.beats[this.player.index];

@@ -16,7 +16,7 @@
  */
 
 import { count } from "../base/format.js";
-import { crossing, flippedAt, flippedBy, ownersAfter, shareAtHome } from "./dots.js";
+import { crossing, flippedAt, flippedBy, frozenAt, ownersAfter, shareAtHome } from "./dots.js";
 import { fewCaption, isGrouped, lastTrafficOf, oneClusterCaption, presentCaption, presentFacts, RARE_PCT } from "./atrest.js";
 import { aboutDots, accounts, percent, scaleOf, unbroken } from "./idioms.js";
 
@@ -171,7 +171,7 @@ function resultCaption({ picture, run, batches, drained = [], since }, tense) {
 
 /** The real times (µs) of the first and the last batch, and how long they take to play again. */
 export function replayOf(batches) {
-  const from = batches.reduce((least, batch) => Math.min(least, batch.began_us), Infinity);
+  const from = batches.reduce((least, batch) => Math.min(least, batch.began_us, frozenAt(batch)), Infinity);
   const to = batches.reduce((most, batch) => Math.max(most, flippedAt(batch)), 0);
   return { from, to, ms: Math.max(REPLAY_MS.least, Math.min(REPLAY_MS.most, (to - from) / 1_000)) };
 }

@@ -63,7 +63,7 @@ export class MoveTimeline {
 
   #showBar({ batch, parts }) {
     const { title, phases } = this.parts;
-    const words = parts.map((part) => partWords(part, batch));
+    const words = parts.map((part) => partWords(part, batch, Boolean(this.content.run.ended)));
     if (title.textContent === titleOf(batch) && phases.textContent === words.join("")) return;
     text(title, titleOf(batch));
     phases.replaceChildren(...parts.map(({ name }, index) => make("span", { "data-part": name }, words[index])));
