@@ -17,6 +17,7 @@ import msgspec
 from consensus.client.errors import ClientError, OperatorError
 from consensus.protocol import seals
 from consensus.protocol.seals import Seal, Standing
+from consensus.protocol.shape import difference, shape_of
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.wording import numbered
@@ -47,6 +48,8 @@ class Answer(Standing, frozen=True, kw_only=True):
     lives: dict[NodeId, int]
     clusters: int
     members: str
+    shape: dict[str, str]
+    lease_ms: float
     destinations: list[ClusterId]
 
 
@@ -67,15 +70,16 @@ class Sealing:
         self._reasons: dict[NodeId, str] = {}
 
     async def ask(self) -> dict[NodeId, Answer]:
-        """Raises OperatorError if the bank has a cluster that this command would leave running."""
+        """Raises OperatorError if a node's topology differs, other than by lacking an added cluster."""
         replies = await self._send("formation", self._ask_timeout_s, {node: {} for node in self.nodes})
         answers = {node: msgspec.convert(each, Answer, str_keys=True) for node, each in replies.items()}
-        for node, answer in answers.items():
-            if answer.clusters > len(self._topology.clusters):
-                raise OperatorError(
-                    f"node {node} runs in a bank of {answer.clusters} clusters, and this topology has "
-                    f"{len(self._topology.clusters)}; use the bank's present topology file"
-                )
+        shape = shape_of(self._topology)
+        if misfits := [node for node, answer in answers.items() if difference(answer.shape, shape)]:
+            raise OperatorError(
+                f"{numbered('node', misfits)} started with another topology than this command "
+                f"({difference(answers[misfits[0]].shape, shape)}); give both the bank's present file"
+            )
+        for answer in answers.values():
             for lives in (answer.lives.items(), *(seal.lives for seal in answer.seals)):
                 self._lives |= {each: life for each, life in lives if life > self._life_of(each)}
         for node in [node for node in answers if answers[node].lives.get(node, 0) < self._life_of(node)]:
@@ -149,8 +153,8 @@ class Sealing:
                     "Start what is missing and repeat the command"
                 ) from error
             raise
-        if self._topology.lease and len(holders) < sum(len(cluster.members) for cluster in clusters):
-            await asyncio.sleep(self._topology.timings.election_min_ms / 1e3)  # a leader may have a lease
+        if len(holders) < sum(len(cluster.members) for cluster in clusters):  # a leader may have a lease
+            await asyncio.sleep(max(answer.lease_ms for answer in holders.values()) / 1e3)
         start = {"id": self.id, "hold_ms": 1_000 * hold_s}
         begun = await self._send("begin", WRITE_TIMEOUT_S, dict.fromkeys(holders, start))
         for cluster in clusters:

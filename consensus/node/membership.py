@@ -16,9 +16,10 @@ from typing import Final, Protocol
 from msgspec.structs import replace
 
 from consensus.protocol.messages.control import Affiliation, Hello, Welcome
+from consensus.protocol.shape import difference, first_leader_key
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId, majority
-from consensus.storage.label import Label, difference, first_leader_key
+from consensus.storage.label import Label
 
 _CALLERS_MAX: Final = 8
 _log = logging.getLogger(__name__)

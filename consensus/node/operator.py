@@ -402,6 +402,8 @@ class CommandHandler:
             "lives": {str(member): life for member, life in node.replica.lives.known.items()},
             "clusters": len(node.topology.clusters),
             "members": topology_hosts.fingerprint(node.topology),
+            "shape": node.folder.label.shape,
+            "lease_ms": node.topology.timings.election_min_ms if node.topology.lease else 0,
             "destinations": sorted(node.replica.shards.destinations()),  # clusters that accounts moved to
         }
 

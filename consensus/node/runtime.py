@@ -52,11 +52,12 @@ from consensus.protocol.messages.client import (
 from consensus.protocol.messages.control import FEATURE_LEVEL, Place, Welcome
 from consensus.protocol.messages.paxos import PreVote
 from consensus.protocol.seals import Seal, Standing, role_in
+from consensus.protocol.shape import shape_of
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.storage.errors import StorageError
 from consensus.storage.folder import UNKNOWN_INCARNATION, NodeFolder, OpenedIncarnation
-from consensus.storage.label import Label, shape_of
+from consensus.storage.label import Label
 
 EXIT_STOPPED: Final = 0
 EXIT_REPLICA_FAILED: Final = 1

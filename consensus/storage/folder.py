@@ -35,6 +35,7 @@ from consensus.core.step_io import Recovered
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.seals import Seal
+from consensus.protocol.shape import difference
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
 from consensus.storage import checkpoint, label, segments, stamp
 from consensus.storage.errors import FolderInUse, FolderOutdated, WrongFolder, storage_error
@@ -132,7 +133,7 @@ class NodeFolder:
                 the node has lost all its data.
             life: how many times this node has been replaced, according to the topology. A replacement
                 begins with an empty folder, as a learner.
-            shape: the topology's (:func:`label.shape_of`). It is compared with the label, and recorded.
+            shape: the topology's (``protocol/shape.py``). It is compared with the label, and recorded.
 
         Raises:
             StorageError: the disk fails.
@@ -144,8 +145,9 @@ class NodeFolder:
             self._sync_names(incarnations)
             self.label = label.read(self.files, self.path)
             stamp.refuse_mixture(self.files, self.path, self.label.level)
-            if shape is not None:
-                self._record_shape(shape, has_data=any(incarnations))
+            self._read_id_and_seals(self._incarnation_folder(max(incarnations, default=UNKNOWN_INCARNATION)))
+            if shape is not None:  # a seal entitles even an empty node to vote, so it fixes the shape too
+                self._record_shape(shape, has_data=any(incarnations) or bool(self.seals))
             if incarnations:
                 if self._before_opening is not None:
                     self._before_opening(self._incarnation_folder(max(incarnations)))
@@ -176,7 +178,7 @@ class NodeFolder:
 
     def _record_shape(self, shape: dict[str, str], has_data: bool) -> None:
         """The level is recorded with it, so that older releases are stopped before this one writes data."""
-        changed = label.difference(self.label.shape, shape)
+        changed = difference(self.label.shape, shape)
         if changed and has_data:
             raise WrongFolder(
                 f"{self.path} holds the data of another bank: {changed}; start with the bank's own "

@@ -11,8 +11,6 @@ from typing import Final
 import msgspec
 
 from consensus.protocol.messages.control import FEATURE_LEVEL
-from consensus.protocol.topology import Topology
-from consensus.protocol.types import ClusterId
 from consensus.storage.errors import NewerData, WrongFolder
 from consensus.storage.files import Files
 
@@ -33,32 +31,6 @@ class Label(_Level, frozen=True):
     proposal: str = ""
     """The identity on which the nodes are about to agree."""
     shape: dict[str, str] = {}
-
-
-def shape_of(topology: Topology) -> dict[str, str]:
-    """The values on which the meaning of a log depends. They are stored, so their wording must stay."""
-    shape = {"initial_balance": str(topology.initial_balance), "accounts": str(topology.accounts)}
-    for cluster in topology.clusters:
-        accounts = f"accounts {cluster.first_account} to {cluster.last_account}"
-        nodes = ", ".join(map(str, sorted(cluster.members)))
-        shape[f"cluster {cluster.id}"] = (
-            f"nodes {nodes} with {'no accounts' if cluster.begins_empty else accounts}"
-        )
-        shape[first_leader_key(cluster.id)] = f"node {cluster.first_leader}"
-    return shape
-
-
-def first_leader_key(cluster: ClusterId) -> str:
-    """The first node leads each incarnation without a Prepare, so all must agree on which one that is."""
-    return f"the first node of cluster {cluster}"
-
-
-def difference(stored: dict[str, str], given: dict[str, str]) -> str:
-    """The first value of the shape ``stored`` that ``given`` changes or lacks, in words; empty if none."""
-    for name, value in stored.items():
-        if given.get(name) != value:
-            return f"{name} is {value} in the data, but {given.get(name, 'missing')} in the topology"
-    return ""
 
 
 def read(files: Files, folder: Path) -> Label:

@@ -27,6 +27,7 @@ import msgspec
 
 from consensus.protocol import topology_file
 from consensus.protocol.messages.control import FEATURE_LEVEL
+from consensus.protocol.shape import shape_of
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
 from consensus.storage import label, stamp
@@ -144,7 +145,7 @@ def _renew_node(folder: DataFolder, topology: Topology, node: NodeId, new: NewBa
         _delete_data(own.path)
         lives = {member.id: member.life for member in cluster.nodes if member.life}
         own.files.close(own.begin(new.incarnation, learner=False, lives=lives).journal.current.fd)
-        own.relabel(label.Label(FEATURE_LEVEL, bank=new.bank, shape=label.shape_of(topology)))
+        own.relabel(label.Label(FEATURE_LEVEL, bank=new.bank, shape=shape_of(topology)))
 
 
 def _delete_node(folder: DataFolder, node: NodeId) -> None:

@@ -1,7 +1,8 @@
 """Mutations of what makes files durable, and of how a start judges them. The virtual bank detects them."""
 
 from consensus.node import runtime
-from consensus.storage import label, segments, stamp, writer
+from consensus.protocol.shape import first_leader_key, shape_of
+from consensus.storage import segments, stamp, writer
 from consensus.storage.files import Files
 from consensus.supervisor import folder
 
@@ -60,7 +61,7 @@ def a_stamp_keeps_its_name(patch):
 
 def the_label_lacks_the_first_leader(patch):
     def without_the_order(topology):
-        keys = {label.first_leader_key(cluster.id) for cluster in topology.clusters}
-        return {key: value for key, value in label.shape_of(topology).items() if key not in keys}
+        keys = {first_leader_key(cluster.id) for cluster in topology.clusters}
+        return {key: value for key, value in shape_of(topology).items() if key not in keys}
 
     patch.setattr(runtime, "shape_of", without_the_order)

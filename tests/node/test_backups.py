@@ -158,7 +158,8 @@ async def test_any_flipped_bit_is_reported_or_harmless(admin, tmp_path):
 async def test_topology_from_before_a_growth_is_refused_before_the_bank_is_touched(admin, tmp_path):
     await backup.save(admin, tmp_path / "b.zip", quiet)
     await pay(admin, 1, 2, 6)
-    larger = admin.topology.with_cluster(3, ())
+    answering = msgspec.structs.replace(admin.topology.nodes[6], id=7)
+    larger = admin.topology.with_cluster(3, (answering,))
     for wrong in (larger, msgspec.structs.replace(admin.topology, lease=True)):
         async with AdminClient(wrong, SECRET) as mistaken:
             with pytest.raises(BackupError, match="topology"):
@@ -252,4 +253,4 @@ async def test_node_that_stops_sending_accounts_is_named(admin):
 
     report = consistent_cut._NodeReport(1, (await audit(admin)).reports[0], 2, 2)
     with pytest.raises(CutError, match="node 2"):
-        await consistent_cut._read_accounts([report], silent, timeout_s=0)
+        await anext(consistent_cut._read_accounts([report], silent, timeout_s=0))

@@ -416,7 +416,8 @@ class FakeSeals:
 
     def formation(self) -> dict[str, Any]:
         standing = {"incarnation": self.incarnation, "votes": True, "seals": list(self.seals.values())}
-        return standing | {"ticket": "t", "lives": {}, "clusters": 1, "members": "", "destinations": []}
+        topology = {"clusters": 1, "members": "", "shape": {}, "lease_ms": 0}
+        return standing | topology | {"ticket": "t", "lives": {}, "destinations": []}
 
     def seal(self, seal: dict[str, Any], ticket: str) -> dict[str, Any]:
         self.seals[seal["id"]] = seal

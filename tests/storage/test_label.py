@@ -10,6 +10,7 @@ from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.name_book import NameBook
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import Row
+from consensus.protocol.shape import shape_of
 from consensus.protocol.topology import Limits, Node, Timings
 from consensus.protocol.topology_file import generate, with_ports
 from consensus.protocol.types import Ballot
@@ -24,7 +25,7 @@ GROWN = BANK.with_cluster(3, (Node(7, "127.0.0.1", 7),))
 
 def start(path, topology=BANK, bootstrap=True):
     with closing(NodeFolder(path, 1, Ballot(1, 1), 0)) as folder:
-        opened = folder.start(bootstrap, shape=label.shape_of(topology))
+        opened = folder.start(bootstrap, shape=shape_of(topology))
         folder.files.close(opened.journal.current.fd)
     return opened
 

@@ -14,12 +14,13 @@ from msgspec.structs import replace
 
 from consensus.client.admin_client import AdminClient
 from consensus.protocol import topology_file
+from consensus.protocol.shape import shape_of
 from consensus.protocol.topology import Limits
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.protocol.types import Ballot
 from consensus.storage.files import Files
 from consensus.storage.folder import NodeFolder
-from consensus.storage.label import Label, shape_of
+from consensus.storage.label import Label
 from consensus.supervisor import added_clusters, control_socket, experiment_lock, growth, start_over
 from consensus.supervisor.added_clusters import AddedCluster
 from consensus.supervisor.control_socket import ControlError

@@ -9,10 +9,10 @@ import pytest
 from tests.mutants.drawing import draw
 
 ROOT = Path(__file__).parents[2]
-CODE = "consensus/storage/label.py"
+CODE = "consensus/protocol/shape.py"
 TESTS = """
 import sys
-from consensus.storage.label import difference, shape_of
+from consensus.protocol.shape import difference, shape_of
 from consensus.protocol.topology_file import generate
 
 def test_notices():
@@ -30,7 +30,7 @@ def test_always_fails():
 @pytest.mark.long
 def test_only_a_test_that_fails_because_of_a_mutant_kills_it(tmp_path, monkeypatch):
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "bankweb.settings.local")
-    (tmp_path / "test_label.py").write_text(TESTS)
+    (tmp_path / "test_shape.py").write_text(TESTS)
     source = (ROOT / CODE).read_bytes()
     diffs = [mutant.diff(ROOT) for mutant in draw([ROOT / CODE], 1_000, seed=1)]
     noticed, unnoticed = (

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from unittest import mock
 
@@ -14,11 +14,15 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError, OperatorError
 from consensus.client.sealing import NoQuorumError, Sealing, UnconfirmedError
 from consensus.node.health_file import readiness
+from consensus.protocol.shape import shape_of
 from consensus.protocol.topology_hosts import with_new_cluster
+from consensus.protocol.types import BALLOT_NONE
+from consensus.storage.errors import WrongFolder
+from consensus.storage.folder import NodeFolder
 from consensus.supervisor import backup
 from tests.resets import reset_with
 from tests.virtual.bank import Setup, on_virtual_bank, until
-from tests.virtual.test_restores import INITIAL, SAVED, THREE, balances, lose_disk, restore, save
+from tests.virtual.test_restores import INITIAL, SAVED, THREE, TWO_SINGLES, balances, lose_disk, restore, save
 
 pytestmark = pytest.mark.long
 SIX = Setup(clusters=2, nodes=3, accounts=10)
@@ -240,13 +244,18 @@ async def test_a_reset_that_has_stopped_the_bank_is_finished_only_by_its_own_kin
 
 @on_virtual_bank(replace(THREE, lease=True))
 async def test_a_leader_that_has_missed_a_reset_has_no_lease_when_it_returns(bank):
+    """The command's topology file is from before leases were turned on."""
+
+    async def reset_the_followers():
+        async with AdminClient(THREE.topology(), bank.secret) as admin:
+            await reset_with(admin, [2, 3])
+
     await save(bank)
-    async with bank.client() as client, bank.admin() as admin:
+    async with bank.client() as client:
         await client.read([1], level="lease")
-        part(bank, [1], [2, 3], 5)
-        await reset_with(admin, [2, 3])
-        bank.network.cut([2, 3], ["main"], 5)
-        assert not (await client.read([1], level="lease", deadline_s=0.05)).values
+        part(bank, [1, "main"], [2, 3], 5)
+        await bank.process("operator").spawn(reset_the_followers())
+        assert not (await client.read([1], level="lease", deadline_s=0.05)).values, "a stale read"
 
 
 @on_virtual_bank(Setup(clusters=1, nodes=3, accounts=10, init=True))
@@ -314,8 +323,40 @@ async def test_init_adds_no_cluster_to_a_sealed_bank(bank):
 async def test_a_reset_refuses_a_topology_that_lacks_a_cluster(bank):
     async with bank.admin() as admin:
         await add_nodes(bank, 1)
-        with pytest.raises(OperatorError, match="a bank of 2 clusters"):
+        with pytest.raises(OperatorError, match=r"cluster 2 is nodes 2 .* but missing"):
             await admin.reset()
+
+
+@on_virtual_bank(SIX)
+async def test_a_reset_refuses_a_topology_with_other_members(bank):
+    """Its two clusters are nodes 1 and 2, so it would reset cluster 1 alone."""
+    await save(bank)
+    async with AdminClient(TWO_SINGLES.topology(), bank.secret) as admin:
+        with pytest.raises(OperatorError, match="nodes 1 and 2 started with another topology"):
+            await admin.reset()
+    assert await balances(bank) == SAVED
+
+
+@on_virtual_bank(THREE)
+async def test_a_reset_makes_no_voter_of_an_empty_node_with_another_topology(bank):
+    topology = bank.topology
+    bank.topology = msgspec.structs.replace(topology, initial_balance=1_000)
+    await lose_disk(bank, 1)
+    bank.topology = topology
+    with pytest.raises(OperatorError, match=r"node 1 started with another topology .*initial_balance"):
+        await reset(bank)
+
+
+@on_virtual_bank(replace(THREE, init=True))
+async def test_an_empty_node_that_is_sealed_does_not_start_with_another_topology(bank):
+    await asyncio.sleep(0.5)
+    with losing("begin", bank.nodes), pytest.raises(formation.FormationError):
+        await formation.form(bank.topology, bank.secret)
+    bank.kill(1)
+    richer = msgspec.structs.replace(bank.topology, initial_balance=1_000)
+    with closing(NodeFolder(bank.folder, 1, BALLOT_NONE, 0)) as folder:
+        with pytest.raises(WrongFolder, match="initial_balance"):
+            folder.start(bootstrap=False, shape=shape_of(richer))
 
 
 @mock.patch.object(

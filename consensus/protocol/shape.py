@@ -1,0 +1,32 @@
+"""The *shape* of a topology, on which a node's data, its peers and a command that seals it must agree."""
+
+from __future__ import annotations
+
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import ClusterId
+
+
+def shape_of(topology: Topology) -> dict[str, str]:
+    """The values on which the meaning of a log depends. They are stored, so their wording must stay."""
+    shape = {"initial_balance": str(topology.initial_balance), "accounts": str(topology.accounts)}
+    for cluster in topology.clusters:
+        accounts = f"accounts {cluster.first_account} to {cluster.last_account}"
+        nodes = ", ".join(map(str, sorted(cluster.members)))
+        shape[f"cluster {cluster.id}"] = (
+            f"nodes {nodes} with {'no accounts' if cluster.begins_empty else accounts}"
+        )
+        shape[first_leader_key(cluster.id)] = f"node {cluster.first_leader}"
+    return shape
+
+
+def first_leader_key(cluster: ClusterId) -> str:
+    """The first node leads each incarnation without a Prepare, so all must agree on which one that is."""
+    return f"the first node of cluster {cluster}"
+
+
+def difference(stored: dict[str, str], given: dict[str, str]) -> str:
+    """The first value of the shape ``stored`` that ``given`` changes or lacks, in words; empty if none."""
+    for name, value in stored.items():
+        if given.get(name) != value:
+            return f"{name} is {value} in the data, but {given.get(name, 'missing')} in the topology"
+    return ""
