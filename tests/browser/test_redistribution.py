@@ -313,9 +313,8 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     page.goto("/redistributions/")
     page.get_by_role("link", name="One is in progress").click()
     expect_state(page, "move")
-    for cluster in (2, 3):
-        click(page, f"Cluster {cluster}")
-        click(page, "Heal it")
+    click(page, "Cluster 2")
+    click(page, "Heal it")
     until_blocking(lambda: not api_get(visitor, "/api/faults/")["results"])
     click(page, "Resume")
     expect_state(page, "result")
