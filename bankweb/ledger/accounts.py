@@ -178,14 +178,23 @@ class AccountSummary(BankView):
 
 
 class Balances(BankView):
-    @documented("Read the balances of many accounts", params=(IDS, CONSISTENCY), errors=(404, 503))
+    @documented(
+        "Read the balances of many accounts",
+        params=(IDS, CONSISTENCY, POSITION_HEADER),
+        errors=(404, 409, 503),
+    )
     async def get(self, request: HttpRequest) -> schemas.Balances:
         """Each balance is as fresh as a read of its account would be.
 
         The clusters are read independently, so the result is not a consistent snapshot; `/api/audit/` is.
         """
         query = read_query(request, IDS, CONSISTENCY)
-        balances = await gateway().balances(query["ids"], Level[query["consistency"].upper()])
+        level, min_versions = Level[query["consistency"].upper()], _session_position(request)
+        balances = await gateway().balances(query["ids"], level)
+        if level == Level.RYW:
+            for account in balances.keys() & min_versions:
+                result = await _read(account, level, 0, (min_versions[account],))
+                _, balances[account] = result.values[account]
         return schemas.Balances([balances[account] for account in query["ids"]])
 
 
@@ -206,12 +215,10 @@ class AccountDetail(BankView):
         level = Level[query["consistency"].upper()]
         if query["max_age_ms"] is not None and level != Level.BOUNDED:
             raise invalid("max_age_ms", "goes with consistency=bounded only")
-        min_version_by_account = _parse_position_header(request.META.get("HTTP_SESSION_POSITION", ""))
+        min_version_by_account = _session_position(request)
         min_versions = (min_version_by_account.get(account, 0),) if level == Level.RYW else ()
         bound_ms = query["max_age_ms"] or BOUND_MS_DEFAULT
-        result = await gateway().read(account, level, bound_ms if level == Level.BOUNDED else 0, min_versions)
-        if result.outcome != "ok":
-            raise _problem_for_failed_read(result, account)
+        result = await _read(account, level, bound_ms if level == Level.BOUNDED else 0, min_versions)
         version, balance = result.values[account]
         body = schemas.Account(
             id=account,
@@ -227,7 +234,15 @@ class AccountDetail(BankView):
         return Answer(body, headers={"Session-Position": f"{account}={version}"})
 
 
-def _parse_position_header(header: str) -> dict[int, int]:
+async def _read(account: AccountId, level: Level, bound_ms: int, versions: tuple[int, ...]) -> ReadValues:
+    result = await gateway().read(account, level, bound_ms, versions)
+    if result.outcome != "ok":
+        raise _problem_for_failed_read(result, account)
+    return result
+
+
+def _session_position(request: HttpRequest) -> dict[int, int]:
+    header = request.META.get("HTTP_SESSION_POSITION", "")
     if not header:
         return {}
     parts = header.split(",")

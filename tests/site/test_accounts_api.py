@@ -75,6 +75,23 @@ async def test_read_your_writes_requires_the_version_in_the_session_position(
     assert bank.reads == [((2,), Level.RYW, 0, (1,)), ((3,), Level.RYW, 0, (0,))]
 
 
+async def test_balances_see_the_versions_in_the_session_position(
+    site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def lagging_follower(_: object, accounts: list[int], level: Level) -> dict[int, int]:
+        return dict.fromkeys(accounts, 10)
+
+    monkeypatch.setattr(type(bank.balances), "__call__", lagging_follower)
+    paid = await site.post("/api/transactions/", {"sender": 1, "receiver": 2, "amount": 3})
+    url = "/api/accounts/balances/?ids=3,2,2&consistency=ryw"
+    headers = {"Session-Position": paid.headers["session-position"]}
+    assert (await site.get(url, headers=headers)).json["balances"] == [10, 13, 13]
+    assert bank.reads == [((2,), Level.RYW, 0, (1,))]
+    bank.read_refusal = "version_unknown"  # after a reset
+    assert (await site.get(url, headers=headers)).status == 409
+    assert (await site.get(url, headers={"Session-Position": "2"})).status == 400
+
+
 async def test_bounded_read_uses_the_given_or_default_max_age(site: Site, bank: FakeBank) -> None:
     await site.get("/api/accounts/1/?consistency=bounded&max_age_ms=40")
     await site.get("/api/accounts/1/?consistency=bounded")
