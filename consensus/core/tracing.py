@@ -60,7 +60,9 @@ ACCOUNTS_MAX: Final = 64
 """How many accounts the event of an applied slot describes."""
 _PHASE_NAMES: Final = {Phase.MIGRATING: "frozen", Phase.FLIPPED: "flipped", Phase.ROLLED_BACK: "rolled back"}
 _BATCH_ENTRIES: Final = (entries.MoveReserve, entries.MoveInstall, entries.MoveFlip, entries.MoveActivate)
-_MOVE_ENTRIES: Final = frozenset((*_BATCH_ENTRIES, entries.MovePrepare, entries.MoveRollback, entries.MoveDrop))
+_MOVE_ENTRIES: Final = frozenset(
+    (*_BATCH_ENTRIES, entries.MovePrepare, entries.MoveRollback, entries.MoveDrop)
+)
 
 
 class TxReference(Protocol):

@@ -140,7 +140,12 @@ class Telemetry:
         self._election_trace = ElectionTrace(node, self._record_event, self._count_dropped)
         self.replies = ReplyTrace(self._sampler, self._class_limits, self._record_event, self._count_dropped)
         self.messages = MessageTrace(
-            node, self._record_event, self._hold_event, self._admit_kept, self._slot_trace, self._election_trace
+            node,
+            self._record_event,
+            self._hold_event,
+            self._admit_kept,
+            self._slot_trace,
+            self._election_trace,
         )
 
     # --- watchers ------------------------------------------------------------------
@@ -398,7 +403,9 @@ class Telemetry:
             name: round(_counter_increase(self._totals_at_window_start.get(name, 0), value))
             for name, value in totals.items()
         }
-        has_transactions = bool(self._latency_histogram or self.replies.turned_away or any(tx_counts.values()))
+        has_transactions = bool(
+            self._latency_histogram or self.replies.turned_away or any(tx_counts.values())
+        )
         has_traffic = has_transactions or self.messages.has_counts
         # Account usage has its own, longer window, which is closed early when the traffic stops.
         account_usage = self._heat.collect(time.time_ns() // 1_000, ending=not has_traffic)
@@ -423,7 +430,9 @@ class Telemetry:
         self._latency_histogram.clear()
         window_ms = max(1, round(1e3 * (time.monotonic() - self._window_started_s)))
         counts = {"links": link_counts or None, "tx": tx_counts, "hist": histogram}
-        self._record_event("agg", 0, {"window": window_ms, **counts, "turned": self.replies.take_turned_away()})
+        self._record_event(
+            "agg", 0, {"window": window_ms, **counts, "turned": self.replies.take_turned_away()}
+        )
 
 
 def _is_routine(name: str, min_level: int) -> bool:

@@ -10,8 +10,8 @@ these conditions holds:
 * The leader has flagged the Accept as traced, because the slot contains a user's transaction or a sampled
   one. The flag makes all nodes of a cluster record the same slots.
 * Traffic is light, and a watcher wants every transaction.
-* The leader has flagged it as held, because it has a step of a migration. In heavy traffic its minimum level is
-  then 2, and the node holds its events for whoever asks (``node/held_trace.py``).
+* The leader has flagged it as held, because it has a step of a migration. In heavy traffic its minimum level
+  is then 2, and the node holds its events for whoever asks (``node/held_trace.py``).
 
 Each recorded event gets a number. A later event names its cause by that number, in the field ``by``.
 """

@@ -100,9 +100,7 @@ def accepted_is_chosen(patch: Patch) -> None:
     """Defect 25: a value counts as chosen as soon as one node accepts it."""
     original_accept = Acceptor.accept
 
-    def accept_as_chosen(
-        self: Acceptor, ballot: Ballot, slot: int, value: bytes, traced: int = 0
-    ) -> int:
+    def accept_as_chosen(self: Acceptor, ballot: Ballot, slot: int, value: bytes, traced: int = 0) -> int:
         journal_position = original_accept(self, ballot, slot, value, traced)
         entry = self.log.get(slot)
         assert entry is not None
