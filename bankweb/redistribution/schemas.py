@@ -323,7 +323,7 @@ class MoveBatch(Body):
     count: Annotated[int, about("Its accounts; once it has flipped, only those that have moved.")]
     dots: Annotated[list[int], about("Those of them that have a dot, as indexes into the picture's `dots`.")]
     began_us: Annotated[int, about("UTC microseconds.")]
-    took_ms: Annotated[float, about("How long its accounts were frozen; without `frozen_us`, at most.")]
+    took_ms: Annotated[float, about("How long its accounts were frozen; without `frozen_us`, an estimate.")]
     frozen_us: Annotated[int | None, about("When that began; null if the source's leader changed.")]
     phases_ms: Annotated[
         list[float], about("With `frozen_us`: copy, flip and activation, or copy and rollback.")
