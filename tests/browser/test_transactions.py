@@ -117,6 +117,11 @@ def test_transfers_and_links_play_after_a_restart_from_what_is_left(browser: Bro
             page.get_by_role("button", name="Unlock").click()
             expect(page.locator("[data-caption]")).to_contain_text("Committed in cluster 3")
             expect(page.locator("#stage")).to_contain_text("Its Paxos rounds are no longer recorded")
+        page.set_viewport_size({"width": 390, "height": 664})
+        page.wait_for_function("""() => {
+          const boxOf = (selector) => document.querySelector(selector).getBoundingClientRect();
+          return innerWidth < 400 && boxOf("[data-picture]").bottom <= boxOf(".stage-note").top;
+        }""")
         expect(visitor.open_live_page(to_slot).locator(".toast")).to_contain_text("no longer recorded")
 
         page = visitor.open_live_page("/recordings/")

@@ -148,6 +148,7 @@ export class BeatPlayer extends EventTarget {
     attribute(root, "data-following", this.isOpen ? (beats[index].kind ?? "") : null);
     attribute(root, "data-playing", this.isPlaying ? "" : null);
     attribute(root, "data-growing", this.isOpen && this.grows ? "" : null);
+    attribute(root, "data-noted", beats.some(({ note }) => note) ? "" : null);
     show(parts.controls, this.isOpen);
     if (!this.isOpen) return;
     attribute(
