@@ -37,15 +37,23 @@ window.nameOf = (control) => [
 """
 """Shortens the pauses between refreshes, and counts the answers. A click on ``pressed`` is only noted."""
 
-CONTROLS_JS = """(parts) => {
-  const controls = document.querySelectorAll(`:is(${parts}) :is(a[href], button, summary, input:enabled)`);
-  const kindOf = (control) => nameOf(control).replaceAll(/[0-9a-f]*[0-9][0-9a-f]*/g, "");
-  const shown = [...controls].filter((one) => one.checkVisibility() && one.getClientRects().length === 1);
-  return [...new Map(shown.toReversed().map((control) => [kindOf(control), control])).values()];
+KINDS_JS = """(parts) => {
+  const selector = `:is(${parts}) :is(a[href], button, summary, input:enabled)`;
+  window.controls = () => [...document.querySelectorAll(selector)]
+    .filter((one) => one.checkVisibility() && one.getClientRects().length === 1);
+  const kindOf = (one) => (one.getAttribute("href") ?? nameOf(one)).replaceAll(/[\\da-f]*\\d[\\da-f]*/g, "");
+  return [...new Map(controls().toReversed().map((one) => [kindOf(one), nameOf(one)])).values()];
 }"""
-"""One of each kind of control, since the rows of a list are alike."""
+"""The name of one control of each kind, since the rows of a list are alike."""
 
-PART_START = re.compile(r"<(?:div|section)\b[^>]*\sdata-fresh(?:\s[^>]*)?>")
+AIM_JS = """(name) => {
+  window.pressed = controls().find((one) => nameOf(one) === name);
+  pressed.scrollIntoView({ block: "center" });
+  const { x, y, width, height } = pressed.getBoundingClientRect();
+  return [x + width / 2, y + height / 2];
+}"""
+
+PART_START = re.compile(r"<(?:div|section)\b[^>]*\sdata-fresh\b[^>]*>")
 FIRST_TAG = re.compile(r"<\w[^>]*>")
 
 
@@ -86,18 +94,13 @@ def await_refresh(page: Page) -> None:
 def hold_each_control(page: Page, parts: str) -> list[str]:
     """Press each control in ``parts`` across a refresh, and return their names."""
     expect(page.locator(parts).get_by_text("news").first).to_be_attached()
-    names = []
-    for control in page.evaluate_handle(CONTROLS_JS, parts).get_properties().values():
-        name = control.evaluate("(control) => nameOf(window.pressed = control)")
+    names = page.evaluate(KINDS_JS, parts)
+    for name in names:
         # A refresh may move the control between finding its place and pressing.
-        while not control.evaluate("(control) => control.matches(':active')"):
+        while not page.evaluate("window.clicked = null, window.pressed?.matches(':active')"):
             page.mouse.up()
-            assert control.evaluate("(control) => control.isConnected"), f"{name} was replaced"
-            control.evaluate("(control) => control.scrollIntoView({ block: 'center' })")
-            box = control.as_element().bounding_box()
-            page.mouse.move(box["x"] + box["width"] / 2, box["y"] + box["height"] / 2)
+            page.mouse.move(*page.evaluate(AIM_JS, name))
             page.mouse.down()
-        page.evaluate("window.clicked = null")
         await_refresh(page)
         page.mouse.up()
         assert page.evaluate("pressed.contains(clicked) && clickedAs") == name, (
@@ -107,7 +110,6 @@ def hold_each_control(page: Page, parts: str) -> list[str]:
         assert page.evaluate("document.activeElement === pressed && nameOf(pressed)") == name, (
             f"{name} lost the focus"
         )
-        names.append(name)
     page.evaluate("window.pressed = null")
     return names
 
@@ -157,6 +159,38 @@ def test_a_click_that_spans_a_refresh_arrives_on_every_page(visitor: Visitor, lo
     assert "Stop" in " ".join(hold_each_control(page, "#run"))
 
 
+def test_a_click_arrives_also_where_refreshes_wait_for_an_event(visitor: Visitor) -> None:
+    page, post, headers = visitor.page, visitor.context.request.post, auth_headers(visitor)
+    transfers = {"senders": [2811, 2812], "receivers": [2812, 2811], "amounts": [1, 10**6]}
+    bulk = post("/api/transactions/bulk/", headers=headers | {"Idempotency-Key": "held"}, data=transfers)
+    for path, parts, expected in [
+        (bulk.json()["url"], "#bulk-result", "All statuses as CSV"),
+        ("/recordings/", "#recordings, #clips", "Save"),
+        ("/reset/", "#reset", "Reset everything"),
+    ]:
+        keep_changing(page)
+        visitor.open_live_page(path).locator(parts).evaluate_all(
+            "(parts) => parts.forEach((part) => part.dataset.fresh = '')"  # always due
+        )
+        assert expected in " ".join(hold_each_control(page, parts)), path
+
+    # A plan has most controls once it has ended, so its last refresh is repeated.
+    plan = api_post(visitor, "/api/redistributions/", dry_run=True)
+    keep_changing(page)
+    visitor.open_live_page(f"/redistributions/{plan['id']}/").evaluate(
+        "setInterval(() => htmx.ajax('GET', location.href, { target: '#state', swap: 'outerMorph' }), 150)"
+    )
+    assert hold_each_control(page, "#state")
+
+    keep_changing(page)
+    chain = "\n".join(["19999 20000", *(f"{vertex} {vertex + 1}" for vertex in range(1, 20_000))])
+    job = post("/api/partitions/?parts=64", headers=headers | {"Content-Type": "text/plain"}, data=chain)
+    path = f"/partitions/{job.json()['id']}/"
+    expect(visitor.open_live_page(path).get_by_text("news").first).to_be_attached()
+    assert visitor.context.request.delete(f"/api{path}", headers=headers).ok
+    assert "Cancel" in " ".join(hold_each_control(page, "#partition-state"))
+
+
 def test_the_list_of_events_stands_still_while_one_of_its_buttons_is_pressed(visit: Visit) -> None:
     visitor = visit()
     with visitor.page.expect_websocket() as socket:
@@ -204,6 +238,20 @@ def test_a_refresh_keeps_an_open_section_and_what_is_typed_in_it(visitor: Visito
     expect(field).to_be_visible()
     expect(field).to_be_focused()
     expect(field).to_have_value("1..3")
+
+
+def test_a_refresh_opens_a_section_unless_the_visitor_has_closed_it(visitor: Visitor) -> None:
+    page = visitor.page
+    page.goto("/partitions/")
+    refresh = """async (section) => {
+      const { morph } = await import("bank/base/morph.js");
+      morph(section, [Object.assign(section.cloneNode(true), { open: true })], "outerHTML");
+      return section.open;
+    }"""
+    section = page.locator("details", has_text="Balance and seed")
+    assert section.evaluate(refresh)
+    section.locator("summary").click()
+    assert not section.evaluate(refresh)
 
 
 def test_a_request_that_a_newer_one_replaces_is_no_error(visit: Visit) -> None:

@@ -38,15 +38,21 @@ const isUpToDate = (old, fresh) =>
   old.matches?.("[data-drawn]") ||
   (old.matches?.(":has(> .term)") && old.textContent === fresh.textContent);
 
+/** A refresh closes no section. It may open one, as for an error in it, unless the visitor has closed that. */
+const toggled = new WeakSet();
+globalThis.addEventListener?.("toggle", ({ target }) => toggled.add(target), { capture: true });
+
 const isVisitors = (attribute, element) =>
-  attribute === "open" || (attribute === "value" && element.matches(":read-write:focus"));
+  (attribute === "open" && (element.open || toggled.has(element))) ||
+  (attribute === "value" && element.matches(":read-write:focus"));
 
 const callbacks = {
   beforeNodeMorphed: (old, fresh) => !isUpToDate(old, fresh),
   beforeAttributeUpdated: (attribute, element) => !isVisitors(attribute, element),
 };
 
-const isInUse = (element) => element.matches(":focus, details[open]") || element.scrollTop + element.scrollLeft > 0;
+const isInUse = (element) =>
+  element.matches(":focus, :is(a, button):hover, details[open]") || element.scrollTop + element.scrollLeft > 0;
 
 const lookOf = (element) =>
   [
