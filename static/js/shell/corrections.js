@@ -5,6 +5,7 @@
  */
 
 import { findAll } from "../base/dom.js";
+import { isFromUser } from "./pending.js";
 
 const ALERT = ".errors[role=alert]";
 
@@ -28,13 +29,13 @@ function dropErrorsOf(field) {
 }
 
 /** On a phone, a refused form may be far below the top of the page that comes back. */
-const reveal = () =>
-  findAll(ALERT)
+const reveal = (part) =>
+  findAll(ALERT, part)
     .find((error) => error.textContent && error.offsetParent)
     ?.scrollIntoView({ block: "nearest" });
 
 export function startCorrections() {
-  reveal();
-  document.addEventListener("htmx:afterSettle", ({ detail }) => detail.requestConfig?.verb === "post" && reveal());
+  reveal(document);
+  document.addEventListener("htmx:afterSettle", (event) => isFromUser(event) && reveal(event.target));
   document.addEventListener("input", ({ target }) => target.form && dropErrorsOf(target), { capture: true });
 }
