@@ -20,8 +20,8 @@ VERTICES_MAX: Final = len(LETTERS)
 NETS_MAX: Final = 120
 WEIGHT_MAX: Final = 2**40
 _PIN: Final = "(?:[0-9]{1,2}|[A-Za-z])"
-_DASH: Final = re.compile(r"\s*[-\u2010-\u2015\u2212]\s*")
-_NET: Final = re.compile(rf"({_PIN}(?:-{_PIN})+)\s*(?:[xX×]\s*([0-9]{{1,13}})|\(([0-9]{{1,13}})\))?")
+_DASH: Final = re.compile(r" ?[-\u2010-\u2015\u2212] ?")
+_NET: Final = re.compile(rf"({_PIN}(?:-{_PIN})+) ?(?:[xX×] ?([0-9]{{1,13}})|\(([0-9]{{1,13}})\))?")
 
 
 class Net(msgspec.Struct):
@@ -62,7 +62,7 @@ class SmallGraph(msgspec.Struct):
 
 def _net_of(word: str, count: int) -> Net:
     """Only a graph of more than 26 vertices has small letters as names of their own."""
-    match = _NET.fullmatch(_DASH.sub("-", word))
+    match = _NET.fullmatch(_DASH.sub("-", " ".join(word.split())))
     if not match:
         raise ValueError(f"“{word[:20]}” is no net. A net looks like A-B, or A-B-Cx5 with a weight.")
     pins = set()

@@ -171,7 +171,7 @@ def test_a_word_after_a_link_is_not_taken_for_a_vertex():
     assert link.listed("moves") == ("heal",)
 
 
-@pytest.mark.parametrize("nets", ["a-b,b-c-dx3", "A–B; B – C–D (3),", "1-2, b—c—d × 3"])
+@pytest.mark.parametrize("nets", ["a-b,b-c-dx3", "A–B; B – C–D (3),", "1 \t- 2, b—c—d  ×  3"])
 def test_a_graph_may_be_written_as_people_and_the_page_write_it(nets):
     assert graph_of(nets, "0011") == graph_of("A-B,B-C-Dx3", "0011")
 

@@ -65,10 +65,10 @@ export function withStartsJoined(rows) {
 }
 
 /** Id prefix of transactions whose every step is recorded: KEPT_PREFIX of consensus/protocol/types.py, in hex. */
-const FULLY_TRACED_PREFIX = "6b656570";
+const FULLY_TRACED_ID = /^6b656570[0-9a-f]*-\d+$/;
 
 /** Whether a transaction has a details page. Recordings have no such pages, because they may be from another bank. */
-export const hasPage = (txId) => typeof txId === "string" && txId.startsWith(FULLY_TRACED_PREFIX) && "live" in document.body.dataset;
+export const hasPage = (txId) => FULLY_TRACED_ID.test(txId) && "live" in document.body.dataset;
 
 /** The `data-why` value for an event's Why button (see why.js), or "" if the event has no such button. */
 export function whyQuestionOf(event) {
