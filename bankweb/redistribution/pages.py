@@ -115,7 +115,6 @@ async def _tables() -> dict[str, Any]:
     return {
         "stats": await traffic.stats(window),
         "ambient_count": int(are_ambient(window).sum()),
-        "moved": len(traffic.placement.epochs),
     }
 
 
