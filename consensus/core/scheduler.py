@@ -637,6 +637,7 @@ class Scheduler:
             return
         if type(request) is Prepare:
             self._move_to_the_front(waiter)
+            self._ask(request)  # or its coordinator would take this cluster for unavailable
         if not waiter.is_overdue and ctx.now_us - waiter.since_us >= ctx.patience_us:
             waiter.is_overdue = True
             self._let_overtake(waiter)
@@ -678,12 +679,14 @@ class Scheduler:
         """A holder whose decision is not overdue yet may merely be slow, or wait for others itself."""
         if not self._ctx.has_convoys or type(waiter.request) is TurnRequest:
             return True
+        if self._has_had_its_last_wait(waiter):
+            return True
         return self._is_out_of_patience(waiter, hold) or bool(hold.party and self._is_overdue(hold.party))
 
     def _is_out_of_patience(self, waiter: Waiter, hold: Obstacle) -> bool:
-        """Progress at its other accounts does not make it wait longer at one that has none."""
+        """Only the time without progress at this account counts, however long it has waited for others."""
         stalled_us = max(waiter.request.arrived_us, self._queues[hold.account].since_us)
-        return self._ctx.now_us - min(waiter.since_us, stalled_us) >= self._ctx.patience_us
+        return self._ctx.now_us - stalled_us >= self._ctx.patience_us
 
     def _has_had_its_last_wait(self, waiter: Waiter) -> bool:
         """An overdue waiter that is still here has not found its accounts free for a single moment.

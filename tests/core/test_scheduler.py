@@ -321,6 +321,17 @@ def test_a_waiter_does_not_time_out_behind_those_whom_it_has_let_pass():
     assert (leader.started, leader.aborted) == ("ACB", {})
 
 
+def test_an_overdue_waiter_outlasts_a_slow_holder_that_it_has_let_pass():
+    leader = Leader(has_convoys=True)
+    leader.punctual = "AC"
+    leader.cross("A", 11, is_convoy=True), leader.cross("B", 11, 12, 1)
+    leader.wait(800)
+    leader.cross("C", 12), leader.end("A")
+    leader.wait(600)
+    leader.end("C")
+    assert (leader.started, leader.aborted) == ("ACB", {})
+
+
 def test_a_local_transaction_goes_before_a_prepare_that_overtakes_too():
     """It costs the prepare nothing, and would otherwise time out although its account was free."""
     leader = Leader(has_convoys=True)

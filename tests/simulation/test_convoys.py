@@ -429,14 +429,14 @@ def test_members_whose_age_lies_in_the_future_stop_giving_way():
 def test_a_convoy_that_gives_way_is_formed_again_once_a_round_and_only_until_its_rival_ends():
     bank = DistantBank()
     bank.intercept = lambda flight: not (isinstance(flight.message, TxVote) and flight.target >= 7)
-    bank.pay(21, 11)  # it keeps account 11 locked, and is undecided until its vote is overdue
+    bank.pay(21, 11)  # it keeps account 11 locked, gives way for lack of a vote, and then aborts
     bank.hop(3)
     for payer in (1, 2, 3):
         bank.pay(payer, 11)
-    bank.hop(110)
+    bank.hop(220)
     assert statuses(bank) == [Status.PARTICIPANT_UNAVAILABLE, 0, 0, 0]
     hops_per_round = 4  # prepare, question, "pending", vote
-    assert 1 < bank.replica(1).ctx.counters["convoys"] <= 110 // hops_per_round
+    assert 1 < bank.replica(1).ctx.counters["convoys"] <= 220 // hops_per_round
     assert bank.replica(4).machine.state.accounts[11].balance == 103
 
 

@@ -55,6 +55,20 @@ async def test_no_transaction_of_a_batch_aborts_for_another(bank, shape):
     assert Counter(ends) == {"committed": count}
 
 
+@on_virtual_bank(replace(FAR, accounts=9_000, far_s=0.17), seed=1)
+async def test_none_aborts_although_each_holder_outlasts_a_lock_wait(bank):
+    dice, firsts = random.Random(1), (0, 3_000, 6_000)
+
+    def payout():
+        payer, seller = dice.choice(firsts) + 1, dice.choice(firsts) + dice.randint(10, 2_900)
+        return [(payer, -10), (seller, 9), (dice.choice(firsts) + 2, 1)]
+
+    async with bank.client() as client:
+        await until_convoys(bank)
+        ends = await asyncio.gather(*(end_of(client, payout()) for _ in range(3_000)))
+    assert Counter(ends) == {"committed": 3_000}
+
+
 @on_virtual_bank(FAR)
 async def test_bystanders_pass_a_long_line_and_use_its_accounts(bank):
     async with bank.client() as client:

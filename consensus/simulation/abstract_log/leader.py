@@ -50,6 +50,8 @@ IGNORED_FIELDS: Final = frozenset(
         "_next_hint_index",
         "_asked_us",
         "_stuck",
+        "stuck_at",
+        "_were_stuck",
         "_overdue",
         "_has_new_waits",
         "prepares",

@@ -13,11 +13,13 @@ from consensus.core.twophase import coordinator as coordinator_module
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Decide, DecideRow, Finish
 from consensus.protocol.messages.txn import (
+    MOVED,
     DecisionRow,
     PrepareRow,
     TxAck,
     TxDecision,
     TxPrepare,
+    TxResolve,
     TxRow,
     TxVote,
     VoteRow,
@@ -158,6 +160,32 @@ def test_prepared_transaction_aborts_when_votes_time_out() -> None:
     assert row.status == Status.PARTICIPANT_UNAVAILABLE and row.legs == (0, 100, 0, 100, -1, -1)
     leader.wait(600)
     assert len(leader.decide_rows) == 1 and leader.take_sends() == [], "the decision is waiting to be logged"
+
+
+@pytest.mark.parametrize(("stuck_at", "status"), [((2, 3), MOVED), ((2,), Status.PARTICIPANT_UNAVAILABLE)])
+def test_transaction_gives_way_if_each_late_vote_waits_for_a_lock(stuck_at: tuple[int], status: int) -> None:
+    leader = leader_awaiting_votes()
+    leader.ctx.has_convoys = True
+    for cluster in stuck_at:
+        leader.coordinator.on_resolve(TxResolve(cluster, [TxRow(ALICE, 0, 2)]))
+    leader.wait(500)
+    assert [row.status for row in leader.decide_rows] == [status]
+    assert len(leader.gave_way) == (status == MOVED)
+
+
+def test_an_account_gives_way_for_lack_of_a_vote_only_once_between_two_commits() -> None:
+    leader = CoordinatorHarness()
+    leader.ctx.has_convoys = True
+    for number, has_votes in enumerate((False, False, True, False)):
+        leader.prepare(number, LEGS)
+        slot = leader.machine.state.slot
+        for cluster in (2, 3):
+            leader.coordinator.on_resolve(TxResolve(cluster, [TxRow(ALICE, number, slot)]))
+            if has_votes:
+                leader.coordinator.on_votes(vote(cluster, attempt_slot=slot, number=number))
+        leader.wait(500)
+        leader.apply(Decide(leader.decide_rows[-1:]))
+    assert [row.status for row in leader.decide_rows] == [MOVED, Status.PARTICIPANT_UNAVAILABLE, 0, MOVED]
 
 
 def test_dropped_prepare_is_neither_resent_nor_decided() -> None:
