@@ -45,8 +45,8 @@ OBSERVE_S: Final = 900.0
 """How long a plan waits for traffic that it does not bring itself. The user can stop the wait."""
 BUTTON_LABELS: Final = {
     "abort": "Stop here",
-    "pause": "Pause",
-    "resume": "Resume",
+    "pause": "Pause moves",
+    "resume": "Resume moves",
     "apply": "Move them",
     "rollback": "Undo moves",
 }

@@ -307,8 +307,9 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     click(page, f"Kill its leader, n{leader}")
     expect(page.locator("#timeline")).to_contain_text(f"node {leader} down", timeout=WAIT_MS)
     assert expect_dots(page, lambda: shard_map(visitor)) not in (BY_NUMBER, planned)
-    click(page, "Pause")
-    expect(page.get_by_role("button", name="Resume")).to_be_visible()
+    expect(page.get_by_role("button", name="Pause the beats")).to_be_disabled()
+    click(page, "Pause moves")
+    expect(page.get_by_role("button", name="Resume moves")).to_be_visible()
     assert expect_dots(page, lambda: shard_map(visitor)) not in (BY_NUMBER, planned)
     page.goto("/redistributions/")
     page.get_by_role("link", name="One is in progress").click()
@@ -316,7 +317,7 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     click(page, "Cluster 2")
     click(page, "Heal it")
     until_blocking(lambda: not api_get(visitor, "/api/faults/")["results"])
-    click(page, "Resume")
+    click(page, "Resume moves")
     expect_state(page, "result")
     assert expect_dots(page, planned) == shard_map(visitor)
     page.get_by_role("link", name="Play a rollback").click()
@@ -327,7 +328,7 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     until_blocking(lambda: api_get(visitor, f"/api/nodes/{leader}/")["connected"])
     for pair in ((1, 2), (1, 3), (2, 3)):
         cut_between(visitor, *pair)
-    for name in ("Undo moves", "Pause", "Stop here"):
+    for name in ("Undo moves", "Pause moves", "Stop here"):
         click(page, name)
     visitor.heal()
     expect_state(page, "result")

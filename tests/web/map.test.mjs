@@ -293,6 +293,13 @@ test("the ties of a result cross exactly where the measured transfers did, also 
   assert.equal(tiesAfter(PICTURE, BATCHES), undefined);
 });
 
+const MOVING = { ...RUN, status: "running", step: "moving", state: "move", started: new Date(1_000).toISOString() };
+
+test("only moves that are under way cannot be paused as a beat", () => {
+  const live = (run) => beatsOf({ ...CONTENT, run }).filter(({ isLive }) => isLive).map(({ kind }) => kind);
+  assert.deepEqual([live(MOVING), live(RUN)], [["move"], []]);
+});
+
 test("groups are said to be whole only if they are", () => {
   const captionWith = (strays) => beatsOf({ ...CONTENT, batches: BATCHES.slice(strays) }).at(-1).caption;
   assert.deepEqual([0, 4, 30].map((strays) => /^(Each group|The groups|\d+ accounts)/.exec(captionWith(strays))[1].slice(0, 3)), ["Eac", "The", `${BATCHES.length} `]);

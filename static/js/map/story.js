@@ -209,7 +209,7 @@ export function beatsOf(content) {
   const isPlain = !picture.group_count && (isSteered(run) || run?.origin === "rollback");
   return statesOf(content).map((state, index, { length }) => {
     const told = [captions[state]({ batches, ...content }, tenseOf(content)), index === length - 1 && SINCE[content.since]].filter(Boolean).join(" ");
-    return { kind: state, phase: PHASES[state], caption: content.offlineCaption ?? told, layout: isPlain ? "traffic" : layouts[state] ?? state, lasts: LASTS_MS[state] ?? moveMs };
+    return { kind: state, phase: PHASES[state], caption: content.offlineCaption ?? told, layout: isPlain ? "traffic" : layouts[state] ?? state, lasts: LASTS_MS[state] ?? moveMs, isLive: state === "move" && !isOver(run) };
   });
 }
 

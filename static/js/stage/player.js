@@ -42,7 +42,7 @@ export class BeatPlayer extends EventTarget {
     this.actions = {
       back: () => this.step(-1),
       forward: () => this.step(1),
-      play: () => this.play(!this.isPlaying),
+      play: () => this.#isLive || this.play(!this.isPlaying),
       close: () => this.close(),
     };
     for (const [name, action] of Object.entries(this.actions)) this.parts[name]?.addEventListener("click", action);
@@ -54,6 +54,11 @@ export class BeatPlayer extends EventTarget {
 
   get isOpen() {
     return this.beats.length > 0;
+  }
+
+  /** Whether the beat shows the bank's present, which the player cannot stop. */
+  get #isLive() {
+    return Boolean(this.beats[this.index]?.isLive);
   }
 
   /** Show a sentence that belongs to no beat. */
@@ -151,12 +156,10 @@ export class BeatPlayer extends EventTarget {
     attribute(root, "data-noted", beats.some(({ note }) => note) ? "" : null);
     show(parts.controls, this.isOpen);
     if (!this.isOpen) return;
-    attribute(
-      parts.play,
-      "aria-label",
-      `${this.isPlaying ? "Pause" : "Play"}${parts.play.dataset.what ?? " the beats"}`,
-    );
-    attribute(find("use", parts.play), "href", iconAddress(this.isPlaying ? "paused" : "play"));
+    const isRunning = this.isPlaying || this.#isLive;
+    attribute(parts.play, "aria-label", `${isRunning ? "Pause" : "Play"}${parts.play.dataset.what ?? " the beats"}`);
+    attribute(find("use", parts.play), "href", iconAddress(isRunning ? "paused" : "play"));
+    attribute(parts.play, "aria-disabled", this.#isLive ? "true" : null);
     attribute(parts.back, "aria-disabled", index === 0 ? "true" : null);
     attribute(parts.forward, "aria-disabled", index === beats.length - 1 ? "true" : null);
     if (parts.phases) this.#showPhase();
