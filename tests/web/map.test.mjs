@@ -12,7 +12,9 @@ import { beatsOf, factsOf, originalOf } from "../../static/js/map/story.js";
 import { wayOf } from "../../static/js/map/annotations.js";
 import { figuresOf } from "../../static/js/map/figures.js";
 import { hasNothingToGain } from "../../static/js/map/atrest.js";
-import { whatBecameOf } from "../../static/js/map/since.js";
+import { failoversIn, whatBecameOf } from "../../static/js/map/since.js";
+import { begin, fold } from "../../static/js/feed/reducer.js";
+import { load } from "./fixtures.mjs";
 
 const BOXES = [{ width: 1240, height: 510, unit: 15 }, { width: 374, height: 540, unit: 12 }];
 const distance = (a, b) => Math.hypot(a.x - b.x, a.y - b.y);
@@ -298,6 +300,25 @@ const MOVING = { ...RUN, status: "running", step: "moving", state: "move", start
 test("only moves that are under way cannot be paused as a beat", () => {
   const live = (run) => beatsOf({ ...CONTENT, run }).filter(({ isLive }) => isLive).map(({ kind }) => kind);
   assert.deepEqual([live(MOVING), live(RUN)], [["move"], []]);
+});
+
+test("the moves' caption tells of a lost leader, and of its successor until the former is back", () => {
+  const captionIn = (head, run = MOVING) => {
+    const content = { ...CONTENT, run };
+    return beatsOf({ ...content, failovers: failoversIn(content, head) }).at(-1).caption;
+  };
+  let head = begin(load("failover").header);
+  const after = (...events) => captionIn(head = events.reduce((state, event) => fold(state, { ts: 2e6, ...event }), head));
+  const leads = (n, round) => ({ k: "paxos.leader", n, leader: n, b: [round, n], w: 0 });
+  const are = (up, ...ids) => { for (const id of ids) head = { ...head, nodes: { ...head.nodes, [id]: { ...head.nodes[id], up } } }; };
+  are("up", ...Object.keys(head.nodes));
+  assert.match(after(leads(1, 1), leads(4, 1), leads(7, 1)), /at the rim/);
+  are("down", 4);
+  assert.equal(after(), "Cluster 2 has lost its leader. Its moves go on once another is elected.");
+  assert.match(after({ k: "paxos.ballot", n: 6, b: [2, 6], silent: 4 }, leads(6, 2)), /^Cluster 2 lost its leader.* n6 was elected/);
+  assert.match(captionIn(head, { ...MOVING, started: new Date(3_000).toISOString() }), /at the rim/);
+  are("up", 4);
+  assert.match(after(), /at the rim/);
 });
 
 test("groups are said to be whole only if they are", () => {

@@ -1,5 +1,6 @@
 /** What has become of a plan or a result since its time. */
 
+import { leaderOf, silentLeaderId } from "../feed/select.js";
 import { flippedBy, ownersAfter, ownersIn, sizesAfter } from "./dots.js";
 
 /** The owners of the picture's dots in the state `head`; null while that lacks moves that the site knows of. */
@@ -24,4 +25,21 @@ export function whatBecameOf({ picture, run, batches }, now, head) {
   if (run.status === "planned") return { since, isMovable: picture.order.every(stays) };
   const isSampled = picture.dots.length < picture.accounts;
   return { since, isMovable: run.progress.moved > 0 && (isSampled || flipped.some(({ dots }) => dots.some(stays))) };
+}
+
+/**
+ * The clusters of a run's batches that have no leader, or have replaced one during the run that is still down. An
+ * election is often over before anybody could read of it. The latest comes first.
+ */
+export function failoversIn({ run, batches }, head) {
+  const failoverOf = (cluster) => {
+    const leader = leaderOf(head, cluster);
+    if (!leader) return [{ cluster, leader, at: Number.MAX_SAFE_INTEGER }];
+    const views = head.paxos[cluster]?.views ?? [];
+    const view = views.findLast(({ n, led }) => n === leader && led > 1_000 * Date.parse(run.started));
+    const former = view && head.nodes[silentLeaderId(views, view)];
+    return former && former.up !== "up" ? [{ cluster, leader, at: view.led }] : [];
+  };
+  const clusters = new Set(batches.flatMap(({ from, to }) => [from, to]));
+  return [...clusters].filter((cluster) => cluster in head.clusters).flatMap(failoverOf).sort((a, b) => b.at - a.at);
 }

@@ -9,6 +9,7 @@
  * @property {object | null} [now] the body of /api/map/now/, while the content is of the present
  * @property {number} [polledAt] when `now` came, on the browser's clock
  * @property {number[]} [drained] the clusters that are drained now; `down` are those without a majority
+ * @property {{cluster: number, leader: number}[]} [failovers] see `failoversIn` (since.js)
  * @property {boolean} [isOld] it is told in the past
  * @property {"" | "moved" | "reset"} [since] what has become of its accounts (since.js)
  * @property {boolean} [isMovable] it can be applied, or undone
@@ -134,10 +135,18 @@ function planCaption({ picture, run }, tense) {
   return `The plan ${byWholeness(picture, picture.targets, does)}. ${waiting}`;
 }
 
-function moveCaption({ run }, tense) {
+function failoverCaption(failovers) {
+  const { cluster, leader } = failovers.find((each) => !each.leader) ?? failovers[0];
+  return leader
+    ? `Cluster ${cluster} lost its leader. Its moves waited until n${leader} was elected, and now go on.`
+    : `Cluster ${cluster} has lost its leader. Its moves go on once another is elected.`;
+}
+
+function moveCaption({ run, failovers = [] }, tense) {
   if (run.reason && !isOver(run)) return sentence(run.reason);
   if (run.status === "paused") return "Paused. What has moved stays moved, and the bank keeps serving.";
   if (run.step === "measuring") return "The last batch is committed. The bank measures what it has gained.";
+  if (failovers.length > 0 && !isOver(run)) return failoverCaption(failovers);
   const meanwhile = `while the bank ${tense("keeps", "kept")} serving.`;
   if (run.purpose === "drain") return `Cluster ${run.cluster} ${tense("hands", "handed")} its accounts over, ${meanwhile}`;
   if (isSteered(run)) return `Cluster ${run.cluster} ${tense("takes", "took")} over ${accounts(run.progress.total)}, ${meanwhile}`;

@@ -9,7 +9,7 @@ import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, make, text } from "../base/dom.js";
 import { dotNear, flippedBy, frozenIn, ownersAfter, ownersIn, plainPicture, tiesBetween } from "../map/dots.js";
 import { BankMap } from "../map/map.js";
-import { whatBecameOf } from "../map/since.js";
+import { failoversIn, whatBecameOf } from "../map/since.js";
 import { isOver, situationOf } from "../map/story.js";
 import { when } from "../map/idioms.js";
 import { fetchJson, post, read, repeat } from "../base/rest.js";
@@ -154,6 +154,7 @@ export class LiveMap extends EventTarget {
       ? whatBecameOf(content, now, this.store.head)
       : { since: "", isMovable: false };
     this.content = { ...content, ...fate, isOld: isOver(content.run) && (!this.shown.isWatched || fate.since !== "") };
+    this.content.failovers = failoversIn(content, this.store.head);
     this.#now = now;
     if (content.picture) this.#show();
     this.dispatchEvent(new Event("content"));
@@ -260,7 +261,7 @@ export class LiveMap extends EventTarget {
       return this.#isOffline && !isOver(content.run) ? { ...content, offlineCaption: OFFLINE_CAPTION } : content;
     }
     this.heldPicture ??= plainPicture(store.view);
-    return { ...content, now: null, drained: [], picture: content.run ? content.picture : this.heldPicture };
+    return { ...content, now: null, drained: [], failovers: [], picture: content.run ? content.picture : this.heldPicture };
   }
 
   /** A poll has the transfers of the last seconds, so it repeats those of the polls before. */
