@@ -64,6 +64,9 @@ def test_each_beat_has_a_caption_whose_figures_the_engine_gives(story):
 def test_the_stories_answers_are_what_their_maps_show():
     across = series("finding-an-account", "across")
     assert across[1] < across[2] <= across[5] and across[8] == 0
+    asked = series("finding-an-account", "asked")
+    assert asked[3] != asked[1] == asked[7]
+    assert series("one-more-cluster", "in_last")[2] < len(ACCOUNTS) / 4
     heat = [any(each["isHot"] for each in scene["clusters"]) for scene in scenes_of("hot-shard")]
     assert heat == [False, True, False, True, True, True]
     moved = series("one-more-cluster", "moved")

@@ -41,6 +41,7 @@ def figures_of(state: SmallMap) -> dict[str, int]:
         "across": state.across,
         "accesses": sum(state.loads),
         "busiest": max(state.loads),
+        "in_last": state.sizes[-1],
         "stale": sum(state.copy[account] != state.owners[account] for account in ACCOUNTS),
     }
     if state.verb in MIGRATIONS:

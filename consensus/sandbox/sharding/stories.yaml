@@ -7,17 +7,17 @@
     - How do range, hash and directory placement find an account?
     - What does range or hash partitioning do to cross-shard transfers?
   map: neighbours
-  moves: [ask 7, place hash, ask 7, place ranges, traffic groups, place directory, ask 7, learn]
+  moves: [ask 9, place hash, ask 9, place ranges, traffic groups, place directory, ask 9, learn]
   card: 3
   captions:
     0: Sharding divides the accounts among clusters. A dot is an account, and a line is a transfer. A red one crosses clusters, and needs two-phase commit.
-    1: With ranges, the number 7 leads the client to cluster {asked}. Each account pays the next, so only {across} of {transfers} transfers cross.
+    1: With ranges, the number 9 leads the client to cluster {asked}. Each account pays the next, so only {across} of {transfers} transfers cross.
     2: Hash placement scatters the numbers, and tears neighbours apart. Now {across} of {transfers} transfers cross.
-    3: The client stores nothing. It hashes 7, and divides by the number of clusters. The remainder {remainder} stands for cluster {asked}.
+    3: The client stores nothing. It hashes 9, and divides by the number of clusters. The remainder {remainder} stands for cluster {asked}.
     4: Back to ranges. Soon the accounts will pay within groups of friends, whose numbers lie far apart.
     5: Now {across} of {transfers} cross. Ranges help only if accounts that pay each other have near numbers.
     6: A directory lists the cluster of every account. It must be stored, and each client keeps a copy.
-    7: The client finds account 7 in its copy, and asks cluster {asked}.
+    7: The client finds account 9 in its copy, and asks cluster {asked}. So far the directory lists each account where the ranges left it.
     8: In return, any account can be anywhere. With each group in one cluster, {across} of {transfers} transfers cross. Try another placement or traffic above.
   questions:
     1:
@@ -81,12 +81,12 @@
   captions:
     0: The bank grows, and needs a fourth cluster. Every account that moves there must be frozen and copied, so few should move.
     1: With modulo hashing, the remainder of the hash picks the cluster. Suppose we add a fourth.
-    2: Dividing by 4 instead of 3 changes most remainders. So {moved} of {accounts} accounts move, also between the old clusters. An outline shows where each was.
-    3: Removing the cluster moves the same {moved} back.
+    2: Dividing by 4 changes most remainders, so {moved} of {accounts} accounts leave their outlines. Among so few, chance gives the new cluster only {in_last}.
+    3: Removing the cluster moves the same {moved} back. In general, from N clusters to N + 1, modulo hashing moves about N of every N + 1 accounts.
     4: Consistent hashing bends the hashes into a ring. Each cluster has points on it, or virtual nodes. More points would even out the shares.
     5: From the hash of account 1, the next point clockwise is of cluster {asked}. Suppose we add a fourth cluster.
     6: Each new point takes over only the arc before it. So {moved} of {accounts} accounts move, all to the new cluster.
-    7: Without those points, the same {moved} go back, and no other account notices.
+    7: Without those points, the same {moved} go back. In general, from N clusters to N + 1, the ring moves about 1 of every N + 1 accounts.
     8: A directory lists each account where it is. Suppose we add a fourth cluster.
     9: No entry changes, so the new cluster stays empty until we choose accounts for it.
     10: We move {moved}, which evens the clusters. Modulo hashing moved {2.moved} of {accounts}. The ring moved {6.moved}, but left us no choice of which, or when.
