@@ -84,7 +84,7 @@ async def test_ambient_transfers_make_the_headline_only_without_real_ones(site, 
 async def test_the_share_of_the_work_says_how_much_of_it_is_ambient(site, ambient_pair):
     await site.sign_in()
     record([[1, 2], [1, 61]], ago_s=0)
-    assert "in the last 2 transactions ·" in (await site.get("/shards/")).text
+    assert "in the last 2 transactions</p>" in (await site.get("/shards/")).text
     record([ambient_pair] * 150, ago_s=0)
     assert "in the last 152 transactions, 150 of them ambient" in (await site.get("/shards/")).text
 
