@@ -52,6 +52,13 @@ test("the address of a clip leads back to its batch", () => {
   assert.equal(parseClipWord("move:1.7@5"), null);
 });
 
+test("the card of a batch of one account names it below the batch", () => {
+  const { state, events, move } = JSON.parse(gunzipSync(readFileSync(new URL("../data/killed-destination.clip.json.gz", import.meta.url))));
+  const { beats } = beatsOf(state, events.map((event) => (event.k.startsWith("mig.") && event.accounts ? { ...event, accounts: [8735] } : event)), { move });
+  const card = beats.flatMap(({ scene }) => scene.clusters.flatMap(({ accounts = [] }) => accounts)).find(({ locked }) => locked);
+  assert.match(`${card.name}: ${card.text}`, /^batch \d+: account 8735$/);
+});
+
 test("the copy plays before the flip, although the events of the destination's killed leader are lost", () => {
   const { state, events, move } = JSON.parse(gunzipSync(readFileSync(new URL("../data/killed-destination.clip.json.gz", import.meta.url))));
   const { beats, isOver } = beatsOf(state, events, { move });

@@ -199,6 +199,11 @@ test("one value on a majority, but in different ballots, is not chosen", () => {
   assert.equal(progressOf(promise), "open");
 });
 
+test("an entry of the bank's own is explained where it is proposed again", () => {
+  const { propose } = takeover([[3, 1, [1, 1], "finish +2"]], ["finish +2"]);
+  assert.match(propose.caption, /“end” for slot 1 again \(the end record: a finished two-phase commit or migration/);
+});
+
 test("a gap and its no-op are named", () => {
   const { propose } = takeover([[3, 2, [1, 1], "7→12"]], ["no-op", "7→12"]);
   assert.match(propose.caption, /“7→12” for slot 2 again\. No promise reports a value for slot 1: a no-op fills the gap/);

@@ -127,12 +127,11 @@ function batchCards(cluster, { world, story }) {
   if (!state && (story.roles[cluster.id] !== "source" || !story.isWhole)) return [];
   const [tag, isOwned] = BATCH_LOOKS[state] ?? ["owner", true];
   const { number, accounts } = story.batch;
+  const name = `batch ${number}`;
   const listed = accounts.join(", ");
-  const words =
-    listed && listed.length < 11
-      ? { name: `batch ${number}: accounts`, text: listed }
-      : { name: `batch ${number}`, text: `${accounts.length || "its"} accounts` };
-  return [{ id: "batch", ...words, tag, isAbsent: !isOwned, locked: state === "frozen", at, slot, state }];
+  const noun = accounts.length === 1 ? "account" : "accounts";
+  const text = listed && listed.length < 7 ? `${noun} ${listed}` : `${accounts.length || "its"} ${noun}`;
+  return [{ id: "batch", name, text, tag, isAbsent: !isOwned, locked: state === "frozen", at, slot, state }];
 }
 
 /** A bulk has too many accounts for cards. One card says what the cluster's leader has done with it. */

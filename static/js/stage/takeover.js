@@ -1,7 +1,8 @@
 /** The sentences of a new leader's takeover: who reports what, which value wins, and what fills a gap. */
 
+import { ENTRIES } from "../base/vocabulary.js";
 import { compareBallots } from "../feed/fold/ballots.js";
-import { ballotText } from "./notation.js";
+import { ballotText, isHousekeeping } from "./notation.js";
 import { sent, slotsText, they, valueWords } from "./phrases.js";
 import { UNKNOWN } from "./world.js";
 
@@ -16,6 +17,12 @@ function winnerOf({ world }, { n, s, b, value }) {
   return winner?.value === value && reports.some((report) => report.value !== value) && winner;
 }
 
+/** No beat introduces the bank's own entries, so the caption says what one is. */
+function glossOf(value) {
+  const [word] = value.split(" ");
+  return isHousekeeping(word) ? ` (${ENTRIES[word].meaning})` : "";
+}
+
 function proposeAgain(moment, again) {
   const [first] = again;
   const proposes = `n${first.n} proposes`;
@@ -25,7 +32,7 @@ function proposeAgain(moment, again) {
     return `The highest reported ballot wins slot ${contested.s}: ${proposes} ${valueWords(value)}${fromBallot(b)} again.`;
   }
   return again.length === 1 && first.value
-    ? `${proposes} ${valueWords(first.value)} for slot ${first.s} again.`
+    ? `${proposes} ${valueWords(first.value)} for slot ${first.s} again${glossOf(first.value)}.`
     : `${proposes} the reported values of ${slotsText(again.map(({ s }) => s))} again.`;
 }
 
