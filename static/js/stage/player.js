@@ -156,13 +156,18 @@ export class BeatPlayer extends EventTarget {
     attribute(root, "data-noted", beats.some(({ note }) => note) ? "" : null);
     show(parts.controls, this.isOpen);
     if (!this.isOpen) return;
+    this.#showPlay();
+    attribute(parts.back, "aria-disabled", index === 0 ? "true" : null);
+    attribute(parts.forward, "aria-disabled", index === beats.length - 1 ? "true" : null);
+    if (parts.phases) this.#showPhase();
+  }
+
+  #showPlay() {
+    const { parts } = this;
     const isRunning = this.isPlaying || this.#isLive;
     attribute(parts.play, "aria-label", `${isRunning ? "Pause" : "Play"}${parts.play.dataset.what ?? " the beats"}`);
     attribute(find("use", parts.play), "href", iconAddress(isRunning ? "paused" : "play"));
     attribute(parts.play, "aria-disabled", this.#isLive ? "true" : null);
-    attribute(parts.back, "aria-disabled", index === 0 ? "true" : null);
-    attribute(parts.forward, "aria-disabled", index === beats.length - 1 ? "true" : null);
-    if (parts.phases) this.#showPhase();
   }
 
   #showPhase() {
