@@ -21,7 +21,7 @@ from bankweb.runs.jobs import Jobs
 from bankweb.store import StoreError, read, writer
 from consensus.protocol.types import KEPT_PREFIX, NodeId
 from consensus.trace import schema
-from consensus.trace.transactions import is_convoy, with_convoy
+from consensus.trace.transactions import is_convoy, with_convoy, without_replays
 
 _log = logging.getLogger(__name__)
 _encode: Final = msgspec.json.Encoder().encode
@@ -96,9 +96,14 @@ class StepCollector(Listener):
             self._buffer_of(event["convoy"]).members.add(tx)
 
     def _steps_in(self, buffer: _EventBuffer) -> list[dict[str, Any]]:
-        return _sorted_by_time(
-            with_convoy(buffer.events, lambda tx: self._buffers.get(tx, _EventBuffer()).events)
-        )
+        return with_convoy(buffer.events, lambda tx: self._buffers.get(tx, _EventBuffer()).events)
+
+    async def _with_stored(self, tx: str, reported: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        """A node may report when the earlier events, from the request on, are only in the database."""
+        has_request = any(step["k"] == "tx.submit" for step in reported)
+        body = None if has_request else await read(records.steps, tx)
+        stored = msgspec.json.decode(zlib.decompress(body)) if body else []
+        return without_replays(_sorted_by_time(stored + [step for step in reported if step not in stored]))
 
     def _store_later(self, tx: str) -> None:
         buffer = self._buffers[tx]
@@ -114,8 +119,8 @@ class StepCollector(Listener):
             while (wait_s := buffer.quiet_since_s + QUIET_S - time.monotonic()) > 0:  # noqa: ASYNC110
                 await asyncio.sleep(wait_s)
             written = self._steps_in(buffer)
-            body = zlib.compress(_encode(written), level=1)
             try:
+                body = zlib.compress(_encode(await self._with_stored(tx, written)), level=1)
                 row_exists = await writer().write(records.store_steps, records.Steps(tx, body))
                 if row_exists:
                     if len(self._steps_in(buffer)) > len(written):
@@ -132,12 +137,11 @@ class StepCollector(Listener):
         if not tx.startswith(_KEPT_ID_PREFIX):
             return CollectedSteps([], settled=True)
         buffer = self._buffers.get(tx)
-        if buffer is not None:
-            return CollectedSteps(self._steps_in(buffer), buffer.is_stored)
-        body = await read(records.steps, tx)
-        if body is None:
-            return CollectedSteps([], settled=False)
-        return CollectedSteps(msgspec.json.decode(zlib.decompress(body)), settled=True)
+        if buffer is None:
+            stored = await self._with_stored(tx, [])
+            return CollectedSteps(stored, settled=bool(stored))
+        is_stored = buffer.is_stored  # before the wait, in which more may be stored
+        return CollectedSteps(await self._with_stored(tx, self._steps_in(buffer)), is_stored)
 
     async def close(self) -> None:
         """Cancel the tasks that wait to store events. Events that are not stored yet are lost."""

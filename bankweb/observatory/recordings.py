@@ -252,7 +252,8 @@ def transaction_steps(path: Path, tx: str) -> schemas.RecordedSteps | None:
         events = recording.events_containing(id.encode(), after=search_start, quiet=UNRELATED_EVENTS_MAX)
         return list(islice((event for event in events if event.get("tx") == id), STEPS_MAX))
 
-    steps = sorted(transactions.with_convoy(steps_of(tx), steps_of), key=lambda event: event["q"])
+    reported = sorted(transactions.with_convoy(steps_of(tx), steps_of), key=lambda event: event["q"])
+    steps = transactions.without_replays(reported)
     nodes_by_cluster = {
         cluster["id"]: cluster["nodes"] for cluster in recording.header["topology"]["clusters"]
     }

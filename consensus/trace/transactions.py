@@ -12,6 +12,7 @@ KINDS: Final = frozenset(("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.ap
 CONVOY_KINDS: Final = {"tx.lock": "convoy.lock", "tx.apply": "convoy.apply"}
 """Nobody has submitted a convoy, so whoever counts outcomes must not meet it as a transaction. Without a
 ``tx.apply`` it must have no ``tx.lock`` either, which would never end."""
+_APPLYING_KINDS: Final = frozenset(("tx.decide", *CONVOY_KINDS, *CONVOY_KINDS.values()))
 ROWS_MAX: Final = 20_000
 """Maximum number of rows; the oldest ones are dropped first."""
 OUTCOMES: Final = ("committed", "aborted", "unknown")
@@ -23,6 +24,17 @@ _CONVOY_ID_PART: Final = f"{CONVOY_SUFFIX.hex()}-"
 
 def is_convoy(tx: str) -> bool:
     return _CONVOY_ID_PART in tx
+
+
+def without_replays(steps: Iterable[TraceEvent]) -> list[TraceEvent]:
+    """One transaction's ``steps``, less those of a node that applies a slot again after a restart."""
+    firsts: dict[object, TraceEvent] = {}
+    for index, step in enumerate(steps):
+        is_of_slot = step["k"] in _APPLYING_KINDS and "s" in step
+        firsts.setdefault(
+            (step["k"], step["n"], step["s"], step.get("outcome")) if is_of_slot else index, step
+        )
+    return list(firsts.values())
 
 
 def with_convoy(steps: list[TraceEvent], steps_of: Callable[[str], Iterable[TraceEvent]]) -> list[TraceEvent]:

@@ -70,6 +70,28 @@ async def test_late_steps_are_added_to_the_stored_ones(site: Site, workers: Work
     assert (body["steps"], body["settled"]) == ([first_step, late_step], True)
 
 
+@pytest.mark.parametrize("is_site_restarted", [False, True])
+async def test_a_node_that_applies_its_log_again_adds_no_step_and_loses_none(
+    site: Site, kept_id: str, is_site_restarted: bool
+) -> None:
+    from bankweb.ledger import steps
+
+    def applying(node: int, ts: int) -> list[dict[str, Any]]:
+        return [
+            _make_step("tx.lock", node, ts, kept_id, s=3, accounts=[33]),
+            _make_step("tx.apply", node, ts + 1, kept_id, s=4, outcome="committed"),
+        ]
+
+    first = [_make_step("tx.submit", 1, 20, kept_id, **{"from": 1, "to": 33}, amt=3), *applying(5, 30)]
+    late = applying(6, 60_000)
+    for reported in (first, applying(5, 50_000) + late):
+        steps.steps().on_report(5, {}, reported, 0)
+        await steps.steps()._jobs.join()
+        if is_site_restarted:
+            await steps.close()
+    assert (await site.get(f"/api/transactions/{kept_id}/steps/")).json["steps"] == first + late
+
+
 async def test_a_member_is_stored_with_the_steps_of_its_convoy(
     site: Site, workers: Workers, kept_id: str
 ) -> None:
