@@ -306,6 +306,7 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     click(page, "Cluster 2")
     click(page, f"Kill its leader, n{leader}")
     expect(page.locator("#timeline")).to_contain_text(f"node {leader} down", timeout=WAIT_MS)
+    expect(page.locator("[data-caption]")).to_contain_text("lost its leader", timeout=WAIT_MS)
     assert expect_dots(page, lambda: shard_map(visitor)) not in (BY_NUMBER, planned)
     expect(page.get_by_role("button", name="Pause the beats")).to_be_disabled()
     click(page, "Pause moves")
