@@ -315,7 +315,7 @@ test("the moves' caption tells of a lost leader, and of its successor until the 
   assert.match(after(leads(1, 1), leads(4, 1), leads(7, 1)), /at the rim/);
   are("down", 4);
   assert.equal(after(), "Cluster 2 has lost its leader. Its moves go on once another is elected.");
-  assert.match(after({ k: "paxos.ballot", n: 6, b: [2, 6], silent: 4 }, leads(6, 2)), /^Cluster 2 lost its leader.* n6 was elected/);
+  assert.match(after({ k: "paxos.ballot", n: 6, b: [2, 6], silent: 4 }, leads(6, 2)), /^Cluster 2 lost its leader.* n6 is elected/);
   assert.match(captionIn(head, { ...MOVING, started: new Date(3_000).toISOString() }), /at the rim/);
   are("up", 4);
   assert.match(after(), /at the rim/);

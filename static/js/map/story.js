@@ -138,7 +138,7 @@ function planCaption({ picture, run }, tense) {
 function failoverCaption(failovers) {
   const { cluster, leader } = failovers.find((each) => !each.leader) ?? failovers[0];
   return leader
-    ? `Cluster ${cluster} lost its leader. Its moves waited until n${leader} was elected, and now go on.`
+    ? `Cluster ${cluster} lost its leader. Now that n${leader} is elected, its moves can go on.`
     : `Cluster ${cluster} has lost its leader. Its moves go on once another is elected.`;
 }
 
