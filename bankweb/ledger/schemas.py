@@ -262,6 +262,18 @@ class KeptTransaction(Transaction, kw_only=True):
         """Whether the nodes were asked to report its steps, without which there is nothing to play."""
         return self.id.startswith(KEPT_PREFIX.hex())
 
+    @property
+    def payers(self) -> list[tuple[int, int]]:
+        return [(account, -delta) for account, delta in self.legs if delta < 0]
+
+    @property
+    def receivers(self) -> list[tuple[int, int]]:
+        return [(account, delta) for account, delta in self.legs if delta > 0]
+
+    @property
+    def total(self) -> int:
+        return sum(amount for _, amount in self.payers)
+
 
 class StepCluster(Body):
     id: int

@@ -51,6 +51,20 @@ async def test_a_bad_reference_is_named(site, bank, reference):
     assert not bank.submitted
 
 
+@pytest.mark.parametrize(
+    ("legs", "shown"),
+    [
+        ([[1, -5], [2, 4], [3, 1]], "1 2 gets 4 3 gets 1 5"),
+        ([[3, 5], [1, -2], [2, -3]], "1 pays 2 2 pays 3 3 5"),
+        ([[1, -5], *([each, 1] for each in range(2, 7))], "1 2 gets 1 3 gets 1 4 gets 1 and 2 more 5"),
+    ],
+)
+async def test_the_list_says_who_pays_whom_in_a_transaction_of_several_legs(site, legs, shown):
+    await site.post(URL, {"legs": legs, "reference": "payout"})
+    cells = re.search(r'<td class="payer">.*?(?=<td class="verdict">)', await page(site, "payout"), re.DOTALL)
+    assert re.sub("<[^>]+>", " ", cells[0]).split() == shown.split()
+
+
 async def test_an_empty_reference_is_none(site):
     bodies = [TRANSFER, {**TRANSFER, "reference": ""}, {**TRANSFER, "reference": None}]
     assert len({(await site.post(URL, body, headers=KEY)).body for body in bodies}) == 1
