@@ -147,6 +147,7 @@ async def _preview(row: Bulk) -> dict[str, Any]:
     sheet, totals = await _sheet_of(row, transfers), await bulk_previews.totals(transfers)
     repeats = await bulk_previews.repeats(row, transfers)
     failing = [(why, indexes[0], len(indexes) - 1) for why, indexes in totals["failing"].items() if indexes]
+    failing.sort(key=lambda each: each[1])
     named = [sheet.lines.index(sheet.question.line)] if sheet.question else [each[1] for each in failing]
     wanted = {*range(min(row.size, PREVIEW_ROWS - 1)), *named, row.size - 1}
     # A row takes no more room than "1 more" would.

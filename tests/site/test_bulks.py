@@ -496,6 +496,12 @@ async def test_a_previews_total_leaves_out_the_rows_that_will_fail(clerk: Clerk)
     assert re.findall(r"Line (\d) will fail", page) == ["2", "3"]
 
 
+async def test_a_preview_names_the_rows_that_will_fail_in_their_order(clerk: Clerk):
+    page = await clerk.read(await clerk.preview("1,2,3\n3,4,30\n5,99999,1\n"))
+    assert re.findall(r"Line (\d) will fail", page) == ["2", "3"]
+    assert "may fail" not in page
+
+
 DOUBTFUL = (
     "id,from,to,amount,Ccy,State\n7,1,2,1,EUR,new\n7,1,2,1,EUR,new\n8,1,3,2,USD,new\n9,1,4,3,EUR,failed\n"
 )
