@@ -3,6 +3,7 @@
 ``nets=A-B,B-C-Dx5`` lists the nets by their vertices and weight, where 1 may stand for A, 2 for B, and so on.
 Small letters, other dashes and the weight as the page prints it, ``B–C–D (5)``, mean the same.
 ``sides=0011`` says where each vertex starts, and ``limit=3`` how many vertices a side may hold.
+Without ``sides``, the first half of the vertices starts on side 0.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ class SmallGraph(msgspec.Struct):
 
 
 def _net_of(word: str, count: int) -> Net:
-    """Only a graph of more than 26 vertices has small letters as names of their own."""
+    """Only a graph of more than 26 vertices has small letters as names of their own. 0 is an open count."""
     match = _NET.fullmatch(_DASH.sub("-", " ".join(word.split())))
     if not match:
         raise ValueError(f"“{word[:20]}” is no net. A net looks like A-B, or A-B-Cx5 with a weight.")
@@ -72,10 +73,11 @@ def _net_of(word: str, count: int) -> Net:
             if name.isdigit()
             else LETTERS.index(name if name in LETTERS[:count] else name.upper())
         )
-        if not 0 <= pin < count:
-            raise ValueError(
-                f"The net “{word[:20]}” names {name}, but the sides are those of {count} accounts."
+        if not 0 <= pin < (count or VERTICES_MAX):
+            known = (
+                f"the sides are those of {count} accounts" if count else f"accounts are 1 to {VERTICES_MAX}"
             )
+            raise ValueError(f"The net “{word[:20]}” names {name}, but {known}.")
         pins.add(pin)
     if len(pins) < 2:
         raise ValueError(f"The net “{word[:20]}” must join two or more accounts.")
@@ -90,6 +92,9 @@ def graph_of(nets: str, sides: str, limit: str = "") -> SmallGraph:
         weights[tuple(net.pins)] += net.weight
     if not re.fullmatch("([1-9][0-9]{0,8})?", limit):
         raise ValueError(f"“{limit[:20]}” is no limit. A limit is the most accounts that a cluster may hold.")
+    if not sides:
+        count = max((pins[-1] + 1 for pins in weights), default=0)
+        sides = ("1" * (count // 2)).zfill(count)
     listed = [Net(list(pins), weight) for pins, weight in weights.items()]
     try:
         return SmallGraph(["01".find(side) for side in sides], listed, int(limit or 0))

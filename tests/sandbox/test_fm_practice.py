@@ -176,5 +176,9 @@ def test_a_graph_may_be_written_as_people_and_the_page_write_it(nets):
     assert graph_of(nets, "0011") == graph_of("A-B,B-C-Dx3", "0011")
 
 
+def test_without_sides_the_accounts_are_split_in_half():
+    assert graph_of("a-b,B-C-Dx3,D-E,E-A", "") == graph_of("A-B,B-C-Dx3,D-E,E-A", "00011")
+
+
 def test_small_letters_stay_the_names_of_the_last_vertices():
     assert graph_of("A-a,c-e", "01" * 15) == graph_of("1-27,3-30", "01" * 15)
