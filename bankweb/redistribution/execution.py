@@ -147,7 +147,7 @@ class Execution:
             measuring_task.cancel()
         await gatherer().gather(fresh_s=0.0)
         measured = self._measured(finished_ms) if is_measured or self._transfers is not None else {}
-        if "observed" in measured and not self.is_measuring:  # the rate would be that during the moves
+        if "observed" in measured and mover.moved and not self.is_measuring:  # it was taken during the moves
             measured["observed"]["throughput_tps"] = None
         measured |= await self._effect_on_last_traffic(
             is_needed=not measured and len(mover.moved) < row.total

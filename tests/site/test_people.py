@@ -248,7 +248,9 @@ async def test_pages_disable_every_form_that_a_viewer_may_not_submit(
         for form in re.findall(r"<form\b.*?</form>", page.text, re.DOTALL):
             opening_tag, _, form_content = form.partition(">")
             # A viewer may submit GET forms, sign in and out, and manage personal tokens.
-            if 'method="post"' not in opening_tag or re.search(r'action="/(sign-|tokens/)', opening_tag):
+            action = re.search(r'action="([^"]*)"', opening_tag)
+            target = action[1] if action else route.path
+            if 'method="post"' not in opening_tag or target.startswith(("/sign-", "/tokens/")):
                 continue
             assert form_content.startswith(
                 '<fieldset class="not-allowed" disabled title="ann is a viewer;'
