@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import gc
 import pickle
-import subprocess
 import sys
 import threading
 import zipfile
@@ -35,6 +34,8 @@ def is_due(workbook: IO[bytes]) -> bool:
 
 def call(work: Callable[[], Result]) -> Result:
     """Return what ``work`` returns in another process, or raise the ``ValueError`` that it raises there."""
+    import subprocess
+
     ended = subprocess.run(
         [sys.executable, "-m", __name__],
         input=pickle.dumps(work),

@@ -146,7 +146,9 @@ def test_every_page_works_and_no_request_leaves_the_folder(page, served):
 
     page.goto(".")
     page.get_by_role("searchbox").fill("what does a checkpoint spare?")
-    page.locator("[data-story]:visible").click()
+    best = page.locator("[data-story]:visible").first
+    expect(best).to_contain_text("Redo and checkpoints")
+    best.click()
     settled(page)
     expect(page.get_by_role("heading", level=1)).to_have_text("29 Redo and checkpoints")
     expect(page.locator("[data-memory]")).to_be_visible()

@@ -48,6 +48,7 @@ KINDS_JS = """(parts) => {
 
 AIM_JS = """(name) => {
   window.pressed = controls().find((one) => nameOf(one) === name);
+  if (!pressed) throw new Error(`${name} is gone from ${location.pathname}`);
   pressed.scrollIntoView({ block: "center" });
   const { x, y, width, height } = pressed.getBoundingClientRect();
   return [x + width / 2, y + height / 2];

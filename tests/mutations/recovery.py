@@ -17,6 +17,7 @@ from consensus.supervisor import backup, consistent_cut
 
 def the_last_segment_is_the_newest_that_exists(patch):
     a_journal_without_a_record_of_its_last_segment_is_old(patch)
+    patch.setattr(segments, "_record_last", lambda files, folder, number: None)
     patch.setattr(segments, "_recorded_last", lambda files, folder: [])
 
 

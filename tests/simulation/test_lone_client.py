@@ -44,5 +44,5 @@ def test_dying_without_asking_the_coordinator_is_detected(monkeypatch: pytest.Mo
 
 def test_the_wait_for_a_decided_transaction_does_not_time_out(monkeypatch: pytest.MonkeyPatch) -> None:
     assert broken_invariant(slow_disks_config(), 6_000) is None
-    monkeypatch.setattr(Scheduler, "_blame", lambda self, waiter: waiter.accounts)
+    monkeypatch.setattr(Scheduler, "_blame", lambda self, waiter: list(self.waits_for(waiter)))
     assert broken_invariant(slow_disks_config(), 6_000) == INVARIANT
