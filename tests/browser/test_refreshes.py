@@ -39,8 +39,7 @@ window.nameOf = (control) => [
 
 KINDS_JS = """(parts) => {
   const selector = `:is(${parts}) :is(a[href], button, summary, input:enabled)`;
-  window.controls = () => [...document.querySelectorAll(selector)]
-    .filter((one) => one.checkVisibility() && one.getClientRects().length === 1);
+  window.controls = () => [...document.querySelectorAll(selector)].filter((one) => one.checkVisibility());
   const kindOf = (one) => (one.getAttribute("href") ?? nameOf(one)).replaceAll(/[\\da-f]*\\d[\\da-f]*/g, "");
   return [...new Map(controls().toReversed().map((one) => [kindOf(one), nameOf(one)])).values()];
 }"""
@@ -50,7 +49,7 @@ AIM_JS = """(name) => {
   window.pressed = controls().find((one) => nameOf(one) === name);
   if (!pressed) throw new Error(`${name} is gone from ${location.pathname}`);
   pressed.scrollIntoView({ block: "center" });
-  const { x, y, width, height } = pressed.getBoundingClientRect();
+  const { x, y, width, height } = pressed.getClientRects()[0]; // a link may wrap
   return [x + width / 2, y + height / 2];
 }"""
 
