@@ -41,5 +41,8 @@ export function failoversIn({ run, batches }, head) {
     return former && former.up !== "up" ? [{ cluster, leader, at: view.led }] : [];
   };
   const clusters = new Set(batches.flatMap(({ from, to }) => [from, to]));
-  return [...clusters].filter((cluster) => cluster in head.clusters).flatMap(failoverOf).sort((a, b) => b.at - a.at);
+  return [...clusters]
+    .filter((cluster) => cluster in head.clusters)
+    .flatMap(failoverOf)
+    .sort((a, b) => b.at - a.at);
 }

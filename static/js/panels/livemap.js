@@ -261,7 +261,13 @@ export class LiveMap extends EventTarget {
       return this.#isOffline && !isOver(content.run) ? { ...content, offlineCaption: OFFLINE_CAPTION } : content;
     }
     this.heldPicture ??= plainPicture(store.view);
-    return { ...content, now: null, drained: [], failovers: [], picture: content.run ? content.picture : this.heldPicture };
+    return {
+      ...content,
+      now: null,
+      drained: [],
+      failovers: [],
+      picture: content.run ? content.picture : this.heldPicture,
+    };
   }
 
   /** A poll has the transfers of the last seconds, so it repeats those of the polls before. */
