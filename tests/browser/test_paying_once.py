@@ -8,7 +8,7 @@ import urllib.request
 from collections.abc import Callable
 
 import pytest
-from playwright.sync_api import Locator, Page, Route, expect
+from playwright.sync_api import Error, Locator, Page, Route, expect
 
 from tests.browser.conftest import Visitor
 from tests.browser.stage import back_to_live, fill_transfer_form
@@ -44,6 +44,19 @@ def lose_next_answer(page: Page, path: str) -> None:
         route.abort()
 
     page.route(re.compile(f"{path}$"), relay, times=1)
+
+
+def reload_error_page(page: Page) -> None:
+    """Chromium reports its error page as loaded a moment before it takes commands for it."""
+    while True:
+        try:
+            page.reload()
+        except Error as error:
+            if "Not attached to an active page" not in error.message:
+                raise
+            page.wait_for_timeout(50)
+        else:
+            return
 
 
 @pytest.mark.parametrize("has_scripts", [True, False])
@@ -159,9 +172,9 @@ def test_any_form_gets_its_lost_answer_when_the_error_page_is_reloaded(visit: Vi
     for label in ("Password", "Password again"):
         page.get_by_label(label, exact=True).fill("abc-9-abc")
     lose_next_answer(page, "/people/")
-    with page.expect_event("framenavigated"):
+    with page.expect_event("load"):
         page.get_by_role("button", name="Add this person").click()
-    page.reload()
+    reload_error_page(page)
     expect(page.locator(".toast")).to_contain_text(["once can now sign in", "not done again"])
     forget_problems(visitor, "chrome-error")
 
