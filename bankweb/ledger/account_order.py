@@ -1,154 +1,121 @@
-"""Orders an account's stored transactions by the account's version, and finds the versions that are missing.
+"""Reads an account's stored transactions in the order of the account's versions, a few at a time.
 
-The site stores answers as they arrive, which is not the order in which the bank ran them.
+The site stores answers as they arrive, which is not the order in which the bank ran them. So each leg is
+stored with its place. The transactions of the present bank are newer than those of any other.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import datetime
+import heapq
+from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-import msgspec
+from django.db import connection
 
-from bankweb.ledger.models import KeptLeg
+from bankweb.ledger.models import Kept, KeptLeg
+from bankweb.ledger.records import Record, record_from_row
 from bankweb.ledger.undone import is_other_bank
+from bankweb.ledger.unstored import unstored
+from bankweb.rest.fields import INT64_MAX
 from consensus.client.results import COMMITTED
 from consensus.protocol.types import AccountId
 
-NOT_STORED: Final = (
-    "the site stores only transactions that were sent to it singly, not those of batches, bulks, "
-    "benchmarks, test sets, scenarios, background traffic, or programs that talk to the nodes"
-)
-OLDEST_GAP: Final = f"{NOT_STORED}; it also deletes its oldest transactions"
+# Raw SQL: the ORM cannot compare two columns as a pair, which lets the index seek to the cursor.
+_LEGS_BELOW: Final = """
+    SELECT place, kept_id FROM ledger_keptleg
+    WHERE account = %s AND bank = %s AND (place, kept_id) < (%s, %s) {}
+    ORDER BY place DESC, kept_id DESC LIMIT %s
+"""
 
 
-class Gap(NamedTuple):
-    """Consecutive versions of an account for which no transaction is stored."""
+class Rank(NamedTuple):
+    """A higher one is newer. ``pk`` is ``INT64_MAX`` until the transaction is in the database."""
 
-    incarnation: int | None
-    first_version: int
-    last_version: int
+    is_present_bank: bool
+    place: bytes
+    pk: int
 
-    @property
-    def size(self) -> int:
-        return self.last_version - self.first_version + 1
 
-    @property
-    def why(self) -> str:
-        return OLDEST_GAP if self.first_version == 1 else NOT_STORED
+TOP: Final = Rank(is_present_bank=True, place=b"\xff", pk=INT64_MAX)
 
 
 class Entry(NamedTuple):
-    """A transaction of one account. ``pk`` is 0 until it is in the database.
+    """A transaction of ``account``."""
 
-    ``version`` is the account's version that it produced (``is_change``) or saw, or None if that is unknown.
-    ``body`` is its result as JSON.
-    """
+    account: AccountId
+    rank: Rank
+    record: Record
+    created: datetime.datetime
 
-    tx: str
-    pk: int
-    outcome: str
-    incarnation: int | None
-    bank: str
-    version: int | None
-    is_change: bool
-    body: bytes
+    @property
+    def is_stored(self) -> bool:
+        return self.rank.pk != INT64_MAX
 
+    @property
+    def version(self) -> int | None:
+        """The one that it made or saw; None if that or its incarnation is unknown."""
+        after = self.record.result.accounts.get(str(self.account))
+        return after.version if after and self.record.incarnation else None
 
-class _Value(msgspec.Struct):
-    version: int
-
-
-class _Body(msgspec.Struct):
-    accounts: dict[str, _Value] = {}
+    @property
+    def is_change(self) -> bool:
+        return self.record.result.outcome == COMMITTED and [self.account, 0] not in self.record.leg_pairs
 
 
-_body_decoder: Final = msgspec.json.Decoder(_Body)
-
-
-def entry_of(
-    account: AccountId,
-    tx: str,
-    pk: int,
-    outcome: str,
-    incarnation: int | None,
-    bank: str,
-    body: bytes,
-    delta: int | None,
-) -> Entry:
-    """``delta`` is None if the legs are not stored."""
-    value = _body_decoder.decode(body).accounts.get(str(account))
-    version = None if value is None else value.version
-    is_change = version is not None and outcome == COMMITTED and delta != 0
-    return Entry(tx, pk, outcome, incarnation, bank, version, is_change, body)
-
-
-def stored_entries(account: AccountId) -> list[Entry]:
-    """All stored transactions of an account, the last to arrive first. Runs on the reader's thread."""
-    rows = KeptLeg.objects.filter(account=account).order_by("-kept")
-    columns = (
-        "kept__tx",
-        "kept_id",
-        "kept__outcome",
-        "kept__incarnation",
-        "kept__bank",
-        "kept__body",
-        "kept__legs",
-    )
+def pending_entries(account: AccountId) -> list[Entry]:
+    """Those that wait for the database, the last to arrive first."""
     return [
-        entry_of(
+        Entry(
             account,
-            tx,
-            pk,
-            outcome,
-            incarnation,
-            bank or "",
-            body,
-            dict(msgspec.json.decode(legs)).get(account),
+            Rank(not is_other_bank(record.bank), record.places()[account] or TOP.place, TOP.pk),
+            record,
+            created,
         )
-        for tx, pk, outcome, incarnation, bank, body, legs in rows.values_list(*columns)
+        for record, created in unstored().newest()
+        if account in record.legs[::2]
     ]
 
 
-def by_version(entries: list[Entry]) -> list[Entry]:
-    """Sort ``entries``, newest first. One whose version or incarnation is unknown keeps its place."""
-    places = [i for i, entry in enumerate(entries) if entry.version is not None and entry.incarnation]
-    placed = sorted(
-        (entries[i] for i in places),
-        key=lambda entry: (
-            not is_other_bank(entry.bank),
-            entry.incarnation,
-            entry.version,
-            not entry.is_change,
-        ),
-        reverse=True,
-    )
-    ordered = list(entries)
-    for i, entry in zip(places, placed, strict=True):
-        ordered[i] = entry
-    return ordered
+def rank_of(account: AccountId, pk: int) -> Rank | None:
+    leg = KeptLeg.objects.filter(kept=pk, account=account).first()
+    return None if leg is None else Rank(not is_other_bank(leg.bank), bytes(leg.place), pk)
 
 
-def gaps_before(ordered: list[Entry], gone: Collection[str] = ()) -> dict[str, Gap]:
-    """The gap that directly precedes each transaction, by its id. ``ordered`` is from ``by_version``.
+def stored_entries(
+    account: AccountId, below: Rank, count: int, outcome: str = "", before_pk: int = INT64_MAX
+) -> list[Entry]:
+    """The ``count`` newest below a rank. Runs on the reader's thread."""
+    conditions: dict[str, int | str] = {}
+    if before_pk < INT64_MAX:
+        conditions["AND kept_id < %s"] = before_pk
+    if outcome == COMMITTED:
+        conditions["AND outcome = %s"] = outcome
+    elif outcome:  # these are few, and have an index of their own
+        conditions["AND outcome = %s AND NOT outcome = 'committed'"] = outcome
+    sql = _LEGS_BELOW.format(" ".join(conditions))
+    ranks: list[Rank] = []
+    for bank in _banks(account):
+        is_present = not is_other_bank(bank)
+        if is_present and not below.is_present_bank:
+            continue
+        _, place, pk = below if is_present == below.is_present_bank else TOP
+        with connection.cursor() as cursor:
+            cursor.execute(sql, (account, bank, place, pk, *conditions.values(), count))
+            ranks += (Rank(is_present, bytes(place), pk) for place, pk in cursor.fetchall())
+    ranks = heapq.nlargest(count, ranks)
+    rows = Kept.objects.defer("steps").in_bulk([rank.pk for rank in ranks])
+    return [
+        Entry(account, rank, record_from_row(row), row.created)
+        for rank in ranks
+        if (row := rows.get(rank.pk))  # it may have been deleted meanwhile
+    ]
 
-    The transactions that the bank still holds are one sequence of versions, through every restore. Those
-    that are ``gone`` form one for each incarnation, and where that began is not known.
-    """
-    gaps: dict[str, Gap] = {}
-    newest_by_sequence = {0: 0}
-    for entry in reversed(ordered):
-        if entry.version is not None and entry.incarnation:
-            sequence = entry.incarnation if entry.tx in gone else 0
-            last = entry.version - entry.is_change
-            first = newest_by_sequence.get(sequence, last) + 1
-            if first <= last:
-                gaps[entry.tx] = Gap(entry.incarnation, first, last)
-            newest_by_sequence[sequence] = entry.version
-    return gaps
 
-
-def newest_version(entries: list[Entry], gone: Collection[str]) -> int:
-    return max(
-        (entry.version or 0 for entry in entries if entry.incarnation and entry.tx not in gone), default=0
-    )
+def _banks(account: AccountId) -> Iterator[str]:
+    """Each step leaps over the legs of one bank, where ``distinct()`` would read them all."""
+    banks = KeptLeg.objects.filter(account=account).order_by("bank").values_list("bank", flat=True)
+    bank = banks.first()
+    while bank is not None:
+        yield bank
+        bank = banks.filter(bank__gt=bank).first()

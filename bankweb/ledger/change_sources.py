@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from bankweb.ledger import schemas, undone
-from bankweb.ledger.account_order import Gap
+from bankweb.ledger.account_gaps import Gap
 from bankweb.ledger.bulk_statuses import progress_of
 from bankweb.ledger.models import Bulk, BulkChanges
 from bankweb.store import read

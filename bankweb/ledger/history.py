@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 import datetime
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from django.conf import settings
 from django.urls import reverse
 
 from bankweb.ledger import account_order, keys, outcomes, records, references, stored, undone
-from bankweb.ledger.account_order import Entry, Gap
-from bankweb.ledger.gateway import incarnation
-from bankweb.ledger.models import Kept, RecordRow
+from bankweb.ledger.account_order import Entry
+from bankweb.ledger.models import RecordRow
 from bankweb.ledger.outcomes import Told
-from bankweb.ledger.records import Record, TimedRecord, decode_result
+from bankweb.ledger.records import Record, TimedRecord
 from bankweb.ledger.schemas import KeptTransaction, Side, StoredResult, Transfer
 from bankweb.ledger.stored import timed
 from bankweb.ledger.unstored import unstored
@@ -32,20 +31,12 @@ EMPTY_PAGES_SKIPPED: Final = 20
 class Page(NamedTuple):
     """A page of transactions. ``next`` is the cursor of the following page, "" at the end.
 
-    On a page of one account, ``gaps`` has the changes that are not stored, by the id of the row that follows
-    them. ``newest_version`` is then the highest stored version that the bank still holds.
+    A page of one account also has its rows as ``entries``, from which :mod:`.account_gaps` starts.
     """
 
     rows: list[KeptTransaction]
     next: str
-    newest_version: int = 0
-    gaps: Mapping[str, Gap] = {}
-
-    def gap_up_to(self, version: int | None) -> Gap | None:
-        """The changes between the newest stored one and the account's current ``version``."""
-        if version is None or version <= self.newest_version:
-            return None
-        return Gap(incarnation(), self.newest_version + 1, version)
+    entries: Sequence[Entry] = ()
 
 
 def kept_max() -> int:
@@ -145,54 +136,29 @@ def _pending(row: RecordRow) -> TimedRecord | None:
 
 async def _page_of_account(account: int, outcome: str, after_pk: int, limit: int) -> Page:
     """The page that follows the row ``after_pk`` in the order of the account's versions."""
-    pending = {record.tx: (record, at) for record, at in unstored().newest() if account in record.legs[::2]}
-    written = await read(account_order.stored_entries, account)
-    entries = [
-        account_order.entry_of(
-            account, tx, 0, record.result.outcome, record.incarnation or None, record.bank, record.body,
-            record.legs[2 * record.legs[::2].index(account) + 1],
-        )
-        for tx, (record, _) in pending.items()
-    ]  # fmt: skip
-    ordered = account_order.by_version(entries + [entry for entry in written if entry.tx not in pending])
-    gone = await _gone(ordered)
-    gaps = account_order.gaps_before(ordered, gone)
-    start = next((i + 1 for i, entry in enumerate(ordered) if entry.pk == after_pk), None)
+    after = await read(account_order.rank_of, account, after_pk) if after_pk < INT64_MAX else None
     # Without that row, this is the first page, or the row has been deleted along with all older ones.
-    rest = [entry for entry in ordered if entry.pk < after_pk] if start is None else ordered[start:]
-    rest = [entry for entry in rest if not outcome or entry.outcome == outcome]
+    below, before_pk = (after, INT64_MAX) if after else (account_order.TOP, after_pk)
+    pending = account_order.pending_entries(account)
+    pending_txs = {entry.record.tx for entry in pending}
+    count = limit + 1 + len(pending)  # a pending record replaces its stored row
+    written = await read(account_order.stored_entries, account, below, count, outcome, before_pk)
+    rest = [
+        entry
+        for entry in pending
+        if (not after or entry.rank < after) and outcome in ("", entry.record.result.outcome)
+    ]
+    rest += (entry for entry in written if entry.record.tx not in pending_txs)
+    rest.sort(key=lambda entry: entry.rank, reverse=True)
     shown, next_cursor = rest[:limit], ""
     if len(rest) > limit:
         # A cursor names a stored row, so the page ends with one, even if it has to skip pending ones.
-        while shown and not shown[-1].pk:
+        while shown and not shown[-1].is_stored:
             shown.pop()
-        shown = shown or rest[: limit - 1] + [entry for entry in rest if entry.pk][:1]
-        next_cursor = str(shown[-1].pk or "") if shown else ""
-    kept = await read(Kept.objects.defer("steps").in_bulk, [entry.pk for entry in shown])
-    found = [
-        timed(kept[entry.pk]) if entry.pk else pending[entry.tx]
-        for entry in shown
-        if entry.pk in kept or not entry.pk  # it may have been deleted meanwhile
-    ]
-    rows = await describe_as_of_now(found, outcome)
-    return Page(rows, next_cursor, account_order.newest_version(ordered, gone), gaps)
-
-
-async def _gone(entries: list[Entry]) -> set[str]:
-    """The ids of those with a version that a reset or a restore has, or may have, discarded."""
-    past = [
-        each for each in entries if each.version is not None and undone.is_past(each.incarnation, each.bank)
-    ]
-    origins = await undone.origins() if past else {}
-    holds = {
-        entry.tx: undone.holds(decode_result(entry.body), entry.incarnation or 0, entry.bank, origins)
-        for entry in past
-    }
-    # The bank can tell of the few that it has decided anew.
-    open_ids = [entry.tx for entry in past if entry.is_change and holds[entry.tx] is None][:PAGE_SIZE]
-    asked = await find_as_of_now(open_ids)
-    holds |= {transaction.id: transaction.undone is False for transaction in asked}
-    return {tx for tx, is_held in holds.items() if not is_held}
+        shown = shown or rest[: limit - 1] + [entry for entry in rest if entry.is_stored][:1]
+        next_cursor = str(shown[-1].rank.pk) if shown and shown[-1].is_stored else ""
+    rows = await describe_as_of_now([(entry.record, entry.created) for entry in shown], outcome)
+    return Page(rows, next_cursor, shown)
 
 
 # --- describing ----------------------------------------------------------------------------------

@@ -98,14 +98,25 @@ class ReferencedLeg(models.Model):
 
 
 class KeptLeg(models.Model):
-    """Links an account to a stored transaction, so that the transactions of an account can be listed."""
+    """Lists the stored transactions of an account in order (:mod:`bankweb.ledger.account_order`)."""
 
     account = models.BigIntegerField()
     kept = models.ForeignKey(Kept, models.DO_NOTHING, db_constraint=False, db_index=False)
+    outcome = models.CharField(max_length=16, default="")
+    bank = models.TextField(default="")
+    place = models.BinaryField(default=b"")
+    """A :func:`bankweb.ledger.search_keys.place_key`. Without a version, the highest one at its arrival."""
 
     class Meta:
-        constraints = (models.UniqueConstraint(fields=("account", "kept"), name="leg_account_kept"),)
-        indexes = (models.Index(fields=("kept",), name="leg_kept"),)
+        constraints = (models.UniqueConstraint(fields=("kept", "account"), name="leg_kept_account"),)
+        indexes = (
+            models.Index(fields=("account", "bank", "place", "kept"), name="leg_place"),
+            models.Index(
+                fields=("account", "outcome", "bank", "place", "kept"),
+                condition=UNCOMMITTED,
+                name="leg_uncommitted",
+            ),
+        )
 
     def __str__(self) -> str:
         return f"{self.account} in {self.kept_id}"

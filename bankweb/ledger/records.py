@@ -24,6 +24,7 @@ from bankweb.ledger.gateway import Legs, gateway, identity, incarnation
 from bankweb.ledger.models import Batch, Claim, Kept, KeptLeg, RecordRow, Span
 from bankweb.ledger.references import IDS_PER_QUERY_MAX, Announcement
 from bankweb.ledger.schemas import AccountVersion, Kind, Outcome, Position, Source, StoredResult
+from bankweb.ledger.search_keys import place_key
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, TxResult
 from consensus.protocol.types import TxId
 
@@ -154,6 +155,16 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
         """``[account, delta]`` for each leg. Releases up to 0.9 stored none for the items of a batch."""
         return [list(leg) for leg in zip(self.legs[::2], self.legs[1::2], strict=True)]
 
+    def places(self) -> dict[int, bytes | None]:
+        """Its place among the transactions of each account; None if the version is not known."""
+        versions, is_committed = self.result.accounts, self.result.outcome == COMMITTED
+        return {
+            account: place_key(self.incarnation, after.version, is_committed and delta != 0)
+            if self.incarnation and (after := versions.get(str(account)))
+            else None
+            for account, delta in zip(self.legs[::2], self.legs[1::2], strict=True)
+        }
+
 
 TimedRecord = tuple[Record, datetime.datetime]
 """A record with the time of its first answer."""
@@ -261,10 +272,17 @@ _INSERT_KEPT: Final = """
     ON CONFLICT (tx) DO UPDATE SET outcome = excluded.outcome, body = excluded.body
     WHERE ledger_kept.outcome = 'unknown'
 """
-_ANSWER_KEPT: Final = "UPDATE ledger_kept SET outcome = %s, body = %s WHERE tx = %s AND outcome = 'unknown'"
-_INSERT_LEG: Final = """
-    INSERT INTO ledger_keptleg (account, kept_id) SELECT %s, id FROM ledger_kept WHERE tx = %s
-    ON CONFLICT (account, kept_id) DO NOTHING
+_HIGHEST_PLACE: Final = (
+    "(SELECT place FROM ledger_keptleg WHERE account = %s AND bank = {} ORDER BY place DESC LIMIT 1)"
+)
+_INSERT_LEG: Final = f"""
+    INSERT INTO ledger_keptleg (account, kept_id, outcome, bank, place)
+    SELECT %s, id, %s, coalesce(bank, ''),
+        coalesce(%s, {_HIGHEST_PLACE.format("kept.bank")}, {_HIGHEST_PLACE.format("''")}, %s)
+    FROM ledger_kept kept WHERE tx = %s
+    ON CONFLICT (kept_id, account) DO UPDATE
+    SET outcome = excluded.outcome, place = coalesce(%s, ledger_keptleg.place)
+    WHERE ledger_keptleg.outcome = 'unknown'
 """
 _ANSWER_CLAIM: Final = "UPDATE ledger_claim SET answer = %s WHERE id = %s AND tx_ids = %s AND answer IS NULL"
 
@@ -380,7 +398,11 @@ def store_transactions(ended: list[Record]) -> list[None]:
         )
         for record in ended
     ]
-    leg_rows = [(account, record.tx) for record in ended for account in record.legs[::2]]
+    leg_rows = [
+        (account, record.result.outcome, place, account, account, b"", record.tx, place)
+        for record in ended
+        for account, place in record.places().items()
+    ]
     # The row may be another request's by now: its key was vacated, or the database restored from a backup.
     claim_answers = [
         (record.body, record.claim.id, _text_of(record.claim.tx_ids))
@@ -453,17 +475,17 @@ def _complete_batch(batch_id: int, body: bytes) -> None:
     """The bank deletes an outcome once one site has stored it, and then tells any other ``unknown``."""
     row = Batch.objects.filter(pk=batch_id)
     stored = split_batch_results(zlib.decompress(row.values_list("body", flat=True).get()))
-    learned = []
+    learned = {}
     for index, new in enumerate(split_batch_results(body)):
         was_unknown = UNKNOWN_OUTCOME_JSON in stored[index]
         if was_unknown:
             stored[index] = new
         if was_unknown != (UNKNOWN_OUTCOME_JSON in new):
-            result = decode_result(stored[index])
-            learned.append((result.outcome, stored[index], result.id))
+            learned[decode_result(stored[index]).id] = stored[index]
     row.update(body=zlib.compress(join_batch_results(stored), level=1))
-    with connection.cursor() as cursor:
-        cursor.executemany(_ANSWER_KEPT, learned)
+    singles = Kept.objects.filter(outcome=UNKNOWN).defer("steps").in_bulk(list(learned), field_name="tx")
+    if singles:
+        store_transactions([replace(record_from_row(singles[tx]), body=learned[tx]) for tx in singles])
 
 
 def _conclude_references(batch: BatchEnded) -> None:

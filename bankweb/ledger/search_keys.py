@@ -1,7 +1,8 @@
-"""What the indexes of the Transactions page's search hold. Stored rows depend on it."""
+"""What the indexes of the Transactions page hold. Stored rows depend on it."""
 
 from __future__ import annotations
 
+import struct
 from typing import Any
 
 from django.db.models import CharField, Func
@@ -14,6 +15,11 @@ def folded(text: str) -> bytes:
 def spelling_key(reference: str) -> bytes:
     """Sorts without regard to letter case, yet differs for each spelling. Bytes need no collation."""
     return folded(reference) + b"\x01" + reference.encode()
+
+
+def place_key(incarnation: int, version: int, is_change: bool) -> bytes:
+    """Sorts an account's transactions as they ran: the one that made a version, then those that saw it."""
+    return struct.pack(">QQ?", incarnation, version, not is_change)
 
 
 class Tail(Func):

@@ -6,6 +6,7 @@ from django.http import HttpRequest
 
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import by_key, history, keys, outcomes, references, requests, schemas, sending
+from bankweb.ledger.account_gaps import gaps_of
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.change_sources import gap_document, known_changes
 from bankweb.ledger.history import look_up
@@ -95,9 +96,9 @@ class Transactions(BankView):
             page.rows, next_url(request, int(page.next) if page.next else None)
         )
         if account:
-            gaps = [page.gap_up_to(version), *(page.gaps.get(row.id) for row in page.rows)]
+            gaps = await gaps_of(account, page, version, query["outcome"] or "")
             known = await known_changes(account)
-            body.gaps = [gap_document(gap, known) for gap in gaps if gap is not None]
+            body.gaps = [gap_document(gap, known) for gap in gaps]
         return body
 
 

@@ -10,6 +10,7 @@ from django.db import connection
 from msgspec.structs import replace
 
 from bankweb.ledger import account_order, records
+from bankweb.ledger.models import Kept, KeptLeg
 from bankweb.ledger.records import Record
 from tests.site.fakes import Site, record_of
 
@@ -17,6 +18,11 @@ from tests.site.fakes import Site, record_of
 def _committed_transaction(number: int, *legs: int) -> Record:
     """``legs`` alternates between an account and the change to its balance."""
     return record_of(f"{number:032x}-{number}", "committed", legs)
+
+
+def _listed(account: int) -> list[str]:
+    pks = [entry.rank.pk for entry in account_order.stored_entries(account, account_order.TOP, 1_000)]
+    return [Kept.objects.get(pk=pk).tx for pk in pks]
 
 
 def test_transactions_of_an_older_database_are_found_by_account_after_migration(
@@ -39,11 +45,37 @@ def test_transactions_of_an_older_database_are_found_by_account_after_migration(
     finally:
         executor = MigrationExecutor(connection)
         executor.migrate(executor.loader.graph.leaf_nodes())
-    tx_ids_by_account = {
-        account: [entry.tx for entry in account_order.stored_entries(account)]
-        for account in (21, 7, 700, 2, 1)
-    }
+    tx_ids_by_account = {account: _listed(account) for account in (21, 7, 700, 2, 1)}
     assert tx_ids_by_account == {21: ["1", "0"], 7: ["0"], 700: ["1"], 2: ["2"], 1: []}
+
+
+def test_migration_orders_the_transactions_of_an_account_as_storing_them_does(transactional_db: None) -> None:
+    from django.db.migrations.executor import MigrationExecutor
+
+    def ended(tx: str, outcome: str, version: int, ran_in: int = 2, delta: int = -1) -> Record:
+        accounts = {"1": {"version": version, "balance": 5}} if version else {}
+        return record_of(tx, outcome, (1, delta, 2, -delta), accounts, incarnation=ran_in)
+
+    records.store_transactions(
+        [
+            ended("saw 3", "aborted", 3),
+            ended("3", "committed", 3),
+            ended("timed out", "aborted", 0),
+            ended("late", "unknown", 0),
+            ended("zero", "committed", 300, delta=0),
+            ended("300", "committed", 300),
+            ended("before a reset", "committed", 900, ran_in=1),
+            ended("late", "committed", 2),
+        ]
+    )
+    expected = ["zero", "300", "timed out", "saw 3", "3", "late", "before a reset"]
+    assert _listed(1) == expected
+    try:
+        MigrationExecutor(connection).migrate([("ledger", "0015_loose_search")])
+    finally:
+        executor = MigrationExecutor(connection)
+        executor.migrate(executor.loader.graph.leaf_nodes())
+    assert _listed(1) == expected
 
 
 def test_references_of_an_older_database_are_found_by_account_after_migration(transactional_db: None) -> None:
@@ -68,8 +100,6 @@ def test_references_of_an_older_database_are_found_by_account_after_migration(tr
 
 
 async def test_pruning_transactions_also_deletes_their_legs(site: Site, settings: Any) -> None:
-    from bankweb.ledger.models import KeptLeg
-
     settings.KEPT_TRANSACTIONS_MAX = 100
     transactions = [
         _committed_transaction(number, 1, -1, 2 + number % 5, 1) for number in range(records.PRUNE_EVERY)
@@ -77,8 +107,7 @@ async def test_pruning_transactions_also_deletes_their_legs(site: Site, settings
     await sync_to_async(records.store_transactions)(transactions[:-50])
     await sync_to_async(records.store_transactions)(transactions[-50:])
     assert await KeptLeg.objects.acount() == 2 * 100  # two legs for each remaining transaction
-    rows = await sync_to_async(account_order.stored_entries)(3)
-    assert [row.tx for row in rows] == [
+    assert await sync_to_async(_listed)(3) == [
         transaction.tx for transaction in reversed(transactions[-100:]) if 3 in transaction.legs[::2]
     ]
 
@@ -86,8 +115,6 @@ async def test_pruning_transactions_also_deletes_their_legs(site: Site, settings
 async def test_programs_do_not_displace_transfers_sent_by_hand(
     site: Site, settings: Any, monkeypatch
 ) -> None:
-    from bankweb.ledger.models import Kept, KeptLeg
-
     settings.KEPT_TRANSACTIONS_MAX = 2
     monkeypatch.setattr(records, "PRUNE_EVERY", 1)
     sources = ["form", "rest", "form", "form", "batch", "rest", "rest", "rest"]
@@ -96,6 +123,5 @@ async def test_programs_do_not_displace_transfers_sent_by_hand(
     ]
     for transaction in sent:
         await sync_to_async(records.store_transactions)([transaction])
-    rows = await sync_to_async(account_order.stored_entries)(1)
-    assert [row.tx for row in rows] == [sent[n].tx for n in (7, 6, 3, 2)]
+    assert await sync_to_async(_listed)(1) == [sent[n].tx for n in (7, 6, 3, 2)]
     assert (await Kept.objects.acount(), await KeptLeg.objects.acount()) == (4, 8)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import datetime
 import re
+from contextlib import contextmanager
 from functools import partial
 
 import pytest
@@ -12,10 +13,12 @@ from django.apps import apps
 from django.db import connection, transaction
 from django.db.backends.utils import CursorWrapper
 from django.utils import timezone
+from msgspec.structs import replace
 
 from bankweb.ledger import records
 from bankweb.ledger.models import Batch, Bulk, Claim
-from tests.site.fakes import Site
+from bankweb.ledger.schemas import Position
+from tests.site.fakes import Site, record_of, restore_to
 from tests.site.test_people import create_user, sign_in_with_password
 from tests.site.test_personal_tokens import create_token
 
@@ -67,7 +70,7 @@ def scans(statements):
     found, too_long = {}, set()
     with transaction.atomic(), connection.cursor() as cursor:
         for number, (sql, params) in enumerate(statements):
-            if re.match(r"\s*(SELECT|UPDATE|DELETE|INSERT.*SELECT)", sql):
+            if re.match(r"\s*(SELECT|UPDATE|DELETE|INSERT.*SELECT)", sql, re.DOTALL):
                 plan = [row[-1] for row in cursor.execute(f"EXPLAIN QUERY PLAN {sql}", params).fetchall()]
                 scanned = {
                     line.split()[1] for line in plan if line.startswith("SCAN") and "INDEX" not in line
@@ -80,6 +83,25 @@ def scans(statements):
                     found[sql] = plan
         transaction.set_rollback(True)
     return found
+
+
+@contextmanager
+def recording():
+    statements = []
+    execute, execute_many = CursorWrapper._execute, CursorWrapper._executemany
+
+    def one(self, sql, params, *rest):
+        statements.append((sql, params))
+        return execute(self, sql, params, *rest)
+
+    def many(self, sql, rows, *rest):
+        statements.append((sql, rows[0]))
+        return execute_many(self, sql, rows, *rest)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(CursorWrapper, "_execute", one)
+        patch.setattr(CursorWrapper, "_executemany", many)
+        yield statements
 
 
 async def use_main_routes(site, browser, token, key):
@@ -129,20 +151,7 @@ async def full_site(site, workers, settings, monkeypatch):
     monkeypatch.setattr(records, "_rows_since_prune", 0)
 
     async def use():
-        statements = []
-        execute, execute_many = CursorWrapper._execute, CursorWrapper._executemany
-
-        def one(self, sql, params, *rest):
-            statements.append((sql, params))
-            return execute(self, sql, params, *rest)
-
-        def many(self, sql, rows, *rest):
-            statements.append((sql, rows[0]))
-            return execute_many(self, sql, rows, *rest)
-
-        with monkeypatch.context() as patch:
-            patch.setattr(CursorWrapper, "_execute", one)
-            patch.setattr(CursorWrapper, "_executemany", many)
+        with recording() as statements:
             await use_main_routes(program, browser, token, "after")
         return statements
 
@@ -156,6 +165,34 @@ async def test_no_main_route_scans_a_table_that_grows(full_site):
     assert not found, "\n".join(f"{plan}: {sql}" for sql, plan in found.items())
     [index] = [index for index, (sql, _) in enumerate(statements) if "personaltoken" in sql]
     assert "auth_" not in statements[index + 1][0], "a personal token is read with one query"
+
+
+async def test_a_page_of_an_account_costs_its_rows_before_and_after_a_reset(site, bank, workers):
+    def ended(version, outcome="committed"):
+        ran_in, accounts = bank.incarnation, {"1": {"version": version, "balance": 5}}
+        record = record_of(f"{ran_in}-{version}", outcome, (1, -1, 2, 1), accounts, incarnation=ran_in)
+        record.result.positions.append(Position(cluster=1, slot=version, index=0, ballot=[1, 1]))
+        return replace(record, body=records.encode(record.result))
+
+    async def listed(path):
+        with recording() as statements:
+            body = (await site.get(path)).json
+        assert len(statements) < 50 and not await sync_to_async(scans)(statements)
+        gaps = [(gap["first_version"], gap["last_version"]) for gap in body["gaps"]]
+        return [row["id"] for row in body["results"]], gaps, body["next"]
+
+    store, path = sync_to_async(records.store_transactions), "/api/transactions/?account=1&limit=2"
+    bank.incarnation = 1
+    await site.get("/api/accounts/1/")
+    await store([ended(3, "aborted"), *map(ended, range(2, 2 * ROWS + 1, 2))])
+    *page, following = await listed(path)
+    assert page == [["1-8000", "1-7998"], [(7999, 7999), (7997, 7997)]]
+    assert (await listed(following))[:2] == (["1-7996", "1-7994"], [(7995, 7995), (7993, 7993)])
+    assert await listed(f"{path}&outcome=aborted") == (["1-3"], [(3, 3)], None)
+    restore_to(bank, workers)
+    await site.get("/api/accounts/1/")
+    await store([ended(4)])
+    assert (await listed(path))[:2] == (["2-4", "1-8000"], [(1, 3), (7999, 7999)])
 
 
 async def test_what_has_expired_is_deleted_in_portions(full_site):
