@@ -14,7 +14,7 @@ import math
 import time
 from bisect import bisect_left
 from collections import deque
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Hashable, Iterable
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
@@ -55,6 +55,7 @@ _ROUNDS: Final = {
 _UPHEAVALS: Final = frozenset(
     (*FAULT_STATES, *RETURN_KINDS, "node.up", "link.cut", "link.heal", "paxos.leader")
 )
+_OF_SLOTS: Final = ("paxos.accepted", "paxos.chosen", "paxos.applied")
 _UNPLAYED_STATE: Final = ("tx", "series", "heat", "owners", "moves")
 
 Claim = tuple[float, ...]
@@ -83,7 +84,7 @@ class BatchClips:
 
     async def settle(self, nodes: Iterable[NodeId]) -> None:
         """Wait until the clips are stored, and until the live feed has what ``nodes`` have counted."""
-        await asyncio.gather(self._jobs.join(), self._held_events(nodes, time.time()))
+        await asyncio.gather(self._jobs.join(), self._held_events(nodes, "", time.time()))
 
     def _on_events(self, events: list[TraceEvent]) -> None:
         self._fed += events
@@ -117,8 +118,8 @@ class BatchClips:
     async def _keep(self, batch: MoveBatch, role: ClipRole, state: State) -> None:
         clusters = (batch.source, batch.target)
         nodes = [node for cluster in clusters for node in topology().cluster_by_id[cluster].members]
-        held = await self._held_events(nodes, batch.began_s - LEAD_S)
-        fed = [event for event in self._fed if event["q"] > state["q"]]
+        held = await self._held_events(nodes, _id_of(batch), batch.began_s - LEAD_S)
+        fed = [event for event in self._fed if event["q"] > state["q"] and not _is_held_loss(event)]
         data = await asyncio.to_thread(cut, self._row.key, batch, state, [*held, *fed])
         if data is not None:
             try:
@@ -129,7 +130,7 @@ class BatchClips:
             self._retries_left -= 1
             del self._claims[role]
 
-    async def _held_events(self, nodes: Iterable[NodeId], since_s: float) -> list[TraceEvent]:
+    async def _held_events(self, nodes: Iterable[NodeId], move: str, since_s: float) -> list[TraceEvent]:
         """Afterwards the live feed has the other events of ``nodes``."""
         await asyncio.sleep(AFTERMATH_S)
         events: list[TraceEvent] = []
@@ -138,7 +139,7 @@ class BatchClips:
             after: int | None = 0
             while after is not None:
                 span_ms = 1_000 * max(0.0, time.time() - since_s)
-                page = await self._ask(node, "held", span_ms=span_ms, after=after)
+                page = await self._ask(node, "held", move=move, span_ms=span_ms, after=after)
                 events.extend(page["events"] if page else ())
                 after = page["next"] if page else None
 
@@ -148,11 +149,14 @@ class BatchClips:
 
 
 def cut(plan: str, batch: MoveBatch, state: State, events: list[TraceEvent]) -> bytes | None:
-    """The clip as compressed JSON, with the batch's id in the trace as ``move``; None unless whole."""
+    """The clip as compressed JSON, with the batch's id in the trace as ``move``; None unless whole.
+
+    Of two ``events`` for the same thing, the first has the right time.
+    """
     own = [event for event in events if event.get("plan") == plan and event.get("part") == batch.number]
     if not own:
         return None
-    move = f"{batch.source}.{own[0]['batch']}"
+    move = _id_of(batch)
     if not _ROUNDS[batch.phase] <= {event.get("batches", {}).get(move) for event in events}:
         return None
     clusters = (0, batch.source, batch.target)
@@ -161,10 +165,9 @@ def cut(plan: str, batch: MoveBatch, state: State, events: list[TraceEvent]) -> 
         event["ts"] for event in wanted if event["k"] in _UPHEAVALS or move in event.get("batches", ())
     )
     wanted = [event for event in wanted if _is_near(event["ts"], turns)]
-    # An event may have been both held and reported. Those of the site have no ``ns``.
-    distinct = {
-        (_reporter(event), event["ts"], event.get("ns") or -event["q"]): event for event in wanted + own
-    }
+    distinct: dict[Hashable, TraceEvent] = {}
+    for event in wanted + own:
+        distinct[key] = event | distinct.get(key := _identity(event), {})
     in_order = sorted(distinct.values(), key=lambda event: event["ts"])
     numbered = [
         {name: value for name, value in event.items() if name not in ("by", "cause")} | {"q": number}
@@ -173,6 +176,24 @@ def cut(plan: str, batch: MoveBatch, state: State, events: list[TraceEvent]) -> 
     bare_state = state | {name: fold.empty()[name] for name in _UNPLAYED_STATE}
     data = gzip.compress(msgspec.json.encode({"move": move, "state": bare_state, "events": numbered}), 6)
     return data if len(data) <= BYTES_MAX else None
+
+
+def _id_of(batch: MoveBatch) -> str:
+    return f"{batch.source}.{batch.number_at_source}"
+
+
+def _identity(event: TraceEvent) -> Hashable:
+    """The same for an event that was both held and reported."""
+    if event.get("mid"):
+        return event["k"], event["mid"], event.get("move"), event.get("tx")
+    if event["k"] in _OF_SLOTS:
+        return event["k"], event["n"], event["s"], *event.get("b", ())
+    return id(event)
+
+
+def _is_held_loss(event: TraceEvent) -> bool:
+    """A lost message has no id by which to tell its two events for the same."""
+    return event["k"] == "msg.drop" and ("move" in event or "s" in event)
 
 
 def _is_near(time_us: int, sorted_us: list[int]) -> bool:

@@ -6,9 +6,11 @@ The protocol tells its :class:`Tracer` about every slot and transaction, and the
 * at level 1, a sample of the others, the same on all nodes;
 * the convoys that have such a member;
 * the slots that hold such a transaction or begin a term, which the leader flags in its Accept;
-* the slots of every migration, which nodes only hold (``node/held_trace.py``), but some of them at level 1;
+* at level 1, the slots of some migrations;
 * at level 1 with ``all_slots``, every slot;
 * at level 1 with ``all_aborts``, every abort.
+
+Its :class:`Holder` is told about the slots of all migrations, and about those that begin a term.
 
 Rare events, such as those of elections and migrations, need no decision and go straight to ``Context.event``.
 The node sets the level and the size of the sample, and limits the rate of what it passes on to its watchers
@@ -17,7 +19,7 @@ The node sets the level and the size of the sample, and limits the rate of what 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Final, Protocol, TypeVar
 from zlib import crc32
@@ -75,6 +77,16 @@ class TxReference(Protocol):
     def number(self) -> int: ...
 
 
+class Holder(Protocol):
+    """See ``node/held_trace.py``. It may also hear of slots that it does not hold."""
+
+    def accepted(self, slot: Slot, ballot: Ballot, value: bytes) -> None: ...
+
+    def chosen(self, watermark: Slot, ballot: Ballot) -> None: ...
+
+    def applied(self, slot: Slot, value: bytes, batches: Mapping[str, str]) -> None: ...
+
+
 RowT = TypeVar("RowT", bound=TxReference)
 _TxEvent = tuple[str, dict[str, Any]]
 
@@ -125,6 +137,9 @@ class Tracer:
         self.all_aborts = True
         self.outcomes_applied = 0
         """Counted since the process started. The node adapts ``sample_every`` to it."""
+        self.holder: Holder | None = None
+        self._last_held: Slot = 0
+        """0 once it is applied."""
         self._slots: set[Slot] = set()
         """The traced slots that are accepted and not yet applied."""
         self._highest_unchosen: Slot = 0
@@ -189,10 +204,10 @@ class Tracer:
 
     def includes_proposal(self, batch: entries.Batch | None) -> int:
         """How all nodes trace the slot of ``batch``. None stands for a slot that begins a term."""
-        if batch is None or self._is_reported(batch):
-            return TRACED
-        is_held = self.level >= 0 and not _MOVE_ENTRIES.isdisjoint(map(type, batch.entries))
-        return HELD if is_held else UNTRACED
+        flags = TRACED if batch is None or self._is_reported(batch) else UNTRACED
+        if self.holder is None or self.level < 0:
+            return flags
+        return flags if batch and _MOVE_ENTRIES.isdisjoint(map(type, batch.entries)) else flags | HELD
 
     def _is_reported(self, batch: entries.Batch) -> bool:
         for entry in batch.entries:
@@ -252,6 +267,10 @@ class Tracer:
 
     def accepted(self, slot: Slot, ballot: Ballot, value: bytes, flagged: int) -> None:
         """``flagged`` is what :meth:`includes_proposal` said at the leader."""
+        if flagged & HELD and self.holder:
+            self._last_held = max(self._last_held, slot)
+            self.holder.accepted(slot, ballot, value)
+        flagged &= TRACED
         if not flagged and not self._includes_every_slot():
             return
         if len(self._slots) >= TRACED_MAX:
@@ -259,9 +278,13 @@ class Tracer:
         self._slots.add(slot)
         self._highest_unchosen = max(self._highest_unchosen, slot)
         keep = (flagged and KEPT_PREFIX in value) or None  # searching the bytes saves decoding them
-        self._emit("paxos.accepted", s=slot, b=list(ballot), traced=flagged or None, keep=keep, batch=value)
+        self._emit(
+            "paxos.accepted", s=slot, b=list(ballot), traced=bool(flagged) or None, keep=keep, batch=value
+        )
 
     def chosen(self, watermark: Slot, ballot: Ballot) -> None:
+        if self._last_held and self.holder:
+            self.holder.chosen(watermark, ballot)
         if self._highest_unchosen or self._includes_every_slot():
             self._emit("paxos.chosen", s=watermark, b=list(ballot))
         if watermark >= self._highest_unchosen:
@@ -276,10 +299,14 @@ class Tracer:
         return bool(self._slots) and max(self._slots) > applied
 
     def ignores(self, slot: Slot, value: bytes) -> bool:
-        """Whether applying the slot can have no event. Only :meth:`count_outcomes` is then needed."""
+        """Whether applying the slot can have no event. Only :meth:`note_results` is then needed."""
         return self.level <= 0 and slot not in self._slots and KEPT_PREFIX not in value
 
-    def count_outcomes(self, results: list[Result]) -> None:
+    def note_results(self, slot: Slot, value: bytes, results: list[Result]) -> None:
+        if self._last_held and self.holder:
+            self.holder.applied(slot, value, dict(_batch_states(self._cluster, results)))
+            if slot >= self._last_held:
+                self._last_held = 0
         for result in results:
             if type(result) is Applied:
                 self.outcomes_applied += len(result.numbers)
@@ -325,7 +352,6 @@ class Tracer:
         before: dict[AccountId, int],
     ) -> None:
         """Emit the slot's event, if the slot or one of its transactions is traced, and then theirs."""
-        self.count_outcomes(results)
         tx_events: list[_TxEvent] = []
         for result in results:
             self._add_events(state, slot, result, tx_events)
@@ -333,7 +359,7 @@ class Tracer:
             self._add_convoy(slot, *self._convoys.pop(), tx_events)
         if tx_events or slot in self._slots or self._includes_every_slot():
             self._slots.discard(slot)
-            slot_fields = {**_slot_fields(batch), **_account_fields(state, before)}
+            slot_fields = {**slot_contents(batch), **_account_fields(state, before)}
             batches = dict(_batch_states(self._cluster, results)) or None
             self._emit("paxos.applied", s=slot, batch=batch, **slot_fields, batches=batches)
             for kind, fields in tx_events:
@@ -473,7 +499,7 @@ def _account_fields(state: BankState, before: dict[AccountId, int]) -> dict[str,
     }
 
 
-def _slot_fields(batch: entries.Batch) -> dict[str, Any]:
+def slot_contents(batch: entries.Batch) -> dict[str, Any]:
     names: dict[str, None] = {}  # an ordered set
     tx_count = 0
     for entry in batch.entries:

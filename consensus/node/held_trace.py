@@ -1,39 +1,174 @@
-"""Holds a node's latest events about slots and migrations, for the operator's command ``held``.
+"""Holds what a node has lately done for migrations, for the operator's command ``held``.
 
-Which batch of a redistribution is the slowest shows only when it is over, and reporting the rounds of all
-batches would slow them down. So the nodes hold these events, and the site fetches those of a few batches.
+Which batch of a redistribution is the slowest shows only when it is over, so all must be recorded. But all
+that a node does for this delays the batch. So it only takes *notes*, and makes events of them for the few
+batches that the site asks for.
 """
 
 from __future__ import annotations
 
 import time
 from collections import deque
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
+from itertools import count, islice, takewhile
 from typing import Any, Final
 
-import msgspec
+from msgspec import Struct
 
-EVENTS_MAX: Final = 10_000
-PAGE_BYTES: Final = 128 << 10
+from consensus.core.tracing import slot_contents
+from consensus.protocol import codec
+from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.paxos import HELD, Accept
+from consensus.protocol.types import Ballot, NodeId, Slot
+from consensus.trace.message_summary import Head, head_of, is_slot_message
+from consensus.trace.slot_summary import slot_fields
+
+BYTES_MAX: Final = 8 << 20
+NOTE_BYTES: Final = 600
+"""About the memory of a note, without a slot's value."""
+SLOTS_MAX: Final = 2_000
+PAGE_EVENTS: Final = 200
+"""So many fit a frame."""
+
+Fields = Mapping[str, Any]
+
+
+class Note(Struct, gc=False):
+    number: int
+    time_ns: int
+    kind: str
+    about: Collection[Slot | str]
+    """Slots, or a batch as "<source>.<number>"."""
+    fields: Callable[[], Fields]
+    size: int
 
 
 class HeldTrace:
-    def __init__(self) -> None:
-        self._events: deque[tuple[float, int, bytes]] = deque(maxlen=EVENTS_MAX)
-        """When each was added, its ``ns``, and its encoding, which is a fifth of its size."""
-
-    def add(self, event: dict[str, Any]) -> None:
-        self._events.append((time.monotonic(), event["ns"], msgspec.msgpack.encode(event)))
+    def __init__(self, node: NodeId, others: Sequence[NodeId]) -> None:
+        self._node, self._others = node, others
+        self._numbers = count(1)
+        self.clear()
 
     def clear(self) -> None:
-        self._events.clear()
+        self._notes: deque[Note] = deque()
+        self._size = 0
+        self._slots: dict[Slot, Collection[str]] = {}
+        """The held slots, each with the batches that applying it has advanced."""
+        self._last: Slot = 0
+        self._watermark: Slot = 0
+        self._accepted_with = dict.fromkeys(self._others, 0)
+        self._chosen_with = dict.fromkeys(self._others, 0)
+        """The highest slot of an Accepted, and the highest watermark, exchanged with each other node."""
+        self._awaited: set[NodeId] = set()
+        """The nodes with which one of these has yet to reach the last held slot."""
 
-    def page(self, span_ms: float, after: int) -> dict[str, Any]:
-        """The events of the last ``span_ms`` with an ``ns`` above ``after``, and the ``next`` such bound."""
-        since_s = time.monotonic() - span_ms / 1_000
-        events, size = [], 0
-        for added_s, number, data in self._events:
-            if added_s >= since_s and number > after:
-                events.append(msgspec.Raw(data))
-                if (size := size + len(data)) >= PAGE_BYTES:
-                    return {"events": events, "next": number}
-        return {"events": events, "next": None}
+    def note(
+        self, kind: str, about: Collection[Slot | str], fields: Callable[[], Fields], size: int = NOTE_BYTES
+    ) -> None:
+        self._notes.append(Note(next(self._numbers), time.time_ns(), kind, about, fields, size))
+        self._size += size
+        while self._size > BYTES_MAX:
+            self._size -= self._notes.popleft().size
+
+    def page(self, move: str, span_ms: float, after: int) -> tuple[list[dict[str, Any]], int | None]:
+        """Events of the last ``span_ms``, and the next value for ``after``, if there are more.
+
+        They are those of the batch ``move``, and of the held slots that are not known to be another's.
+        """
+        wanted = {move, *(slot for slot, moves in self._slots.items() if move in moves or not moves)}
+        since_ns = time.time_ns() - 1e6 * span_ms
+        recent = takewhile(
+            lambda note: note.number > after and note.time_ns >= since_ns, reversed(self._notes)
+        )
+        own = [note for note in recent if not wanted.isdisjoint(note.about)]
+        notes = list(islice(reversed(own), PAGE_EVENTS))
+        events = [{"k": note.kind, "ts": note.time_ns // 1_000, **note.fields()} for note in notes]
+        return events, notes[-1].number if len(own) > PAGE_EVENTS else None
+
+    # --- slots (``tracing.Holder``) ----------------------------------------------------------
+
+    def accepted(self, slot: Slot, ballot: Ballot, value: bytes) -> None:
+        self._hold(slot)
+        self.note("paxos.accepted", (slot,), partial(_accepted, slot, ballot, value), NOTE_BYTES + len(value))
+
+    def chosen(self, watermark: Slot, ballot: Ballot) -> None:
+        if slots := self._slots_between(self._watermark, watermark):
+            self.note("paxos.chosen", slots, partial(dict, s=watermark, b=list(ballot)))
+        self._watermark = watermark
+
+    def applied(self, slot: Slot, value: bytes, batches: Mapping[str, str]) -> None:
+        if slot in self._slots:
+            self._slots[slot] = batches
+            self.note("paxos.applied", (slot,), partial(_applied, slot, value, batches))
+
+    def _hold(self, slot: Slot) -> None:
+        self._slots.setdefault(slot, ())
+        self._last = max(self._last, slot)
+        self._awaited.update(self._others)
+        if len(self._slots) > SLOTS_MAX:
+            del self._slots[next(iter(self._slots))]
+
+    def _slots_between(self, after: Slot, last: Slot) -> list[Slot]:
+        return [slot for slot in takewhile(after.__lt__, reversed(self._slots)) if slot <= last]
+
+    # --- the messages about them -------------------------------------------------------------
+
+    def sent(self, to: NodeId, connection: str, messages: Sequence[bytes], first: int) -> None:
+        if to in self._awaited:
+            self._exchanged("msg.send", to, (connection, self._node, to), messages, first)
+
+    def received(self, sender: NodeId, connection: str, messages: Sequence[Message], first: int) -> None:
+        for message in messages:
+            if type(message) is Accept and message.traced & HELD:
+                self._hold(message.slot)
+        if sender in self._awaited:
+            self._exchanged("msg.recv", sender, (connection, sender, self._node), messages, first)
+
+    def lost(self, to: NodeId, message: bytes, why: str) -> None:
+        if (
+            to in self._awaited
+            and is_slot_message(message)
+            and (head := head_of(message)).slot in self._slots
+        ):
+            fields = {"mid": "", "to": to, "m": head.name, "bytes": len(message), "why": why, **head.fields()}
+            self.note("msg.drop", (head.slot,), fields.copy)
+
+    def _exchanged(
+        self,
+        kind: str,
+        peer: NodeId,
+        link: tuple[str, NodeId, NodeId],
+        messages: Sequence[Message | bytes],
+        first: int,
+    ) -> None:
+        """Note those that name a held slot, or are the first on ``link`` to say that one is chosen."""
+        for index, message in enumerate(messages, first):
+            if not is_slot_message(message):
+                continue
+            head = head_of(message)
+            slots = [head.slot] if head.slot in self._slots else []
+            if head.watermark > self._chosen_with[peer]:
+                slots += self._slots_between(self._chosen_with[peer], head.watermark)
+                self._chosen_with[peer] = head.watermark
+            elif head.name == "accepted":
+                self._accepted_with[peer] = head.slot
+            if slots:
+                size = len(message if isinstance(message, bytes) else codec.encode(message))
+                self.note(kind, slots, partial(_message, *link, index, head, size))
+        if self._accepted_with[peer] >= self._last <= self._chosen_with[peer]:
+            self._awaited.remove(peer)
+
+
+def _accepted(slot: Slot, ballot: Ballot, value: bytes) -> Fields:
+    return {"s": slot, "b": list(ballot), **slot_fields(value)}
+
+
+def _applied(slot: Slot, value: bytes, batches: Mapping[str, str]) -> Fields:
+    batch = codec.decode_batch(value)
+    return {"s": slot, **slot_contents(batch), **slot_fields(batch), "batches": batches or None}
+
+
+def _message(connection: str, sender: NodeId, to: NodeId, index: int, head: Head, size: int) -> Fields:
+    mid = f"{connection}.{sender}.{to}.{index}"
+    return {"mid": mid, "n": sender, "to": to, "m": head.name, "bytes": size, **head.fields()}

@@ -13,6 +13,7 @@ from typing import Any, Final, get_args
 import msgspec
 
 from consensus.core.tracing import is_traced_batch
+from consensus.node.held_trace import HeldTrace
 from consensus.node.sampling import kept_ids_in
 from consensus.protocol import codec
 from consensus.protocol.messages import migration, txn
@@ -22,7 +23,7 @@ from consensus.protocol.vocabulary import TRACED_NAMES
 from consensus.trace.electiontrace import ElectionTrace
 from consensus.trace.message_summary import ELECTION_KINDS, ELECTION_TAGS, batch_fields
 from consensus.trace.readtrace import ReadTrace
-from consensus.trace.slottrace import HELD_LEVEL, SlotTrace
+from consensus.trace.slottrace import SlotTrace
 
 _NAME_BY_TAG: Final[dict[Any, str]] = {
     message_type.__struct_config__.tag: name for message_type, name in TRACED_NAMES.items()
@@ -50,7 +51,6 @@ class MessageTrace:
     Args:
         node: this node's id.
         note: records an event, given its kind, the minimum watcher level, and its fields.
-        hold: the same, but the node also holds the event, even if no watcher gets it.
         admit_kept: returns whether the rate limit allows another event of a kept transaction.
 
     Attributes:
@@ -62,18 +62,18 @@ class MessageTrace:
         self,
         node: NodeId,
         note: Callable[[str, int, Mapping[str, Any]], int],
-        hold: Callable[[str, int, Mapping[str, Any]], int],
         admit_kept: Callable[[str], bool],
         slots: SlotTrace,
         elections: ElectionTrace,
+        held: HeldTrace,
     ) -> None:
         self.level = -1
         self._node = node
         self._record_event = note
-        self._hold_event = hold
         self._admit_kept = admit_kept
         self._slot_trace = slots
         self._election_trace = elections
+        self._held = held
         self.reads = ReadTrace(node, lambda kind, min_level, fields, ts: note(kind, min_level, fields))
         self._tags_by_receiver: dict[NodeId, bytearray] = {}
         """The tags of the messages sent since the last :meth:`take_counts`."""
@@ -111,6 +111,7 @@ class MessageTrace:
         needs_inspection = not _INSPECTED_TAGS.isdisjoint(tags)
         recorded_indices = self._inspect_sent(to, connection, messages, first) if needs_inspection else ()
         self._slot_trace.sent(to, connection, messages, first)
+        self._held.sent(to, connection, messages, first)
         if self.level >= 2:
             for index, message in enumerate(messages, first):
                 if index not in recorded_indices:
@@ -153,6 +154,7 @@ class MessageTrace:
             self._inspect_received(sender, connection, messages, first) if needs_inspection else ()
         )
         self._slot_trace.received(sender, connection, messages, first)
+        self._held.received(sender, connection, messages, first)
         if self.level >= 2:
             for index, message in enumerate(messages, first):
                 if index not in recorded_indices:
@@ -203,7 +205,9 @@ class MessageTrace:
         for number, own_fields in batch_fields(message).items():
             is_rollback = isinstance(message, migration.MoveRollback) or own_fields.get("step") == "dropped"
             is_traced = is_rollback or self._slot_trace.light_traffic or is_traced_batch(number)
-            self._hold_event(event_kind, 1 if is_traced else HELD_LEVEL, {**fields, **own_fields})
+            event = fields | own_fields
+            self._record_event(event_kind, 1 if is_traced else 2, event)
+            self._held.note(event_kind, (event["move"],), event.copy)
 
     def _record_at_level_2(self, event_kind: str, fields: dict[str, Any]) -> None:
         """Record a message for watchers of level 2, unless it is in the trace already."""
@@ -215,6 +219,7 @@ class MessageTrace:
         """Trace a message to node ``to`` that a simulated link fault has dropped."""
         if self.level < 0:
             return
+        self._held.lost(to, message, why)
         tag = message[1]
         fields = {"mid": "", "to": to, "m": _NAME_BY_TAG.get(tag), "bytes": len(message), "why": why}
         if tag in ELECTION_TAGS:

@@ -205,6 +205,7 @@ class _MoveArgs(_Args):
 
 
 class _HeldArgs(_Args):
+    move: str
     span_ms: Annotated[float, msgspec.Meta(ge=0, le=1e12)]
     after: Count = 0
 
@@ -534,7 +535,7 @@ class CommandHandler:
     def _held(self, args: _HeldArgs, wire: Wire) -> dict[str, Any]:
         """A watcher that asks has all other events of this node before it has the answer."""
         self._node.telemetry.report_now(wire)
-        return self._node.telemetry.held.page(args.span_ms, args.after)
+        return self._node.telemetry.held_page(args.move, args.span_ms, args.after)
 
     def _move_room(self, args: _Args, wire: Wire) -> dict[str, Any]:
         replica = self._node.replica

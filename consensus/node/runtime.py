@@ -167,6 +167,7 @@ class Node:
         self._missed_moves = MissedMoves(engine.replica, self._peer_wires, self._dial, self._is_of_this_bank)
         self.telemetry.set_incarnation(self.incarnation)
         engine.replica.trace_level = self.telemetry.level
+        engine.replica.ctx.trace.holder = self.telemetry.held
         engine.replica.sample(*self.telemetry.sample)
         slot = engine.replica.machine.state.slot
         _log.info("incarnation %d, checkpoint of slot %d", self.incarnation, slot)

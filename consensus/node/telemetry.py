@@ -135,17 +135,12 @@ class Telemetry:
         self._sampler = Sampler(applied, lambda every: on_sample(*self.sample))
         self._kept_limit = KeptLimit()
         self._class_limits = ClassLimits()
-        self.held = HeldTrace()
-        self._slot_trace = SlotTrace(node, others, self._hold_event, self._count_dropped)
+        self.held = HeldTrace(node, others)
+        self._slot_trace = SlotTrace(node, others, self._record_event, self._count_dropped)
         self._election_trace = ElectionTrace(node, self._record_event, self._count_dropped)
         self.replies = ReplyTrace(self._sampler, self._class_limits, self._record_event, self._count_dropped)
         self.messages = MessageTrace(
-            node,
-            self._record_event,
-            self._hold_event,
-            self._admit_kept,
-            self._slot_trace,
-            self._election_trace,
+            node, self._record_event, self._admit_kept, self._slot_trace, self._election_trace, self.held
         )
 
     # --- watchers ------------------------------------------------------------------
@@ -241,6 +236,12 @@ class Telemetry:
             watcher.timer.cancel()
             self._send_report(watcher)
 
+    def held_page(self, move: str, span_ms: float, after: int) -> dict[str, Any]:
+        events, next_after = self.held.page(move, span_ms, after)
+        own = {"n": self._node, "cl": self._cluster, "inc": self.incarnation}
+        whole = [own | {name: value for name, value in each.items() if value is not None} for each in events]
+        return {"events": whole, "next": next_after}
+
     def _report_on_time(self, watcher: Watcher) -> None:
         assert watcher.timer is not None
         watcher.timer.cancel()
@@ -324,20 +325,8 @@ class Telemetry:
         """
         if self.level < min_level:
             return 0
-        self._queue(self._new_event(kind, fields, ts), min_level)
-        return self._event_count
-
-    def _hold_event(self, kind: str, min_level: int, fields: Mapping[str, Any], ts: int = 0) -> int:
-        """Like :meth:`_record_event`, but the event is also held, whatever the watchers' levels."""
-        event = self._new_event(kind, fields, ts)
-        self.held.add(event)
-        if self.level >= min_level:
-            self._queue(event, min_level)
-        return self._event_count
-
-    def _new_event(self, kind: str, fields: Mapping[str, Any], ts: int) -> dict[str, Any]:
         self._event_count += 1
-        return {
+        event = {
             "k": kind,
             "n": self._node,
             "cl": self._cluster,
@@ -347,17 +336,16 @@ class Telemetry:
             "ts": ts or time.time_ns() // 1_000,
             **{name: value for name, value in fields.items() if value is not None},
         }
-
-    def _queue(self, event: dict[str, Any], min_level: int) -> None:
         for watcher in self._watchers.values():
             if watcher.level < min_level:
                 continue
-            if watcher.is_put_off and not _is_routine(event.get("m", event["k"]), min_level):
+            if watcher.is_put_off and not _is_routine(fields.get("m", kind), min_level):
                 self._report_on_time(watcher)
             if len(watcher.events) < BUFFER_EVENTS_MAX:
                 watcher.events.append(event)
             else:
                 watcher.dropped += 1
+        return self._event_count
 
     def count_latency(self, bucket: int) -> None:
         if self.level < 0:

@@ -147,6 +147,11 @@ def batch_fields(message: Message) -> dict[int, dict[str, str]]:
     }
 
 
+def is_slot_message(message: Message | bytes) -> bool:
+    # Byte 1 of an encoded message is its type tag.
+    return message[1] in SLOT_TAGS if isinstance(message, bytes) else type(message) in SLOT_KINDS
+
+
 def head_of(message: Message | bytes) -> Head:
     """Summarize a message of ``SLOT_KINDS`` or ``ELECTION_KINDS``, given decoded or as bytes."""
     decoded = _decode(message) if isinstance(message, bytes) else message

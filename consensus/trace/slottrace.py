@@ -10,8 +10,6 @@ these conditions holds:
 * The leader has flagged the Accept as traced, because the slot contains a user's transaction or a sampled
   one. The flag makes all nodes of a cluster record the same slots.
 * Traffic is light, and a watcher wants every transaction.
-* The leader has flagged it as held, because it has a step of a migration. In heavy traffic its minimum level
-  is then 2, and the node holds its events for whoever asks (``node/held_trace.py``).
 
 Each recorded event gets a number. A later event names its cause by that number, in the field ``by``.
 """
@@ -23,10 +21,9 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from consensus.protocol import codec
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.paxos import TRACED
 from consensus.protocol.types import NodeId, Slot
 from consensus.trace.clock import SYSTEM, Clock
-from consensus.trace.message_summary import SLOT_KINDS, SLOT_TAGS, Head, head_of
+from consensus.trace.message_summary import SLOT_TAGS, Head, head_of, is_slot_message
 from consensus.trace.slot_summary import slot_fields
 
 OPEN_MAX: Final = 64
@@ -42,7 +39,6 @@ so only for open slots. Messages are always recorded only for open slots.
 """
 EVENTS_PER_S: Final = 1_500
 """The rate limit: further events in the same second are dropped."""
-HELD_LEVEL: Final = 2
 MIDS_MAX: Final = 1_024
 """How many message ids are remembered, so that no message is recorded twice."""
 
@@ -74,13 +70,8 @@ class Frame(NamedTuple):
         return [
             (index, head_of(message))
             for index, message in enumerate(self.messages)
-            if _is_slot_message(message)
+            if is_slot_message(message)
         ]
-
-
-def _is_slot_message(message: Message | bytes) -> bool:
-    # Byte 1 of an encoded message is its type tag.
-    return message[1] in SLOT_TAGS if isinstance(message, bytes) else type(message) in SLOT_KINDS
 
 
 class OpenSlot:
@@ -302,10 +293,8 @@ class SlotTrace:
         if kind == "paxos.accepted":
             if fields.get("keep"):  # the slot contains a user's transaction
                 self._open_slot(slot, min_level=0)
-            elif self.level > 0 and (fields.get("traced") == TRACED or (everything and self.light_traffic)):
+            elif self.level > 0 and (fields.get("traced") or (everything and self.light_traffic)):
                 self._open_slot(slot, min_level=1)
-            elif fields.get("traced"):
-                self._open_slot(slot, min_level=1 if self.light_traffic and self.level > 0 else HELD_LEVEL)
         if self.light_traffic or self.open:
             self._record_event(kind, fields)
 
@@ -389,8 +378,6 @@ class SlotTrace:
     # --- limits ------------------------------------------------------------------------------
 
     def _record_within_rate_limit(self, kind: str, min_level: int, fields: Mapping[str, Any], ts: int) -> int:
-        if min_level == HELD_LEVEL:  # the mover's pace bounds these
-            return self._report_event(kind, min_level, fields, ts)
         self._advance_second()
         self._events_this_second += 1
         if self._events_this_second > EVENTS_PER_S:

@@ -5,9 +5,7 @@ from types import SimpleNamespace
 import msgspec
 
 from consensus.client.bank import BankClient
-from consensus.node import held_trace
 from consensus.node.access_stats import BUSY_REQUESTS
-from consensus.node.operator import REPLY_BYTES_MAX
 from consensus.node.telemetry import Watcher
 from consensus.protocol import codec
 from consensus.protocol.messages.control import Telemetry
@@ -40,17 +38,3 @@ def test_the_events_of_many_large_batches_arrive_in_frames_that_fit():
     messages = [msgspec.msgpack.decode(frame, type=Telemetry) for frame in frames]
     assert [event for message in messages for event in message.events] == events
     assert [(message.seq, message.dropped) for message in messages] == [(1, 3), (2, 0)]
-
-
-def test_held_events_are_bounded_and_come_in_pages_that_fit():
-    held, count = held_trace.HeldTrace(), held_trace.EVENTS_MAX + 5
-    for number in range(1, count + 1):
-        held.add({"k": "paxos.applied", "ns": number, "value": "flip" * 20})
-    numbers, after = [], 0
-    while after is not None:
-        data = msgspec.msgpack.encode(held.page(1e9, after))
-        assert len(data) <= REPLY_BYTES_MAX
-        page = msgspec.msgpack.decode(data)
-        numbers, after = numbers + [event["ns"] for event in page["events"]], page["next"]
-    assert numbers == list(range(6, count + 1))
-    assert held.page(-1, 0) == {"events": [], "next": None}

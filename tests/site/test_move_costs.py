@@ -25,7 +25,15 @@ def report(at_us, bucket=0, count=0, **turned):
 def batch(number, took_ms, phase="flipped", count=1):
     accounts = tuple(range(count))
     return MoveBatch(
-        number, 1, 2, accounts, phase, accounts if phase != "nothing_taken" else (), 0.0, took_ms
+        number,
+        1,
+        2,
+        accounts,
+        phase,
+        accounts if phase != "nothing_taken" else (),
+        0.0,
+        took_ms,
+        number_at_source=50 + number,
     )
 
 
@@ -82,7 +90,11 @@ async def kept_roles(row, batches, lacking=()):
             states = FLIP if each.phase == "flipped" else ROLLBACK
             events = [{"k": "mig.start", "plan": row.key, "part": each.number, "batch": 50 + each.number}]
             events += [
-                {"k": "paxos.applied", "batches": {f"1.{50 + each.number}": state}}
+                {
+                    "k": "paxos.applied",
+                    "s": len(held) + states.index(state),
+                    "batches": {f"1.{50 + each.number}": state},
+                }
                 for state in (states[:-1] if each.number in lacking else states)
             ]
             held += [event | {"n": 1, "ts": 1, "ns": len(held) + n} for n, event in enumerate(events, 1)]
@@ -123,13 +135,33 @@ async def test_the_oldest_clips_give_way(site, monkeypatch):
 
 
 async def test_a_clip_leaves_out_the_middle_of_a_long_wait(site):
-    events = [{"k": "mig.start", "plan": "p", "part": 0, "batch": 1, "ts": 0}]
+    events = [{"k": "mig.start", "plan": "p", "part": 0, "batch": 50, "ts": 0}]
     events += [
-        {"k": "paxos.applied", "batches": {"1.1": state}, "ts": ts}
+        {"k": "paxos.applied", "batches": {"1.50": state}, "ts": ts, "s": ts}
         for state, ts in zip(ROLLBACK, (0, 300_000, 60_000_000), strict=True)
     ]
-    events += [{"k": "msg.drop", "move": "1.1", "ts": 1_000_000 * second} for second in range(61)]
+    events += [{"k": "msg.drop", "move": "1.50", "ts": 1_000_000 * second} for second in range(61)]
     events = [event | {"n": 1, "ns": number} for number, event in enumerate(events, 1)]
     data = batch_clips.cut("p", batch(0, 300, "rolled_back"), live_feed().state, events)
     kept = json.loads(gzip.decompress(data))["events"]
     assert [event["ts"] for event in kept if event["k"] == "msg.drop"] == [0, 60_000_000]
+
+
+async def test_an_event_that_was_held_and_reported_is_played_once_at_the_held_time(site):
+    held = [
+        {"k": "paxos.applied", "n": 1, "s": slot, "batches": {"1.50": state}, "ts": 10 * slot}
+        for slot, state in enumerate(FLIP, 1)
+    ]
+    held += [{"k": "msg.send", "n": 1, "mid": f"c.1.{to}.7", "to": to, "ts": 50 + to} for to in (2, 3)]
+    fed = [event | {"ts": event["ts"] + 15, "ns": 1} for event in held[::2]]
+    fed += [{"k": "mig.start", "n": 1, "plan": "p", "part": 0, "batch": 50, "ts": 0}]
+    data = batch_clips.cut("p", batch(0, 300), live_feed().state, held + fed)
+    assert [event["ts"] for event in json.loads(gzip.decompress(data))["events"]] == [
+        0,
+        10,
+        20,
+        30,
+        40,
+        52,
+        53,
+    ]

@@ -62,7 +62,14 @@ class Nodes:
         placement, accounts = gatherer().placement, arguments["accounts"]
         for account in accounts if self.flips else ():
             placement.update(account, arguments["to"], placement.epoch(account) + 1)
-        return {"leads": True, "over": self.flips, "phase": "flipped", "taken": accounts, "out_ms": 1.0}
+        return {
+            "leads": True,
+            "over": self.flips,
+            "phase": "flipped",
+            "taken": accounts,
+            "batch": 1,
+            "out_ms": 1.0,
+        }
 
 
 PAIRS = ((0, 1), (0, 30), (0, 31), (1, 30), (1, 31), (30, 31))

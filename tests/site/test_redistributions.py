@@ -41,6 +41,7 @@ class FakeLeader:
             "over": self.finishes_parts,
             "phase": "flipped",  # the accounts now belong to the target cluster
             "taken": moved_accounts,
+            "batch": 1,
             "out_ms": None,
         }
 

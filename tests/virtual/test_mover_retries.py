@@ -26,7 +26,14 @@ class Run:
     async def ask(self, node, name, accounts, incarnation=None, **_):
         self.asked.append((node, incarnation))
         await asyncio.sleep(0)
-        success = {"leads": True, "over": True, "phase": "flipped", "taken": accounts, "out_ms": 1.26}
+        success = {
+            "leads": True,
+            "over": True,
+            "phase": "flipped",
+            "taken": accounts,
+            "batch": 1,
+            "out_ms": 1.26,
+        }
         return None if (changes := self.script(node, self.loop.now)) is None else success | changes
 
     async def save(self, batch):

@@ -75,7 +75,7 @@ class NewViewNotice(Message, tag=5):
 
 
 UNTRACED, TRACED, HELD = 0, 1, 2
-"""What the nodes do with the trace events of a slot: emit none, report them, or hold them until asked."""
+"""Bits for what the nodes do with the trace events of a slot: report them, and hold them until asked."""
 
 
 class Accept(Message, tag=6):

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from consensus.core.context import Context
 from consensus.core.tracing import SAMPLE_RUN, Tracer, in_sample
+from consensus.node.held_trace import HeldTrace
 from consensus.protocol.messages.client import Submit
 from consensus.protocol.messages.entries import Batch, Item, MoveDrop, MoveFlip, MoveRollback
 from consensus.protocol.messages.paxos import HELD, TRACED, UNTRACED
@@ -156,10 +157,10 @@ def test_thin_sample_has_the_kept_transactions_whole_and_no_further_aborts(every
 
 def test_every_rollback_is_reported_but_most_flips_are_only_held() -> None:
     tracer = Tracer(1, print)
-    tracer.level = 1
+    tracer.level, tracer.holder = 1, HeldTrace(1, ())
     steps = (MoveFlip(1), MoveFlip(2), MoveRollback(2), MoveDrop(2, 2, 0))
     traced = [tracer.includes_proposal(Batch((1, 1), 0, [step])) for step in steps]
-    assert traced == [TRACED, HELD, TRACED, TRACED]
+    assert traced == [TRACED | HELD, HELD, TRACED | HELD, TRACED | HELD]
     for tracer.level, expected in ((0, HELD), (-1, UNTRACED)):
         assert {tracer.includes_proposal(Batch((1, 1), 0, [step])) for step in steps} == {expected}
 
