@@ -110,7 +110,7 @@ class BatchClips:
             claims["rolled_back"] = (-batch.number,)
         fault_s = max(self._fault_s.get(cluster, -math.inf) for cluster in (batch.source, batch.target))
         if fault_s > batch.began_s - OUTAGE_S:
-            claims["fault"] = (fault_s, batch.took_ms)
+            claims["fault"] = (fault_s, time.time() - batch.began_s)  # it may have waited before it froze
         won = {role: claim for role, claim in claims.items() if claim > self._claims.get(role, ())}
         self._claims |= won
         return list(won)
@@ -167,7 +167,8 @@ def cut(plan: str, batch: MoveBatch, state: State, events: list[TraceEvent]) -> 
     wanted = [event for event in wanted if _is_near(event["ts"], turns)]
     distinct: dict[Hashable, TraceEvent] = {}
     for event in wanted + own:
-        distinct[key] = event | distinct.get(key := _identity(event), {})
+        key = _identity(event)
+        distinct[key] = event | distinct.get(key, {})
     in_order = sorted(distinct.values(), key=lambda event: event["ts"])
     numbered = [
         {name: value for name, value in event.items() if name not in ("by", "cause")} | {"q": number}
