@@ -68,7 +68,7 @@ class Writer:
     def __init__(self) -> None:
         self._waiting: list[_Write] = []
         self._queue_changed = threading.Condition()
-        self._closed = False
+        self._is_due = self._closed = False
         self._thread = threading.Thread(target=self._run, name="site-writer", daemon=True)
         self._thread.start()
         self.commits = 0
@@ -93,9 +93,16 @@ class Writer:
                 message = f"{QUEUE_MAX} writes are waiting for the site's database"
                 write.future.set_exception(StoreOverloadedError(message))
             else:
+                if not self._waiting:
+                    write.loop.call_soon(self._wake)
                 self._waiting.append(write)
-                self._queue_changed.notify()
         return write.future
+
+    def _wake(self) -> None:
+        """Runs after the tasks that were ready together with the first write, so that theirs join it."""
+        with self._queue_changed:
+            self._is_due = bool(self._waiting)
+            self._queue_changed.notify()
 
     async def write_together(self, *parts: tuple[Handler, Any]) -> None:
         """Write several ``(handler, item)`` pairs in one transaction, so that all or none are stored."""
@@ -112,8 +119,9 @@ class Writer:
         checkpoints, database = wal.Checkpoints(), connections["default"]
         while True:
             with self._queue_changed:
-                self._queue_changed.wait_for(lambda: self._waiting or self._closed, wal.PAUSE_MAX_S)
+                self._queue_changed.wait_for(lambda: self._is_due or self._closed, wal.PAUSE_MAX_S)
                 group, self._waiting = self._waiting[:GROUP_MAX], self._waiting[GROUP_MAX:]
+                self._is_due = bool(self._waiting)
                 if self._closed and not group:
                     break
             if group:

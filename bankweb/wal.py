@@ -14,8 +14,10 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
-ROWS_MAX: Final = 100
-"""A few hundred pages. SQLite's default of 1,000 pages has delayed a request by 200 ms."""
+COMMITS_MAX: Final = 40
+ROWS_MAX: Final = 500
+"""Either is a few hundred pages, since the rows of one commit share pages. SQLite's default of 1,000 pages
+has delayed a request by 200 ms."""
 PAUSE_MAX_S: Final = 10.0
 """For large rows, and for what other connections write."""
 PAGES_MAX: Final = 1_000
@@ -26,14 +28,16 @@ class Checkpoints:
     """For the connection that writes most. Asking the file for its size would slow each commit."""
 
     def __init__(self) -> None:
-        self._rows_then = self._pages = 0
+        self._rows_then = self._commits = self._pages = 0
         self._then_s = time.monotonic()
 
     def make_if_due(self, database: sqlite3.Connection, path: Path | str) -> None:
-        """``database`` is a connection to ``path``, outside a transaction."""
+        """Call it after each commit. ``database`` is a connection to ``path``, outside a transaction."""
+        self._commits += 1
         rows = abs(database.total_changes - self._rows_then)  # a new connection counts from 0
-        if rows >= ROWS_MAX or self._pages > PAGES_MAX or time.monotonic() - self._then_s >= PAUSE_MAX_S:
-            self._rows_then, self._then_s = database.total_changes, time.monotonic()
+        is_long = self._commits >= COMMITS_MAX or rows >= ROWS_MAX or self._pages > PAGES_MAX
+        if is_long or time.monotonic() - self._then_s >= PAUSE_MAX_S:
+            self._rows_then, self._commits, self._then_s = database.total_changes, 0, time.monotonic()
             self._pages = checkpoint(database, Path(path)) or self._pages
 
 

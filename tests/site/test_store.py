@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
+import time
 
 import pytest
 
@@ -38,6 +39,15 @@ async def test_queued_writes_are_committed_together(writer) -> None:
     assert await asyncio.gather(*queued_writes) == [number * 2 for number in range(1, 100)]
     assert groups == [[0], list(range(1, 100))]
     assert writer.commits == 2
+
+
+async def test_writes_of_tasks_that_are_ready_together_share_a_commit(writer) -> None:
+    async def write_slowly(number: int) -> int:
+        time.sleep(0.002)  # noqa: ASYNC251  (leaves the writer time to begin too early)
+        return await writer.write(list, number)
+
+    assert await asyncio.gather(*map(write_slowly, range(10))) == list(range(10))
+    assert writer.commits == 1
 
 
 async def test_bad_item_does_not_fail_the_rest_of_its_group(writer) -> None:

@@ -57,11 +57,21 @@ async def test_every_checkpoint_holds_the_write_lock_and_lets_the_wal_begin_anew
 
     await store.writer().write(lambda _: [connection.connection.set_trace_callback(note)], None)
     starts = set()
-    for _ in range(5 * wal.ROWS_MAX):
+    for _ in range(5 * wal.COMMITS_MAX):
         await store.writer().write(insert, "x")
         starts.add(header_of_wal(path))  # a reset changes the header
     assert 4 <= len(were_locked) <= 10 and all(were_locked)
     assert len(starts) >= 4
+
+
+def test_one_commit_of_many_rows_is_checkpointed(tmp_path: Path) -> None:
+    path = tmp_path / "site.sqlite3"
+    with closing(sqlite3.connect(path)) as database:
+        database.executescript("PRAGMA journal_mode=WAL; PRAGMA wal_autocheckpoint=0; CREATE TABLE t(x)")
+        database.executemany("INSERT INTO t VALUES (zeroblob(?))", [(100,)] * wal.ROWS_MAX)
+        database.commit()
+        wal.Checkpoints().make_if_due(database, path)
+        assert size_of(path) > 100 * wal.ROWS_MAX
 
 
 async def test_other_connections_leave_their_checkpoints_to_the_writer(
@@ -99,7 +109,7 @@ def test_short_pauses_between_long_reads_keep_the_wal_short(tmp_path: Path) -> N
         database.executescript(
             "PRAGMA journal_mode=WAL; PRAGMA wal_autocheckpoint=0; PRAGMA synchronous=OFF; CREATE TABLE t(x)"
         )
-        for row in range(8 * wal.ROWS_MAX):
+        for row in range(800):
             if row % 20 == 10:
                 reader.execute("BEGIN").execute("SELECT count(*) FROM t").fetchall()
             elif row % 20 == 7:
