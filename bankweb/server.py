@@ -23,6 +23,7 @@ import io
 import logging
 import signal
 from collections.abc import Callable, Iterable, Sequence
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, cast
 from urllib.parse import unquote
@@ -74,6 +75,7 @@ class BoundedRequest(http_protocol.WebRequest):
     _is_body_complete = False
     _is_lost = False
     _outflow: Outflow | None = None
+    __hash__ = object.__hash__  # Daphne's is by identity too, but in Python, and is called ten times
 
     def __init__(self, channel: Channel, *args: Any) -> None:
         super().__init__(channel, *args, parsePOSTFormSubmission=False)  # Django parses the body
@@ -223,6 +225,27 @@ class Channel(http.HTTPChannel):
     _bytes_to_discard: int | None = None
     _is_lingering = False
     _unsent_head = b""
+    _may_time_out = False
+
+    def getHost(self) -> Any:
+        return self._host
+
+    @cached_property
+    def _host(self) -> Any:
+        return super().getHost()  # a system call
+
+    def setTimeout(self, period: int | None) -> int | None:
+        """Twisted would cancel the idle timer for each request, and start a new one. Here it runs on."""
+        self._may_time_out = period is not None
+        return super().setTimeout(period) if self._may_time_out else self.timeOut
+
+    def timeoutConnection(self) -> None:
+        if self._may_time_out:
+            super().timeoutConnection()
+
+    def connectionLost(self, reason: Any = None) -> None:
+        super().setTimeout(None)
+        super().connectionLost(reason)
 
     def writeHeaders(self, version: bytes, code: bytes, reason: bytes, headers: Any) -> None:
         """They leave together with the first piece of the body."""
@@ -339,7 +362,15 @@ class Server(server.Server):
         else:  # Daphne drops a header with an underscore. A caller must learn that it protects nothing.
             names = [name.lower() for name, _ in protocol.requestHeaders.getAllRawHeaders() if b"_" in name]
             scope["headers"] += [(name, b"") for name in names if SIMILAR_NAME in name]
-        return super().create_application(protocol, scope)
+        queue = super().create_application(protocol, scope)
+        self.connections[protocol]["application_instance"].add_done_callback(partial(self._forget, protocol))
+        return queue
+
+    def _forget(self, protocol: Any, task: asyncio.Task[None]) -> None:
+        """Daphne keeps answered requests for up to a second. So many objects set off garbage collections."""
+        is_answered = isinstance(protocol, BoundedRequest) and protocol.finished
+        if is_answered and not task.cancelled() and task.exception() is None:  # Daphne logs an exception
+            self.connections.pop(protocol, None)
 
     async def handle_reply(self, protocol: Any, message: dict[str, Any]) -> None:
         """The ASGI ``send``. For a streamed response, it waits until the client can take more."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable
 from typing import Any
 
@@ -35,9 +36,12 @@ class BankView(APIView):
 
     @classmethod
     def as_view(cls, **initkwargs: Any) -> Callable[..., Any]:
-        view: Any = super().as_view(**initkwargs)
-        view.csrf_exempt = False
-        return view
+        return inspect.unwrap(super().as_view(**initkwargs))  # without DRF's ``csrf_exempt``
+
+    @property
+    def head(self) -> Any:
+        """Django would store this on the view. That cycle leaves each request to the garbage collector."""
+        return self.get
 
     async def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         try:

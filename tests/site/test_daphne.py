@@ -200,6 +200,18 @@ def test_client_that_reads_slowly_stays_connected(address: Address) -> None:
         get(address, "/test/patience?s=60").read()
 
 
+def test_an_idle_connection_is_closed_but_not_while_it_waits_for_an_answer(address: Address) -> None:
+    with closing(send_head(address, "/test/idle?s=0.05", method="GET")) as client:
+        answer = b"".join(iter(lambda: client.recv(PIECE_BYTES), b""))
+    assert answer.startswith(b"HTTP/1.1 200") and answer.endswith(LAST_CHUNK)
+
+
+def test_answered_requests_are_freed_without_the_garbage_collector(address: Address) -> None:
+    for _ in range(20):
+        assert get(address, "/api/ambient/", Authorization="Token the-token").status == 200
+    assert int(get(address, "/test/held").read()) <= 2  # the last may be on its way out
+
+
 @pytest.mark.parametrize(
     "path", ["/test/stream?pieces=3", "/api/schema/", "/static/vendor/plotly/plotly-basic.min.js"]
 )

@@ -26,6 +26,7 @@ REVIEWED = {
     "twisted twisted/web/http.py HTTPChannel.allContentReceived": "55dcafce9096",
     "twisted twisted/web/http.py HTTPChannel.lineReceived": "f37567a12d7b",
     "twisted twisted/web/http.py HTTPChannel.writeHeaders": "c037a5dc3e2d",
+    "daphne daphne/server.py Server.application_checker": "eacf82cf5922",
     "daphne daphne/server.py Server.run": "e3855e2928d2",
 }
 
