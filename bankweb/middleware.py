@@ -241,16 +241,16 @@ class SecureHeaders:
         nonce = Nonce()
         request.csp_nonce = nonce
         response = await self.get_response(request)
-        response.headers.setdefault("X-Content-Type-Options", "nosniff")
-        response.headers.setdefault("Referrer-Policy", "same-origin")
-        response.headers.setdefault("Cross-Origin-Opener-Policy", "same-origin")
-        response.headers.setdefault("X-Frame-Options", "DENY")
+        response.headers["X-Content-Type-Options"] = "nosniff"
+        response.headers["Referrer-Policy"] = "same-origin"
+        response.headers["Cross-Origin-Opener-Policy"] = "same-origin"
+        response.headers["X-Frame-Options"] = "DENY"
         overrides = getattr(response, "csp", {})
         needs_custom_policy = nonce.used or overrides
         policy = _content_security_policy(nonce, overrides) if needs_custom_policy else _DEFAULT_POLICY
-        response.headers.setdefault("Content-Security-Policy", policy)
+        response.headers["Content-Security-Policy"] = policy
         if self._hsts_seconds and request.is_secure():
-            response.headers.setdefault("Strict-Transport-Security", f"max-age={self._hsts_seconds}")
+            response.headers["Strict-Transport-Security"] = f"max-age={self._hsts_seconds}"
         return response
 
 

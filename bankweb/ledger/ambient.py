@@ -14,8 +14,6 @@ import logging
 import random
 import time
 from collections import defaultdict, deque
-from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import cache
 from typing import Any, Final, NamedTuple
 
@@ -187,16 +185,14 @@ class Ambient(Listener):
         if _PACER not in self._jobs:
             self._jobs.start(self._run(), key=_PACER)
 
-    @contextmanager
-    def visit(self) -> Iterator[None]:
+    def begin_visit(self) -> None:
         self._open_visits += 1
-        try:
-            if self.why == NOBODY_LOOKS:
-                self._start_pacer()
-            yield
-        finally:
-            self._open_visits -= 1
-            self._last_visit_at = time.monotonic()
+        if self.why == NOBODY_LOOKS:
+            self._start_pacer()
+
+    def end_visit(self) -> None:
+        self._open_visits -= 1
+        self._last_visit_at = time.monotonic()
 
     async def close(self) -> None:
         await self._jobs.close()

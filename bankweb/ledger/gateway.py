@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import datetime
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import cache, partial
 from typing import Any, Final, TypeVar
 
@@ -138,7 +138,7 @@ class Gateway:
         client = await self.client()
         if not count:
             return Reservation(client, None, [])
-        with _client_errors_as_problems():
+        with _ErrorsAsProblems():
             while True:
                 guard = client.new_tx_id(keep=keep)
                 tx_ids = [client.new_tx_id(keep=keep) for _ in range(count)]
@@ -158,7 +158,7 @@ class Gateway:
         of the ids (see :meth:`BankClient.wait_open`).
         """
         client = await self.client()
-        with _client_errors_as_problems():
+        with _ErrorsAsProblems():
             payers = (payer_of(legs) for legs in items)
             return await client.wait_open(reservation.tx_ids[0], payers, timeout_s=wait_s)
 
@@ -166,13 +166,13 @@ class Gateway:
         """Run one transaction under the reserved ``tx_id``, or under a new id."""
         spared().note(legs[::2])
         client = await self.client()
-        with _client_errors_as_problems():
+        with _ErrorsAsProblems():
             return await client.submit(legs, tx_id=tx_id, keep=keep)
 
     async def submit_ambient(self, legs: Legs) -> TxResult:
         """Run one zero transfer of the ambient traffic."""
         client = await self.client()
-        with _client_errors_as_problems():
+        with _ErrorsAsProblems():
             return await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
 
     async def submit_all(self, batch: Sequence[Legs], tx_ids: Sequence[TxId]) -> list[TxResult]:
@@ -228,7 +228,7 @@ class Gateway:
         the request goes to the first of ``clusters``, which come from the transaction's first answer.
         """
         client = await self.client()
-        with _client_errors_as_problems():
+        with _ErrorsAsProblems():
             if legs or payer:
                 result = await client.resolve(tx_id, payer=payer or payer_of(legs), deadline_s=deadline_s)
             else:
@@ -247,12 +247,12 @@ class Gateway:
         self, account: AccountId, level: Level, bound_ms: int, versions: tuple[int, ...]
     ) -> ReadValues:
         client = await self.client()
-        with _client_errors_as_problems():
+        with _ErrorsAsProblems():
             return await client.read((account,), level, bound_ms=bound_ms, versions=versions)
 
     async def balances(self, accounts: list[AccountId], level: Level) -> dict[AccountId, int]:
         client = await self.client()
-        with _client_errors_as_problems():
+        with _ErrorsAsProblems():
             return await client.balances(accounts, level)
 
     async def statement(
@@ -270,7 +270,7 @@ class Gateway:
         except ValueError as error:  # its text begins with the argument's name
             raise Problem("invalid", str(error), str(error).partition(":")[0]) from error
         client = await self.client()
-        with _client_errors_as_problems():
+        with _ErrorsAsProblems():
             return await client.statement_for(request._replace(whole_bulks=whole_bulks))
 
 
@@ -285,21 +285,29 @@ async def mapped(function: Callable[..., T], *columns: Sequence[Any]) -> list[T]
     return results
 
 
-@contextlib.contextmanager
-def _client_errors_as_problems() -> Iterator[None]:
-    try:
-        yield
-    except ClientSaturatedError as error:
-        raise Problem("overloaded", str(error), extra={"reason": "overloaded"}) from error
-    except UnknownAccountError as error:
-        raise Problem("not_found", str(error), "account") from error
-    except ReadError as error:
-        detail = str(error).partition("; read again")[0]
-        raise Problem("refused", detail, extra={"reason": error.values.reason or "unavailable"}) from error
-    except HistoryError as error:
-        raise Problem(_HISTORY_CODES[error.reason], str(error), extra={"reason": error.reason}) from error
-    except ClientError as error:
-        raise Problem("unavailable", str(error)) from error
+class _ErrorsAsProblems:
+    """A class, because ``contextmanager`` takes five times as long, and a transfer passes here thrice."""
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if isinstance(error, ClientError):
+            raise _problem_for(error) from error
+
+
+def _problem_for(error: ClientError) -> Problem:
+    match error:
+        case ClientSaturatedError():
+            return Problem("overloaded", str(error), extra={"reason": "overloaded"})
+        case UnknownAccountError():
+            return Problem("not_found", str(error), "account")
+        case ReadError():
+            detail = str(error).partition("; read again")[0]
+            return Problem("refused", detail, extra={"reason": error.values.reason or "unavailable"})
+        case HistoryError():
+            return Problem(_HISTORY_CODES[error.reason], str(error), extra={"reason": error.reason})
+    return Problem("unavailable", str(error))
 
 
 def has_any_account_moved() -> bool:

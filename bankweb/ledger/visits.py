@@ -23,5 +23,9 @@ class Visits:
         if _NO_VISIT.search(scope["path"]):
             await self._application(scope, receive, send)
             return
-        with ambient().visit():
+        traffic = ambient()
+        try:
+            traffic.begin_visit()
             await self._application(scope, receive, send)
+        finally:
+            traffic.end_visit()

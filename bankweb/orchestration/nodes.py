@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from statistics import mode
 from typing import Final
 
 import msgspec
@@ -88,7 +87,7 @@ def bank_identity() -> str | None:
     if connections().identity.name:
         return connections().identity.name
     reported = [str(view.status.get("bank", "")) for view in connections().nodes.values() if view.status]
-    return mode([name for name in reported if name] or [""]) if reported else None
+    return max(filter(None, reported), key=reported.count, default="") if reported else None
 
 
 def cluster_rows() -> list[schemas.Cluster]:
