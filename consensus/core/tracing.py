@@ -25,11 +25,11 @@ from typing import Any, Final, Protocol, TypeVar
 from zlib import crc32
 
 from consensus.core.bank.convoy import decided_by, members_of
-from consensus.core.bank.machine import Applied, Result
+from consensus.core.bank.machine import Result
 from consensus.core.bank.migration_rules import BatchEnded, BatchProgress, BatchStarted
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase import CrossPrepared, PartDecided, PartPrepared, local_part
+from consensus.core.bank.twophase import Applied, CrossPrepared, PartDecided, PartPrepared, local_part
 from consensus.core.bank.twophase_state import Prepared, Unfinished
 from consensus.protocol.messages import entries
 from consensus.protocol.messages.bulk import AnyBulk

@@ -14,7 +14,9 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from queue import SimpleQueue
-from typing import Final, NamedTuple
+from typing import Final
+
+from msgspec import Struct
 
 from consensus.protocol.types import Position
 from consensus.storage import segments
@@ -34,7 +36,7 @@ AVERAGED_WRITES: Final = 8
 """On a busy machine, a single write often seems slow only because the process has waited for a core."""
 
 
-class Job(NamedTuple):
+class Job(Struct):
     data: bytes
     position: Position
     """The position (sequence number in the journal) of the last record in ``data``."""

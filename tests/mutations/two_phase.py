@@ -66,7 +66,7 @@ def abort_takes_back_what_was_never_taken(patch: Patch) -> None:
     original_prepare, original_decide = TwoPhase.part_prepare, TwoPhase.part_decide
     legs_by_tx: dict[tuple[int, TxId], tuple[int, ...]] = {}
 
-    def part_prepare(self: TwoPhase, *args: Any) -> PartPrepared:
+    def part_prepare(self: TwoPhase, *args: Any) -> tuple[PartPrepared, int]:
         entry: PartPrepare = args[-1]
         legs_by_tx.update({(id(self), TxId(row.session, row.number)): row.legs for row in entry.rows})
         return original_prepare(self, *args)

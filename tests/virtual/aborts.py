@@ -12,7 +12,8 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from consensus.core.bank.machine import Applied, Machine
+from consensus.core.bank.machine import Machine
+from consensus.core.bank.twophase import Applied
 from consensus.core.proposal_queue import ProposalQueue
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import InputGroup, Requests

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterator, Sequence
 from functools import partial
-from itertools import repeat
-from typing import Final, NamedTuple
+from typing import Final
 
-from msgspec.structs import replace
+from msgspec import Struct
 
 from consensus.core.bank.sessions import tells_outcome
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase import CrossAnswer, CrossPrepared, PartPrepared, TwoPhase, local_part
+from consensus.core.bank.twophase import Applied, CrossPrepared, TwoPhase, local_part
 from consensus.core.bank.twophase_state import Prepared
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
@@ -27,7 +26,6 @@ from consensus.protocol.messages.entries import (
     Decide,
     DecideRow,
     Member,
-    PartPrepare,
     PlainConvoy,
     Shapes,
 )
@@ -55,7 +53,7 @@ Values = tuple[int, int]
 """An account's version and balance."""
 
 
-class Disbanded(NamedTuple):
+class Disbanded(Struct):
     """The members that a convoy has left without an outcome, and the accounts at which it timed out.
 
     If a participant has voted no for its values, ``sound`` has the members that were not the cause.
@@ -121,7 +119,8 @@ def _split(
     members: Sequence[Member], shapes: Shapes, legs: tuple[int, ...], homes: tuple[ClusterId, ...]
 ) -> Iterator[tuple[Member, int, CrossItem]]:
     end = 0
-    for member, shape in zip(members, shapes or repeat(_PLAIN_SHAPE), strict=False):
+    for i, member in enumerate(members):
+        shape = shapes[i] if shapes else _PLAIN_SHAPE
         start, end = end, end + shape[0]
         its_legs = legs[2 * start : 2 * end]
         yield (
@@ -143,40 +142,27 @@ def prepare(
     state, members, (whole,) = rules.state, convoy.members, convoy.items
     is_plain = type(convoy) is PlainConvoy
     state.level = max(state.level, CONVOY_LEVEL if is_plain else SHAPES_LEVEL)
-    tx, trial = TxId(convoy.session, whole.number), Trial(rules.own, partial(values_if_free, state))
-    items = [
-        (each.session, item) for each, _, item in _split(members, convoy.shapes, whole.legs, whole.homes)
-    ]
+    tx, (legs, _) = tx_id((convoy.session, whole.number)), local_part(whole, rules.own)
     ids = {(member.session, member.number) for member in members}
-    if (
-        len(ids) < len(members)
-        or (is_plain and not state.cross.unfinished.keys().isdisjoint(ids))
-        or not all(is_new(state, session, item.number) and not trial.run(item) for session, item in items)
-    ):
-        return Disbanded(tx, items, [], set())
-    legs, _ = local_part(whole, rules.own)
+    are_new = (
+        len(ids) == len(members)
+        and (not is_plain or state.cross.unfinished.keys().isdisjoint(ids))
+        and all([is_new(state, session, number) for session, number in ids])  # noqa: C419  (faster)
+    )
+    has_conditions = sum(map(len, convoy.shapes)) > len(convoy.shapes)
+    if not are_new or has_conditions or (after := rules.try_prepare(legs)) is None:
+        trial = Trial(rules.own, partial(values_if_free, state))
+        split = _split(members, convoy.shapes, whole.legs, whole.homes)
+        items = [(member.session, item) for member, _, item in split]
+        if not are_new or any(trial.run(item) for _, item in items):
+            return Disbanded(tx, items, [], set())
+        after = rules.apply_legs(legs)
     prepared = Prepared(
-        *tx, rules.own, slot, whole.age_us, legs, rules.apply_legs(legs), slot, index, ballot,
+        *tx, rules.own, slot, whole.age_us, legs, after, slot, index, ballot,
         whole.legs, whole.homes, whole.conditions, members=members, shapes=convoy.shapes,
     )  # fmt: skip
     state.cross.store_prepared(tx, prepared)
     return CrossPrepared([tx], [])
-
-
-def is_among(entry: PartPrepare) -> bool:
-    return any([row.session.endswith(CONVOY_SUFFIX) for row in entry.rows])  # noqa: C419  (faster)
-
-
-def part_prepare(
-    rules: TwoPhase, slot: Slot, index: int, ballot: Ballot, entry: PartPrepare
-) -> tuple[list[PartPrepared], int]:
-    """Prepare as usual, but give each leg of a convoy a position in the slot. Also returns the next one."""
-    rules.state.level = max(rules.state.level, CONVOY_LEVEL)
-    results = []
-    for row in entry.rows:
-        results.append(rules.part_prepare(slot, index, ballot, replace(entry, rows=[row])))
-        index += len(row.legs) // 2 if row.session.endswith(CONVOY_SUFFIX) else 1
-    return results, index
 
 
 def decided_by(state: BankState, entry: Decide) -> list[tuple[Prepared, DecideRow]]:
@@ -184,9 +170,9 @@ def decided_by(state: BankState, entry: Decide) -> list[tuple[Prepared, DecideRo
     convoys: dict[TxId, tuple[Prepared, DecideRow]] = {}
     for row in entry.rows:
         if row.session.endswith(CONVOY_SUFFIX):
-            prepared = state.cross.prepared.get(TxId(row.session, row.number))
+            prepared = state.cross.prepared.get(tx := tx_id((row.session, row.number)))
             if prepared is not None and prepared.members:
-                convoys.setdefault(prepared.tx, (prepared, row))
+                convoys.setdefault(tx, (prepared, row))
     return list(convoys.values())
 
 
@@ -203,15 +189,15 @@ def free_values(state: BankState, row: PrepareRow, locked: Container[AccountId])
 
 def answer_members(
     state: BankState, slot: Slot, index: int, ballot: Ballot, convoy: Prepared, decision: DecideRow
-) -> tuple[list[CrossAnswer], Disbanded]:
+) -> tuple[list[Applied], Disbanded]:
     """After the decision, give each member the outcome that it would have had right after the one before."""
-    answers: dict[SessionId, CrossAnswer] = {}
+    answers: dict[SessionId, Applied] = {}
     rest = Disbanded(convoy.tx, [], [], set())
     shares = _aborts(state, convoy, decision, rest) if decision.status else _commits(convoy, decision)
     for i, member, item, status, values, parts in shares:
         session = state.sessions.get(member.session)
         if (answer := answers.get(member.session)) is None:
-            answer = answers[member.session] = CrossAnswer(member.session, [], [], [])
+            answer = answers[member.session] = Applied(member.session, [], [], [])
             state.touch_session(member.session)
         if status == MOVED:
             answer.refused.append((member.number, Refusal.MIGRATING))

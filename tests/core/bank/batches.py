@@ -5,8 +5,9 @@ The default bank has three clusters of ten accounts each, and every account star
 
 from __future__ import annotations
 
-from consensus.core.bank.machine import Applied, Machine, Result
+from consensus.core.bank.machine import Machine, Result
 from consensus.core.bank.state import BankState, all_rows
+from consensus.core.bank.twophase import Applied
 from consensus.protocol.messages.client import Outcome
 from consensus.protocol.messages.entries import (
     Batch,

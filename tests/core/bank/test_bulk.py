@@ -13,8 +13,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from consensus.core.bank import audit, bulk, bulk_arrays, bulk_loops
-from consensus.core.bank.machine import Applied, Machine
+from consensus.core.bank.machine import Machine
 from consensus.core.bank.state import BankState
+from consensus.core.bank.twophase import Applied
 from consensus.protocol.messages import packed, packed_arrays
 from consensus.protocol.messages.bulk import BULK_MAX, NOT_RUN, Bulk, PackedBulk
 from consensus.protocol.messages.client import Refusal, Status

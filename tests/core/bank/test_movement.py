@@ -24,7 +24,7 @@ from consensus.core.bank.audit import (
     report,
     total,
 )
-from consensus.core.bank.machine import Applied, Machine
+from consensus.core.bank.machine import Machine
 from consensus.core.bank.migration_rules import (
     BatchEnded,
     BatchProgress,
@@ -35,6 +35,7 @@ from consensus.core.bank.migration_rules import (
 from consensus.core.bank.migration_state import PARTS_KEPT, PartAnswer, Phase
 from consensus.core.bank.state import BankState
 from consensus.core.bank.twophase import (
+    Applied,
     CrossPrepared,
     Decided,
     PartDecided,

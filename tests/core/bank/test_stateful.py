@@ -24,9 +24,9 @@ from hypothesis.stateful import (
 )
 
 from consensus.core.bank.audit import report, total
-from consensus.core.bank.machine import Applied, Machine, Result
+from consensus.core.bank.machine import Machine, Result
 from consensus.core.bank.state import BankState
-from consensus.core.bank.twophase import CrossPrepared, PartPrepared
+from consensus.core.bank.twophase import Applied, CrossPrepared, PartPrepared
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
     Abort,

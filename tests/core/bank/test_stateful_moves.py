@@ -22,7 +22,7 @@ from hypothesis.stateful import (
 )
 
 from consensus.core.bank.audit import AccountCut, accounts_in_flight, audited_accounts, commits, report, total
-from consensus.core.bank.machine import Applied, Machine, Result
+from consensus.core.bank.machine import Machine, Result
 from consensus.core.bank.migration_rules import (
     BatchEnded,
     BatchProgress,
@@ -32,6 +32,7 @@ from consensus.core.bank.migration_rules import (
 )
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
+from consensus.core.bank.twophase import Applied
 from consensus.protocol.messages.client import Outcome, Status
 from consensus.protocol.messages.entries import (
     Abort,

@@ -11,8 +11,9 @@ from __future__ import annotations
 
 import pytest
 
-from consensus.core.bank.machine import Applied, Machine
+from consensus.core.bank.machine import Machine
 from consensus.core.bank.twophase import (
+    Applied,
     CrossPrepared,
     Decided,
     PartDecided,
