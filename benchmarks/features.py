@@ -24,10 +24,11 @@ PAGES: Final = """/ /transactions/ /transactions/?q=1 /transactions/?q=rent /acc
 LOOKUPS: Final = """accounts/1/ accounts/1/replicas/ accounts/?limit=1000 accounts/summary/?to=10 clusters/
     accounts/1/statement/ nodes/ nodes/1/db/ nodes/1/log/?limit=1 nodes/1/locks/ views/ performance/ metrics/
     shard-map/ recordings/ transactions/ transactions/?account=1 transactions/?outcome=aborted
-    transactions/bulk/ transactions/?reference=rent&account=2 transactions/?reference=rent&outcome=aborted"""
+    transactions/bulk/ transactions/?reference=rent&account=2 transactions/?reference=rent&outcome=aborted
+    map/now/"""
 SURVEYS: Final = """accounts/summary/ audit/ audit/?totals=1 nodes/1/export/ accounts/1/statement.csv map/
-    map/now/ map/accounts/1/ map/traffic/ access-stats/"""
-"""Unlike the others, these read all accounts or all recent transfers."""
+    map/accounts/1/ map/traffic/ access-stats/"""
+"""These read all accounts or all recent transfers, as ``/shards/`` does to count each cluster's work."""
 
 
 class Feature(NamedTuple):

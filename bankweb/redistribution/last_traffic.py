@@ -11,7 +11,7 @@ import asyncio
 import datetime
 import io
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -138,7 +138,7 @@ class Keeper(Listener):
         if window.count <= FEW_MAX:  # a reset or another load has just begun a new one
             return
         if earlier is not None and self._has_groups_of(window):
-            grouping = earlier.grouping._replace(transactions=window.count, uses=window.uses())
+            grouping = replace(earlier.grouping, transactions=window.count, uses=window.uses())
         else:
             grouping = await asyncio.to_thread(grouping_of, window)
             self._grouped_until_ms = ended_ms

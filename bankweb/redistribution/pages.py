@@ -111,7 +111,7 @@ async def _tables() -> dict[str, Any]:
     traffic = gatherer()
     gather_task = start(traffic.gather())
     await asyncio.wait((gather_task,), timeout=TRAFFIC_TIMEOUT_S)
-    window = await traffic.window(with_ambient=True)
+    window = await traffic.counted_window()
     return {
         "stats": await traffic.stats(window),
         "ambient_count": int(are_ambient(window).sum()),

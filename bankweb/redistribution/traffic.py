@@ -201,9 +201,13 @@ class Gatherer(Listener):
         """The placement among the other clusters."""
         return self.placement.without(emptied) if (emptied := self.emptied()) else self.placement
 
-    async def window(self, seed: int = 0, *, with_ambient: bool = False) -> Sample:
+    async def window(self, seed: int = 0) -> Sample:
         """The sample of traffic for a plan. It is large, so it is computed off the event loop."""
-        return await asyncio.to_thread(self._window, seed, with_ambient)
+        return await asyncio.to_thread(self._window, seed, is_for_plan=True)
+
+    async def counted_window(self) -> Sample:
+        """The window for statistics: with the ambient transfers, and in no order."""
+        return await asyncio.to_thread(self._window, 0, is_for_plan=False)
 
     async def whole_window(self) -> Sample:
         """The window without fading, so that waiting does not change it."""
@@ -212,29 +216,29 @@ class Gatherer(Listener):
     async def shown_and_held_back(self) -> tuple[Sample, Sample]:
         return await asyncio.to_thread((await self.whole_window()).shown_and_held_back)
 
-    def _window(self, seed: int, with_ambient: bool) -> Sample:
+    def _window(self, seed: int, *, is_for_plan: bool) -> Sample:
         # The own load does not change, so none of it needs to be forgotten.
         for half_life_s in () if loads().is_own else HALF_LIVES_S:
-            sample = self._sample(half_life_s, seed, with_ambient=with_ambient)
+            sample = self._sample(half_life_s, seed, is_for_plan=is_for_plan)
             coverage = coverage_of(sample)
             if coverage.is_enough and sample.count >= GOOD_TRANSFERS_PER_ACCOUNT * coverage.active:
                 return sample
-        return self._sample(0.0, with_ambient=with_ambient)
+        return self._sample(0.0, is_for_plan=is_for_plan)
 
-    def _sample(self, half_life_s: float, seed: int = 0, *, with_ambient: bool = False) -> Sample:
-        sample = self.traffic.window(now_ms(), half_life_s, seed, since_ms=loads().window_from_ms)
-        return sample if with_ambient else without_ambient(sample)
+    def _sample(self, half_life_s: float, seed: int = 0, *, is_for_plan: bool = True) -> Sample:
+        since_ms = loads().window_from_ms
+        sample = self.traffic.window(now_ms(), half_life_s, seed, since_ms=since_ms, in_order=is_for_plan)
+        return without_ambient(sample) if is_for_plan else sample
 
     def few_transfers(self) -> Sample:
         """The recent transfers since the last load; none if they are more than ``FEW_MAX``."""
-        at_ms, last = now_ms(), loads()
-        span_s = min(PARTNERS_SPAN_S, (at_ms - max(last.flowing_ms, last.ended_ms, last.reset_ms)) / 1_000)
-        # Under a load, the last seconds already tell, and spare us a copy of everything.
-        for seconds in (min(RECENT_S, span_s), span_s):
-            sample = without_ambient(self.traffic.since(at_ms, seconds))
-            if sample.count > FEW_MAX:
-                return sample.of(sample.vertices, [])
-        return sample
+        from consensus.redistribution.partitioner.traffic import Sample
+
+        last, accounts = loads(), self.traffic.accounts
+        from_ms = max(now_ms() - 1_000 * PARTNERS_SPAN_S, last.flowing_ms, last.ended_ms, last.reset_ms)
+        is_real = _are_not_ambient_accounts(accounts) | (not _has_ambient())
+        are_many = len(self.traffic.newest_times(from_ms, is_real, FEW_MAX + 1)) > FEW_MAX
+        return Sample.of(accounts, []) if are_many else self.since(from_ms)
 
     def since(self, from_ms: float) -> Sample:
         """The transactions from this time on, without the ambient ones."""
@@ -271,7 +275,7 @@ class Gatherer(Listener):
         """The body of ``/api/access-stats/``. ``seen`` is the window to describe; by default a new one."""
         import numpy as np
 
-        sample = await self.window(with_ambient=True) if seen is None else seen
+        sample = await self.counted_window() if seen is None else seen
         access_counts = await self.recent_access_counts()
         placement = self.placement
         cluster_count = len(placement.clusters)
@@ -282,7 +286,7 @@ class Gatherer(Listener):
         return AccessStats(
             half_life_s=sample.half_life_s,
             transactions=sample.count,
-            active=len(np.unique(sample.accounts)),
+            active=int(np.count_nonzero(sample.uses())),
             reads=int(sample.reads.sum()),
             missed=self.traffic.missed,
             silent=self.silent,

@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, Literal, NamedTuple, TypedDict
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Any, Final, Literal, TypedDict
 
 import numpy as np
 
@@ -58,7 +60,8 @@ class PictureMembers(TypedDict):
     verdict: Verdict
 
 
-class Grouping(NamedTuple):
+@dataclass(frozen=True, eq=False)
+class Grouping:
     """What a window of traffic says about its accounts, whoever owns them."""
 
     transactions: int
@@ -66,29 +69,38 @@ class Grouping(NamedTuple):
     groups: Ints
     """The group of each account; -1 for none."""
 
-    @property
+    # These read every account, and each poll of the map asks for them.
+
+    @cached_property
     def is_enough(self) -> bool:
         return coverage(self.transactions, self.uses).is_enough
+
+    @cached_property
+    def has_groups(self) -> bool:
+        return bool(self.groups.max() >= 0)
+
+    @cached_property
+    def has_hubs(self) -> bool:
+        busiest = np.sort(self.uses[self.uses > 0])[::-1]
+        return bool(busiest[: math.ceil(len(busiest) / 100)].mean() > HUB_FACTOR * busiest.mean())
 
 
 def grouping_of(window: Sample, *, is_few: bool = False) -> Grouping:
     ungrouped = Grouping(window.count, window.uses(), np.full(window.vertices, -1, dtype=np.int64))
     if is_few:
-        return ungrouped._replace(groups=connected_groups(window))
+        return replace(ungrouped, groups=connected_groups(window))
     if not ungrouped.is_enough:
         return ungrouped
     newest = window.select(np.arange(window.count) >= window.count - GROUPED_MAX)
-    return ungrouped._replace(groups=find_groups(newest))
+    return replace(ungrouped, groups=find_groups(newest))
 
 
 def verdict_of(sample: Sample, blocks: Ids, grouping: Grouping) -> Verdict:
     """``sample`` is the window that has ``grouping``, or a part of it."""
     if not grouping.is_enough:
         return TOO_LITTLE
-    if grouping.groups.max() < 0 and sample.cross_shard_pct(blocks) >= SETTLED_PCT:
-        busiest = np.sort(grouping.uses[grouping.uses > 0])[::-1]
-        has_hubs = busiest[: math.ceil(len(busiest) / 100)].mean() > HUB_FACTOR * busiest.mean()
-        return HUBS if has_hubs else NO_GROUPS
+    if not grouping.has_groups and sample.cross_shard_pct(blocks) >= SETTLED_PCT:
+        return HUBS if grouping.has_hubs else NO_GROUPS
     # A plan can save the transactions that cross clusters although they stay inside a group.
     is_curable = sample.crosses(blocks) & _is_inside(sample, grouping.groups)
     return SCATTERED if is_curable.mean() > 0.05 else TOGETHER

@@ -128,6 +128,21 @@ async def test_light_traffic_gets_a_window_with_a_longer_half_life(site: Site) -
     )
 
 
+async def test_the_map_of_the_present_does_not_read_older_traffic(site: Site, monkeypatch) -> None:
+    from bankweb.redistribution.traffic import FEW_MAX, now_ms
+    from consensus.redistribution.partitioner import traffic
+
+    monkeypatch.setattr(traffic, "CHUNK", 1)  # so each report is a chunk
+    pairs = np.random.default_rng(1).integers(1, 61, (FEW_MAX + 1, 2)).tolist()
+    for node in range(100, 120):
+        gatherer().traffic.add(node, traffic_report(pairs, now_ms() - 60_000))
+    first = (await site.get("/api/map/now/")).json
+    assert first["last_traffic"]["transactions"] > FEW_MAX and first["few"] is None
+    for chunk in gatherer().traffic._sets.chunks()[:10]:
+        del chunk.at_ms, chunk.accounts  # reading them now fails
+    assert (await site.get("/api/map/now/")).json["headline"] == first["headline"]
+
+
 class FakeTraffic:
     """Replaces ``readiness_now``: returns the readiness that the test has set, and counts the polls."""
 

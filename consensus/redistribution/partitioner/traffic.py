@@ -175,6 +175,10 @@ class _Chunk:
     at_ms: Times
     start: Ints
     accounts: Ids
+    newest_ms: float = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.newest_ms = float(self.at_ms.max(initial=-np.inf))
 
     def __len__(self) -> int:
         return len(self.at_ms)
@@ -201,9 +205,9 @@ class _RecentEntries:
         while self._entry_count > ENTRIES_MAX:
             self._entry_count -= len(self._chunks.popleft())
 
-    def chunks(self) -> list[_Chunk]:
-        """All chunks, oldest first. The list is a copy, so another thread may add chunks meanwhile."""
-        return list(self._chunks)
+    def chunks(self, since_ms: float = -np.inf) -> list[_Chunk]:
+        """Those with an entry since then, oldest first. Another thread may add chunks meanwhile."""
+        return [chunk for chunk in list(self._chunks) if chunk.newest_ms >= since_ms]
 
 
 @dataclass(slots=True)
@@ -273,9 +277,11 @@ class Traffic:
         *,
         since_ms: float = 0.0,
         held_back: bool | None = None,
+        in_order: bool = True,
     ) -> Sample:
-        """Sample the traffic since ``since_ms``, oldest first. With a ``half_life_s`` of 0, take all of it.
+        """Sample the traffic since ``since_ms``. With a ``half_life_s`` of 0, take all of it.
 
+        It is oldest first if ``in_order``, which more than doubles the work.
         ``held_back`` selects one of the parts of :meth:`Sample.shown_and_held_back`.
         """
         rng = np.random.default_rng(seed)
@@ -288,7 +294,8 @@ class Traffic:
             lengths = np.diff(chunk.start)
             starts.append(next_start + np.cumsum(lengths[is_selected]))
             accounts.append(chunk.accounts[np.repeat(is_selected, lengths)])
-            times.append(_spread(chunk.at_ms)[is_selected])
+            if in_order:
+                times.append(_spread(chunk.at_ms)[is_selected])
             next_start += int(lengths[is_selected].sum())
         reads = np.zeros(self.accounts, dtype=np.int64)
         for chunk in self._reads.chunks():
@@ -296,14 +303,15 @@ class Traffic:
             reads += np.bincount(chunk.accounts[is_selected], minlength=self.accounts)
         all_accounts = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
         sample = Sample(self.accounts, np.concatenate(starts), all_accounts, reads, half_life_s)
-        sample = sample.reordered(np.argsort(np.concatenate(times), kind="stable"))
+        if in_order:
+            sample = sample.reordered(np.argsort(np.concatenate(times), kind="stable"))
         return sample if held_back is None else sample.shown_and_held_back()[held_back]
 
     def recent(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Ints:
         """Count the accesses to each account, from ``span_s`` seconds ago to ``until_s`` seconds ago."""
         accesses = np.zeros(self.accounts, dtype=np.int64)
         start_ms, end_ms = now_ms - 1_000 * span_s, now_ms - 1_000 * until_s
-        for chunk in (*self._sets.chunks(), *self._reads.chunks()):
+        for chunk in (*self._sets.chunks(start_ms), *self._reads.chunks(start_ms)):
             is_selected = (chunk.at_ms >= start_ms) & (chunk.at_ms < end_ms)
             if is_selected.any():
                 accessed_accounts = chunk.accounts[np.repeat(is_selected, np.diff(chunk.start))]
@@ -330,11 +338,12 @@ class Traffic:
     def since(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Sample:
         """All transactions, but no reads, of a period of ``span_s`` seconds that ended ``until_s`` ago."""
         end_ms = now_ms - 1_000 * until_s
+        start_ms = end_ms - 1_000 * span_s
         starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
         accounts: list[Ids] = []
         next_start = 0
-        for chunk in self._sets.chunks():
-            is_selected = chunk.at_ms >= end_ms - 1_000 * span_s
+        for chunk in self._sets.chunks(start_ms):
+            is_selected = chunk.at_ms >= start_ms
             if until_s:
                 is_selected &= chunk.at_ms < end_ms
             if is_selected.any():
@@ -353,11 +362,9 @@ class Traffic:
         It leaves out older chunks once it has ``enough``.
         """
         times = np.zeros(0)
-        for chunk in reversed(self._sets.chunks()):
-            is_selected = chunk.at_ms >= since_ms
-            if is_selected.any():
-                is_selected &= np.logical_or.reduceat(is_wanted[chunk.accounts], chunk.start[:-1])
-                times = np.r_[times, chunk.at_ms[is_selected]]
+        for chunk in reversed(self._sets.chunks(since_ms)):
+            touches_wanted = np.logical_or.reduceat(is_wanted[chunk.accounts], chunk.start[:-1])
+            times = np.r_[times, chunk.at_ms[touches_wanted & (chunk.at_ms >= since_ms)]]
             if len(times) >= enough:
                 break
         return times
