@@ -43,7 +43,7 @@ def yes_only_in_memory(patch: Patch) -> None:
 
     def on_prepared(self: Participant, result: PartPrepared) -> None:
         votes = [vote for vote in result.votes if not _log_postponed(self, TxId(vote.session, vote.number))]
-        original_on_prepared(self, result._replace(votes=votes))
+        original_on_prepared(self, msgspec.structs.replace(result, votes=votes))
 
     def flush(self: Participant) -> None:
         _prepare_committed(self)  # a lock may have been released
