@@ -2,11 +2,13 @@
 
 import asyncio
 import itertools
+import pickle
 import tracemalloc
+from unittest.mock import patch
 
 import pytest
 
-from consensus.client import restored
+from consensus.client import call_record, restored
 from consensus.client.bulks import Flight
 from consensus.protocol.types import TxId
 from tests.virtual.bank import Setup, on_virtual_bank
@@ -34,6 +36,28 @@ async def test_a_call_in_one_cluster_needs_no_task_and_no_table_of_all_accounts(
         assert peak_bytes < ACCOUNTS // 2
         assert result.statuses == ["committed", "committed", "insufficient_funds"]
         assert await client.balances([3, 7, 150_000, ACCOUNTS]) == {3: 10, 7: 0, 150_000: 26, ACCOUNTS: 4}
+
+
+@on_virtual_bank(Setup(clusters=1, nodes=1, accounts=10, balance=10))
+async def test_progress_and_runs_are_made_once_they_are_read_and_tell_of_the_call_as_it_was(bank):
+    senders, receivers, amounts = columns = [1, 2], [2, 3], [4, 15]
+    with (
+        patch.object(call_record, "encode_progress", wraps=call_record.encode_progress) as encode,
+        patch.object(call_record, "Run", wraps=call_record.Run) as make_run,
+    ):
+        async with bank.client() as client:
+            result = await client.transfer_many(*columns)
+        assert result.statuses == ["committed", "insufficient_funds"]
+        copy = pickle.loads(pickle.dumps(result))
+        assert (encode.call_count, make_run.call_count) == (0, 0)
+        senders[0] = 9
+        assert result.progress is result.progress and result.runs is result.runs
+        assert (encode.call_count, make_run.call_count) == (1, 1)
+    assert copy == result and result.versions == {1: 1, 2: 1}
+    async with bank.client() as client:
+        again = await client.transfer_many([1, 2], receivers, amounts, resume=result.progress)
+        assert again.codes == result.codes and not again.runs
+        assert await client.balances([1, 2, 3]) == {1: 6, 2: 14, 3: 10}
 
 
 @pytest.mark.parametrize("step", [1, 3])

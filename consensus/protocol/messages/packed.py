@@ -23,12 +23,16 @@ def width_for(lowest: int, highest: int) -> int:
 
 
 def pack(values: Sequence[int]) -> bytes:
-    width = width_for(min(values, default=0), max(values, default=0))
+    width = width_for(min(values), max(values)) if values else 1
     return struct.pack(f"<{len(values)}{_TYPECODES[width]}B", *values, width)
 
 
 def is_column(data: bytes) -> bool:
     return bool(data) and data[-1] in _TYPECODES and (len(data) - 1) % data[-1] == 0
+
+
+def length_of(column: bytes) -> int:
+    return (len(column) - 1) // column[-1]
 
 
 def unpack(column: bytes) -> array[int]:
@@ -53,7 +57,7 @@ class Pairs(msgspec.Struct, frozen=True, gc=False):
         return cls(pack(flat[::2]), pack(flat[1::2]))
 
     def __len__(self) -> int:
-        return 2 * (len(self.firsts) - 1) // self.firsts[-1]
+        return 2 * length_of(self.firsts)
 
     def __iter__(self) -> Iterator[int]:
         flat = [0] * len(self)
