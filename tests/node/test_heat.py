@@ -63,6 +63,18 @@ def test_a_transfer_counts_once_however_often_it_is_sent() -> None:
     assert uses == {1: 1, 4: 1, 6: 1, 9: 3}
 
 
+def test_bulks_and_single_transfers_are_recorded_in_their_order() -> None:
+    mixed, one_by_one = AccessRecords(), AccessRecords()
+    for sender in range(1, 50):
+        item = Item(1, (sender, -1, 99, 1))
+        one_by_one.submitted([item], 0)
+        if sender % 20:
+            mixed.submitted_bulk(Bulk(b"", 0, 1, 1, 0).with_transfers([sender], [99], [1]), 0)
+        else:
+            mixed.submitted([item], 0)
+    assert mixed.document(0, 0, 0, 99)["pairs"] == one_by_one.document(0, 0, 0, 99)["pairs"]
+
+
 def test_a_bulk_is_recorded_like_its_transfers() -> None:
     in_bulks, one_by_one = AccessRecords(), AccessRecords()
     senders, receivers = list(range(1, 50_001)), list(range(2, 50_002))

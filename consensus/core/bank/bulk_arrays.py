@@ -41,7 +41,8 @@ def is_well_formed(bulk: PackedBulk) -> bool:
 def commit_whole(state: BankState, bulk: PackedBulk) -> Pairs | None:
     accounts = state.accounts
     places = _places(accounts, unpack(bulk.packed_accounts))
-    if not _all(_is_free(state, places)):
+    is_any_held = state.cross.locks or state.moves.migrating
+    if lowest(places) == ELSEWHERE or (is_any_held and not _all(_is_free(state, places))):
         return None
     (senders, receivers), amounts = _indexes(bulk), unpack(bulk.packed_amounts)
     balances, versions = _view(accounts.balances), _view(accounts.versions)

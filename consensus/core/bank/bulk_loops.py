@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import chain
-from operator import length_hint
+from operator import itemgetter, length_hint
 
 from consensus.core.bank.accounts import Accounts
 from consensus.core.bank.state import BankState
@@ -30,23 +30,24 @@ def commit_whole(state: BankState, bulk: PackedBulk) -> Pairs | None:
     Returns the values, or None if it has changed nothing.
     """
     accounts, ids = state.accounts, bulk.accounts
-    places = [accounts.places[id] for id in ids if id in accounts.places]
     is_any_held = state.cross.locks or state.moves.migrating
-    if len(places) < len(ids) or (is_any_held and not all(_is_free(state, id) for id in ids)):
+    if is_any_held and not all(_is_free(state, id) for id in ids):
         return None
-    balances, indexes = [accounts.balances[place] for place in places], iter(bulk.indexes())
+    try:
+        places = itemgetter(*ids)(accounts.places)
+    except KeyError:
+        return None
+    gather, indexes = itemgetter(*places), iter(bulk.indexes())
+    balances = list(gather(accounts.balances))
     for sender, receiver, amount in zip(indexes, indexes, bulk.amounts, strict=True):
         if balances[sender] < amount:
             return None
         balances[sender] -= amount
         balances[receiver] += amount
-    versions = [accounts.versions[place] + 1 for place in places]
+    all_versions, all_balances, is_touched = accounts.versions, accounts.balances, accounts.is_touched
+    versions = [version + 1 for version in gather(all_versions)]
     for place, version, balance in zip(places, versions, balances, strict=True):
-        accounts.versions[place], accounts.balances[place], accounts.is_touched[place] = (
-            version,
-            balance,
-            True,
-        )
+        all_versions[place], all_balances[place], is_touched[place] = version, balance, True
     return Pairs(pack(versions), pack(balances))
 
 
