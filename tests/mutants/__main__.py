@@ -25,7 +25,16 @@ CODE = (
     "consensus/node/notes.py",
     *(
         f"consensus/client/{name}.py"
-        for name in ("attempts", "bank", "bulk_call", "cluster_channel", "rerouting", "resolves", "session")
+        for name in (
+            "attempts",
+            "bank",
+            "bulk_call",
+            "call_record",
+            "cluster_channel",
+            "rerouting",
+            "resolves",
+            "session",
+        )
     ),
     "consensus/redistribution/mover.py",
     "bankweb/ledger/keys.py",

@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from consensus.client.results import COMMITTED, STATUS_NAMES, UNKNOWN, Run
+from consensus.client.call_record import Answer
+from consensus.client.results import COMMITTED, STATUS_NAMES, UNKNOWN
 from consensus.verification.checker import history
 from consensus.verification.checker.bank_total import INSUFFICIENT
 from consensus.verification.checker.history import AccountState, BulkTransfer, Event
@@ -81,9 +82,10 @@ class Books(Recorder):
         self.payments.append(Payment(len(self.payments), rows, time.monotonic_ns()))
         return self.payments[-1]
 
-    def new_run(self, *fields):
-        """Stands in for ``Run``, so that the history also has the bulks of a call that never returns."""
-        run, payment = Run(*fields), current_payment.get()
+    def new_answer(self, *fields):
+        """Stands in for ``Answer``, so that the history also has the bulks of a call that never returns."""
+        answer, payment = Answer(*fields), current_payment.get()
+        run = answer.run((), ())
         stored = run.result.stored
         transfers = [
             BulkTransfer(f"payment {payment.number}, row {row}", *payment.rows[row], STATUS_NAMES[status])
@@ -96,7 +98,7 @@ class Books(Recorder):
             self._recorded_runs.add(run.result.id)
             senders, receivers, _ = payment.columns
             self._record_bulk(run._replace(senders=senders, receivers=receivers), payment.began_ns, transfers)
-        return run
+        return answer
 
     def saw(self, kind, began_ns, values, total=None):
         """Record a read, an audit or a backup. ``values`` has (version, balance) by account."""

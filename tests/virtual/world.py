@@ -88,7 +88,7 @@ class World:
             assert await form(self.bank.topology, self.bank.secret)
             await self.bank.healthy()
         with pytest.MonkeyPatch.context() as patch, checking_recoveries(self.bank):
-            patch.setattr(bulk_call, "Run", self.books.new_run)
+            patch.setattr(bulk_call, "Answer", self.books.new_answer)
             self.waits.watch_copies(patch)
             waiters = Waiters(self._faults.struck_s)
             with _comparing_replicas(), Aborts(self.bank).watching() as aborts, waiters.watching():
