@@ -256,11 +256,13 @@ def _outcome_sentence(result: StoredResult, transfer: Transfer | None, *, is_und
     subject = "The transaction"
     if transfer:
         subject = f"The transfer of {transfer.amount} from {transfer.sender} to {transfer.receiver}"
-    positions_text = ""
-    for position in result.positions:
-        ballot_round, ballot_node = position.ballot
-        ballot = f"({ballot_round},{ballot_node})"
-        positions_text += f", slot {position.slot} of cluster {position.cluster}, ballot {ballot}"
+    places = [
+        f"slot {each.slot} of cluster {each.cluster}, ballot ({each.ballot[0]},{each.ballot[1]})"
+        for each in result.positions
+    ]
+    positions_text = f", {places[0]}" if places else ""
+    if len(places) > 1:
+        positions_text = f". It was prepared in {', and in '.join(places[1:])}, and decided in {places[0]}"
     reason = result.reason or ""
     if result.outcome == COMMITTED:
         return f"{subject} {'was' if is_undone else 'is'} committed{positions_text}."

@@ -200,7 +200,9 @@ class StoredResult(Body, kw_only=True):
     ]
     kind: Kind
     clusters: Annotated[list[int], about("Coordinating cluster first.")]
-    positions: list[Position]
+    positions: Annotated[
+        list[Position], about("Across clusters: the decision, then each participant's prepare.")
+    ]
     accounts: Annotated[
         dict[str, AccountVersion],
         about("Version and balance of each account after the transaction (unchanged if it aborted)."),

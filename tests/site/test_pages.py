@@ -35,6 +35,14 @@ async def _get_page(site: Site, path: str, status: int = 200) -> str:
     return answer.text
 
 
+async def test_a_transaction_across_clusters_tells_its_prepare_from_its_decision(browser: Site) -> None:
+    sent = (await browser.post("/api/transactions/", {"sender": 1, "receiver": 60, "amount": 3})).json
+    page = " ".join((await _get_page(browser, f"/transactions/{sent['id']}/")).split())
+    assert "prepared in slot 7 of cluster 2, ballot (1,4), and decided in slot 1 of cluster 1," in page
+    facts = re.findall(r"<dt>Cluster (\d)</dt> <dd> (\w+) in slot (\d)", page)
+    assert facts == [("1", "decided", "1"), ("2", "prepared", "7")]
+
+
 async def test_transfer_form_redirects_to_the_outcome(browser: Site, bank: FakeBank) -> None:
     answer = await browser.form("/transactions/", sender=1, receiver=2, amount=3, next="cluster")
     assert answer.status == 302
