@@ -183,8 +183,8 @@ class Costs(Body):
     rolled_back: int
     frozen_median_ms: Annotated[float | None, about("Over each time that an account was frozen.")]
     frozen_longest_ms: float | None
-    transfers: Annotated[int, about("Answered while accounts moved.")]
-    waited: Annotated[int, about("Transfers that were refused for a frozen account, and had to be resent.")]
+    transfers: Annotated[int, about("Answered while accounts moved, also in bulks.")]
+    waited: Annotated[int, about("Transfers outside bulks that met a frozen account, and were resent.")]
     rerouted: Annotated[int, about("Further ones that were refused by a cluster which was not the owner.")]
     p99_before_ms: float | None
     p99_during_ms: float | None

@@ -133,7 +133,7 @@ def _costs_in_words(costs: dict[str, Any]) -> str:
     return (
         f"batches: {costs['batches']:,}, of which {costs['rolled_back']:,} rolled back\n"
         f"frozen: median {costs['frozen_median_ms']:,.1f} ms, longest {costs['frozen_longest_ms']:,.1f} ms\n"
-        f"transfers: {costs['waited']:,} had to wait, {costs['rerouted']:,} more were rerouted\n"
+        f"transfers outside bulks: {costs['waited']:,} had to wait, {costs['rerouted']:,} were rerouted\n"
         f"p99: {latency or 'too few transfers'}"
     )
 

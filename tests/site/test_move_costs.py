@@ -10,6 +10,7 @@ import pytest
 from bankweb.observatory.live import live_feed, now_us
 from bankweb.redistribution import batch_clips, costs, records
 from bankweb.redistribution.models import Clip
+from consensus.cli.redistribute import _costs_in_words
 from consensus.redistribution.mover import MoveBatch
 from tests.site.test_bounds import plan
 
@@ -58,6 +59,16 @@ async def test_costs_count_each_transfer_once_and_go_on_after_a_restart(site):
         "transfers": 100, "waited": 3, "rerouted": 1,
         "p99_before_ms": 3.2, "p99_during_ms": 12.8, "p99_after_ms": None,
     }  # fmt: skip
+
+
+async def test_the_page_and_the_command_say_that_waits_in_bulks_are_not_counted(site):
+    row = plan("hand", "done")
+    row.costs = costs.CostMeter(row, [batch(0, 10)], lambda: False).fields()["costs"]
+    await records.add(row)
+    page = (await site.get(f"/redistributions/{row.key}/")).text
+    for text in (page, _costs_in_words(row.costs)):
+        said = [line for line in text.splitlines() if "had to wait" in line and "nobody" not in line]
+        assert said and all("bulks" in line for line in said)
 
 
 async def test_a_long_redistribution_keeps_a_coarser_curve_and_its_first_marks(site, monkeypatch):
