@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import json
 import os
+import re
 
 import pytest
 
@@ -52,7 +53,9 @@ async def test_clip_outlasts_the_rotation_of_its_recording(site, workers, tmp_pa
 
     clip = json.loads(gzip.decompress((await site.get(f"/transactions/{tx}/?part=clip")).body))
     assert (clip["state"]["q"], [event["q"] for event in clip["events"]]) == (2, [3, 4, 5])
-    assert f'href="/transactions/{tx}/"' in (await site.get("/recordings/")).text
+    tile = (await site.get("/recordings/")).text.partition(f'id="tile-{tx}"')[2]
+    assert f'href="/transactions/{tx}/"' in tile
+    assert re.findall(r">(\d|pays \d)<", tile)[:3] == ["1", "pays 3", "2"]
 
 
 @pytest.mark.parametrize("limit", ["CLIPS_MAX", "BYTES_MAX"])
