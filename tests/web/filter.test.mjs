@@ -25,6 +25,12 @@ test("every card with all the words is found, the best first", () => {
   assert.deepEqual(found("why do we need a majority"), [QUORUM, DEADLOCK]);
 });
 
+test("a quorum and a majority are the same", () => {
+  const both = searchIn(globalThis.lunr, [DEADLOCK, QUORUM, LOCKS, card("Quorums intersect", "")]);
+  assert.equal(both("majority").size, 3);
+  for (const query of ["quorum", "quorums", "quor"]) assert.deepEqual([...both(query)], [...both("majority")], query);
+});
+
 test("a word is found by its beginning, but not inside another", () => {
   assert.deepEqual(found("majo"), [QUORUM, DEADLOCK]);
   assert.deepEqual(found("locked"), [LOCKS]);

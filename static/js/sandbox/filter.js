@@ -2,6 +2,8 @@
 
 /** Lunr's own stop words lack these, which only frame a question. */
 const FRAMING = ["need", "needs", "happen", "happens", "mean", "means", "work", "works"];
+/** The cards use either word for the same thing. Both are stems. */
+const SYNONYMS = new Map([["quorum", "major"]]);
 const BOOSTS = { title: 2, answers: 2, about: 1, chapter: 0.5 };
 /** A story explains what an exercise asks for. */
 const STORY_BOOST = 1.3;
@@ -19,7 +21,10 @@ const wordsOf = (text) => text.toLowerCase().match(/[\p{L}\p{N}]+/gu) ?? [];
  */
 export function searchIn(lunr, cards) {
   const isTelling = (word) => lunr.stopWordFilter(word) && !FRAMING.includes(word);
-  const stemOf = (word) => String(lunr.stemmer(new lunr.Token(word)));
+  const stemOf = (word) => {
+    const stem = String(lunr.stemmer(new lunr.Token(word)));
+    return SYNONYMS.get(stem) ?? stem;
+  };
   const stemsOf = (text) => wordsOf(text).filter(isTelling).map(stemOf);
   const texts = cards.flatMap((card) => Object.keys(BOOSTS).map((field) => card[field]));
   const vocabulary = [...new Set(wordsOf(texts.join()))];
