@@ -18,6 +18,7 @@ from typing import Final
 
 from bankweb.manual import pages
 from consensus import project
+from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
 HERE: Final = Path(__file__).parent
 SHIPPED: Final = HERE.parent / "project" / "manual"
@@ -31,13 +32,14 @@ def build(out: Path, *, strict: bool) -> None:
     if any(out.iterdir()) and not (out / STAMP).exists():
         raise SystemExit(f"manual: {out} holds other files than a manual. Move them away.")
     with (out / STAMP).open("a+", encoding="ascii") as stamp:
-        fcntl.flock(stamp, fcntl.LOCK_EX)  # the build of a site that was killed may still be running
+        fcntl.flock(stamp, fcntl.LOCK_EX)  # another build may be running
         stamp.seek(0)
         digest = (SHIPPED / STAMP).read_text("ascii") if SHIPPED.exists() else _digest_of_sources()
         if stamp.read() != digest or not (out / "index.html").exists():
             stamp.truncate(0)
+            _empty(out)
             if SHIPPED.exists():
-                _replace_pages(out, SHIPPED)
+                _copy_pages(SHIPPED, out)
             else:
                 _generate(out, strict)
             stamp.write(digest)
@@ -50,7 +52,8 @@ def _digest_of_sources() -> str:
 
 
 def _generate(out: Path, strict: bool) -> None:
-    with TemporaryDirectory(prefix="paxos-bank-manual-") as scratch:
+    # Inside ``out``, the next build deletes what a killed one has left.
+    with TemporaryDirectory(prefix="draft-", dir=out) as scratch:
         pages.write(Path(scratch, "docs"))
         config = Path(scratch, "zensical.yml")
         navigation = json.dumps(pages.navigation())
@@ -58,17 +61,21 @@ def _generate(out: Path, strict: bool) -> None:
         command = [sys.executable, "-m", "zensical", "build", "--config-file", str(config)]
         if strict:
             command.append("--strict")
-        if status := subprocess.run(command, cwd=project.folder(), check=False).returncode:
+        hook = make_die_with_parent_hook()
+        if status := subprocess.run(command, cwd=project.folder(), check=False, preexec_fn=hook).returncode:
             raise SystemExit(status)  # the site shows the last line of the errors, which Zensical has written
-        _replace_pages(out, Path(scratch, "site"))
+        _copy_pages(Path(scratch, "site"), out)
 
 
-def _replace_pages(out: Path, source: Path) -> None:
+def _empty(out: Path) -> None:
     for old in out.iterdir():
         if old.is_dir():
             shutil.rmtree(old)
         elif old.name != STAMP:
             old.unlink()
+
+
+def _copy_pages(source: Path, out: Path) -> None:
     shutil.copytree(source, out, dirs_exist_ok=True, ignore=shutil.ignore_patterns(STAMP))
 
 

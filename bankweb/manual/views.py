@@ -19,6 +19,7 @@ from django.utils.cache import get_conditional_response, set_response_etag
 from django.views.decorators.http import require_safe
 
 from bankweb.manual.build import SHIPPED
+from consensus.supervisor.process_lifetime import make_die_with_parent_hook
 
 BUILD_COMMAND: Final = (sys.executable, "-m", "bankweb.manual.build", "--lenient")
 PATIENCE_S: Final = 1.0
@@ -54,7 +55,11 @@ async def _build(data_folder: Path) -> str:
     """Returns why the build failed, or ""."""
     try:
         process = await asyncio.create_subprocess_exec(
-            *BUILD_COMMAND, data_folder, cwd=settings.BASE_DIR, stderr=subprocess.PIPE
+            *BUILD_COMMAND,
+            data_folder,
+            cwd=settings.BASE_DIR,
+            stderr=subprocess.PIPE,
+            preexec_fn=make_die_with_parent_hook(),
         )
     except OSError as error:
         return str(error)

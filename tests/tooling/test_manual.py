@@ -2,13 +2,28 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
+from contextlib import suppress
 from unittest import mock
 
+import psutil
 import pytest
 
 from bankweb.manual import build, diagrams
 from consensus import project
 from scripts import options
+from tests.waiting import until_blocking
+
+SITE = """
+import asyncio, sys
+from django.conf import settings
+from bankweb.manual import views
+settings.configure(BASE_DIR=".")
+sys.exit(asyncio.run(views._build(sys.argv[1])))
+"""
+ENDLESS_GENERATOR = "import pathlib, time; pathlib.Path(__file__).with_name('begun').touch(); time.sleep(600)"
 
 
 def test_each_diagram_has_its_picture():
@@ -42,6 +57,37 @@ def test_it_is_built_again_only_after_a_change_or_a_failure(tmp_path, monkeypatc
     ):
         builds_after("c")
     assert builds_after("b") == 3
+
+
+@pytest.mark.long
+def test_the_build_ends_with_a_killed_site_and_the_next_one_deletes_its_draft(tmp_path, monkeypatch):
+    (tmp_path / "zensical.py").write_text(ENDLESS_GENERATOR)
+    out, environment = tmp_path / "manual", os.environ | {"PYTHONPATH": str(tmp_path)}
+    with subprocess.Popen(
+        [sys.executable, "-c", SITE, tmp_path], cwd=project.folder(), env=environment
+    ) as site:
+        try:
+            until_blocking((tmp_path / "begun").exists, "the generator runs", timeout_s=90)
+            builders = psutil.Process(site.pid).children(recursive=True)
+        finally:
+            site.kill()
+    try:
+        until_blocking(lambda: all(map(has_ended, builders)), "the build has ended")
+    finally:
+        for builder in builders:
+            with suppress(psutil.NoSuchProcess):
+                builder.kill()
+    assert len(list(out.iterdir())) == 2
+    monkeypatch.setattr(build, "_generate", mock.Mock())
+    build.build(out, strict=True)
+    assert [file.name for file in out.iterdir()] == [build.STAMP]
+
+
+def has_ended(process):
+    try:
+        return process.status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return True
 
 
 def test_a_folder_of_other_files_is_not_emptied(tmp_path):
