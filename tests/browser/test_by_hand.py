@@ -98,10 +98,12 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
     page.get_by_role("button", name="Start", exact=True).click()
     is_right = {name: side for name, (side, _) in page.evaluate(SHOWN).items()}
     of_pairs = sum(weight for (a, b, *more), weight in NETS if not more and is_right[a] != is_right[b])
-    expect(page.locator(".cut-sign text")).to_contain_text(f"{of_pairs} transfers")
+    rows = page.locator(".cut-sum text.sum")
+    expect(rows).to_have_count(4)
+    assert sum(int(text.split()[0]) for text in rows.all_text_contents()) == of_pairs < cuts["bands"]
+    expect(page.locator(".cut-sign, .cut-meaning"), "some of the cut's nets are not drawn").to_have_count(0)
     page.get_by_role("button", name="One beat forward").click()
     assert checked_cut(page) == cuts["bands"]
-    rows = page.locator(".cut-sum text.sum")
     expect(rows).to_have_count(7)
     *parts, total = (int(text.split()[0]) for text in rows.all_text_contents())
     assert sum(parts) == total == cuts["bands"]
@@ -170,7 +172,10 @@ def test_a_link_keeps_the_example_on_which_it_was_made(visit: Visit) -> None:
     expect(page.locator(".hand-sheet p")).to_contain_text(re.compile(r"A\W+D\s\(2\)"))
     page.goto(PATH)
     page.get_by_role("button", name="Practise a pass").click()
+    expect(page).to_have_url(re.compile("practice=1"))
+    settled(page)
     pick(page, "J")
+    expect(page).to_have_url(re.compile(r"moves=move\WJ"))
     page.reload()
     expect(page.locator(".hand-sheet p")).to_contain_text(re.compile(r"A\W+D\s\(4\)"))
 

@@ -170,7 +170,7 @@ function cutSign({ scene, layout: { board, isNarrow } }) {
 }
 
 function cutMeaning({ scene, layout: { board, isNarrow } }) {
-  return scene.sides && !scene.hasTerms && words("meaning", board.width / 2, isNarrow ? 50 : 63, "the cut", "centred cut-meaning", isNarrow ? 13 : 15);
+  return scene.cut !== undefined && !scene.hasTerms && words("meaning", board.width / 2, isNarrow ? 50 : 63, "the cut", "centred cut-meaning", isNarrow ? 13 : 15);
 }
 
 /** Hulls below lines, and the weights on top. */

@@ -86,11 +86,11 @@ function* beatsOfFm(lesson) {
   const { sides, cut } = passes[0].positions[0];
   const phase = "Start";
   const pairs = base.nets.filter(({ pins }) => pins.length === 2);
-  const ofPairs = pairs.reduce((sum, net) => sum + net.weight * isCut(net, sides), 0);
   const scene = { ...base, sides, cut, hasKey: true };
   if (lesson.isExample) {
-    yield { phase, kind: "pairs", caption: "Circles are accounts, lines their transfers. The goal is that few cross.", scene: { ...scene, shown: pairs, cut: ofPairs } };
-    yield { phase, kind: "bands", caption: `Some transfers touch three accounts, so this is a hypergraph, whose edges are called nets. With those, ${cut} transfers cross.`, scene };
+    // Some nets are not drawn yet, so this picture has no figure for the cut.
+    yield { phase, kind: "pairs", caption: "Circles are accounts, lines their transfers. The goal is that few cross.", scene: { ...scene, shown: pairs, cut: undefined } };
+    yield { phase, kind: "bands", caption: `Some transfers touch three accounts, so this is a hypergraph, whose edges are called nets. In all, ${cut} transfers cross.`, scene };
   } else yield { phase, kind: "nets", caption: `In this hypergraph, a net joins the accounts of a transfer. The goal: ${cut ? `fewer than ${cut}` : "no"} transfers cross.`, scene };
   yield { phase, kind: "gains", caption: "Fiduccia–Mattheyses (FM) sorts the accounts by gain: how far the cut falls if one moves.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
