@@ -20,7 +20,9 @@ from tests.browser.controls import ControlTracker
 from tests.programs import NO_BROWSER, find_browser, require_nodejs, skip_or_fail
 
 AXE_PATH = ROOT / "node_modules" / "axe-core" / "axe.min.js"
-WAIT_MS = 15_000
+WAIT_MS = 45_000
+TEST_TIMEOUT_S = 360
+"""Both only end a test that has failed, so they leave room for a machine that is several times slower."""
 DOUBLE_CLICK_MS = 550
 expect.set_options(timeout=WAIT_MS)
 CONTROL_TRACKER = ControlTracker()
@@ -31,6 +33,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if Path(__file__).parent in item.path.parents:
             item.add_marker(pytest.mark.browser)
+            if item.get_closest_marker("timeout") is None and item.config.getoption("timeout") is None:
+                item.add_marker(pytest.mark.timeout(TEST_TIMEOUT_S))
 
 
 def pytest_sessionfinish() -> None:

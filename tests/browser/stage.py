@@ -57,7 +57,7 @@ def read_position(page: Page, other_than: str = "") -> str:
 def beats(page: Page) -> Iterator[str]:
     """Step from the first beat to the last, once all are there, and yield the kind of each."""
     stage = page.locator("#stage[data-following]:not([data-growing])")
-    stage.locator("[data-phase]").first.click(timeout=40_000)
+    stage.locator("[data-phase]").first.click()
     forward = page.get_by_role("button", name="One beat forward")
     while True:
         yield str(stage.get_attribute("data-following"))

@@ -29,7 +29,7 @@ def forget_problems(visitor: Visitor, *expected: str) -> None:
 def heal_and_wait(visitor: Visitor) -> None:
     visitor.heal()
     page = visitor.open_live_page()
-    expect(page.locator("[data-caption]")).to_have_text("Each cluster agrees on one log.", timeout=40_000)
+    expect(page.locator("[data-caption]")).to_have_text("Each cluster agrees on one log.")
 
 
 def test_two_followers_die_live_and_the_refusal_goes_with_its_cause(visit: Visit) -> None:
@@ -49,13 +49,13 @@ def test_two_followers_die_live_and_the_refusal_goes_with_its_cause(visit: Visit
 
     start_transfer(page, "711", "712")
     # The client tries for 20 seconds.
-    expect(page.locator("[data-refused]")).to_contain_text("nothing was done", timeout=40_000)
+    expect(page.locator("[data-refused]")).to_contain_text("nothing was done")
     expect(page.locator("[data-result]")).to_have_attribute("data-result", "refused")
     shelf = visit().open_live_page("/recordings/")
     expect(shelf.locator("#bank-now [data-state=down]")).to_have_count(2)
 
     visitor.heal()
-    expect(page.locator("[data-refused]")).to_have_count(0, timeout=40_000)
+    expect(page.locator("[data-refused]")).to_have_count(0)
     expect(shelf.locator("#bank-now [data-state=down]")).to_have_count(0)
     page.goto("/transactions/")
     page.get_by_role("link", name="Details").first.click()

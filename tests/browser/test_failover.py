@@ -68,7 +68,7 @@ def test_nodes_can_be_killed_restarted_paused_and_resumed(visit: Visit) -> None:
     page.get_by_text("Each node's role").click()
     page.get_by_role("link", name="n9", exact=True).click()
     drawer.get_by_role("button", name="Restart").click()
-    expect(page.locator("[data-node='9']")).to_have_attribute("data-state", "up", timeout=30_000)
+    expect(page.locator("[data-node='9']")).to_have_attribute("data-state", "up")
     expect(page.locator("[data-node-row='9'] [data-f=state-tag]")).to_have_text(re.compile("follower|leader"))
 
     page.goto("/#node-6")

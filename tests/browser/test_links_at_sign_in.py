@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 from playwright.sync_api import Page, expect
 
 from consensus.sandbox.exercises.exercise import fragment_of
+from tests.browser import menu
 from tests.browser.conftest import Visitor
 from tests.browser.stage import choose, settled
 from tests.browser.test_after_faults import forget_problems
@@ -69,11 +71,12 @@ def test_signing_in_again_leads_back_to_what_the_page_showed(visit: Visit) -> No
     visitor = visit()
     page = visitor.open_live_page()
     page.locator("[data-pick=node][data-id='2']").click()
+    expect(page).to_have_url(re.compile("#node-2$"))
     shown = page.url
-    assert shown.endswith("#node-2")
     other_tab = visitor.context.new_page()
     other_tab.goto("/help/")
-    other_tab.locator("form[action='/sign-out/']").first.evaluate("(form) => form.submit()")
+    menu.choose(other_tab, "Sign out")
+    other_tab.wait_for_url(re.compile("/sign-in/"))  # by then it has set its cookies
     page.get_by_role("link", name="Sign in again").click()
     sign_in(visitor)
     expect(page).to_have_url(shown)

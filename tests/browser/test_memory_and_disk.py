@@ -54,7 +54,7 @@ def test_a_question_filters_learn_down_to_its_story(visit, axe):
     expect(shown.locator("[data-answer]")).to_have_text("How do two transfers deadlock?")
     assert_is_accessible(page, axe)
     shown.click()
-    expect(page.locator("[data-age]")).to_contain_text(["older", "younger"], timeout=30_000)
+    expect(page.locator("[data-age]")).to_contain_text(["older", "younger"])
 
 
 @pytest.mark.controls

@@ -80,6 +80,7 @@ def test_an_admin_is_asked_before_she_steps_down(visit: Visit, axe: str) -> None
     page.get_by_role("link", name="Stay an admin").click()
     save("viewer")
     expect(page.get_by_role("heading", name="Give up being an admin?")).to_be_visible()
+    page.wait_for_load_state()
     assert problems_by_layout(page, axe) == {}
     page.get_by_role("button", name="Give it up").click()
     expect(page.get_by_text("dora is a viewer.")).to_be_visible()

@@ -241,7 +241,9 @@ def _follow_a_batch(visitor: Visitor, url: str) -> None:
         number = (offers.nth(index).get_attribute("aria-label") or "").rpartition(" ")[2]
         offers.nth(index).click()
         expect(page.locator("#stage[data-following]")).to_contain_text(f"batch {number}")
-        expect(page.get_by_role("group", name="Phases")).to_contain_text("FreezeCopy")
+        has_rolled_back = batches[int(number)]["phase"] == "rolled_back"  # on a busy machine
+        phases = re.compile("Freeze.*Roll back" if has_rolled_back else "FreezeCopy")
+        expect(page.get_by_role("group", name="Phases")).to_contain_text(phases)
         page.get_by_role("link", name="Back to the time line").click()
         expect(page.locator(".timeline-batch")).to_contain_text(f"Batch {number}:")
     _use_the_time_line(visitor, batches)
@@ -305,8 +307,8 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     leader = api_get(visitor, "/api/clusters/")["results"][1]["leader"]
     click(page, "Cluster 2")
     click(page, f"Kill its leader, n{leader}")
-    expect(page.locator("#timeline")).to_contain_text(f"node {leader} down", timeout=WAIT_MS)
     expect(page.locator("[data-caption]")).to_contain_text("lost its leader", timeout=WAIT_MS)
+    expect(page.locator("#timeline")).to_contain_text(f"node {leader} down", timeout=WAIT_MS)
     assert expect_dots(page, lambda: shard_map(visitor)) not in (BY_NUMBER, planned)
     expect(page.get_by_role("button", name="Pause the beats")).to_be_disabled()
     click(page, "Pause moves")
@@ -315,6 +317,9 @@ def test_every_dot_has_its_owner_while_a_leader_is_killed(visitor: Visitor, axe:
     page.goto("/redistributions/")
     page.get_by_role("link", name="One is in progress").click()
     expect_state(page, "move")
+    (recording,) = api_get(visitor, "/api/recordings/")["results"]
+    rollbacks = f"/api/recordings/{recording['id']}/events?kinds=mig.abort"
+    until_blocking(lambda: api_get(visitor, rollbacks)["events"], timeout_s=WAIT_MS / 1e3)
     click(page, "Cluster 2")
     click(page, "Heal it")
     until_blocking(lambda: not api_get(visitor, "/api/faults/")["results"])

@@ -5,19 +5,21 @@ from __future__ import annotations
 import itertools
 import re
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 
 import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.stage import open_view
-from tests.browser.test_consensus import api_post, auth_headers
+from tests.browser.stage import open_view, send_transfer
+from tests.browser.test_consensus import api_get, api_post, auth_headers
+from tests.waiting import until_blocking
 
 Visit = Callable[..., Visitor]
 
 WATCH_JS = """
 const later = setTimeout;
-window.setTimeout = (task, ms, ...rest) => later(task, ms >= 400 && ms <= 10_000 ? 100 : ms, ...rest);
+window.setTimeout = (task, ms, ...rest) => later(task, ms >= 400 && ms < 60_000 ? 100 : ms, ...rest);
 window.answers = 0;
 const fetchNow = fetch;
 window.fetch = (url, options) => fetchNow(url, options).finally(() => {
@@ -70,13 +72,11 @@ def keep_changing(page: Page) -> None:
         if not (is_of_parts or "hx-request" in request.headers):
             route.fallback()
             return
-        kind = is_of_parts, "part=" in request.url
+        kind = is_of_parts, request.headers.get("hx-target"), *re.findall(r"part=\w+", request.url)
         if kind not in answers:
             first = route.fetch(url=re.sub(r"seen=[^&]*", "", request.url))
-            answers[kind] = (
-                first.text(),
-                {name: value for name, value in first.headers.items() if "hx-" in name},
-            )
+            headers = {name: value for name, value in first.headers.items() if "hx-" in name}
+            answers.setdefault(kind, (first.text(), headers))  # another request may have overtaken this one
         html, headers = answers[kind]
         lines = rf"\g<0>{'<p>news</p>' * (1 + next(turns) % 3)}"
         html = PART_START.sub(lines, html) if is_of_parts else FIRST_TAG.sub(lines, html, count=1)
@@ -93,7 +93,9 @@ def await_refresh(page: Page) -> None:
 
 def hold_each_control(page: Page, parts: str) -> list[str]:
     """Press each control in ``parts`` across a refresh, and return their names."""
-    expect(page.locator(parts).get_by_text("news").first).to_be_attached()
+    # Until its first refresh, a part may have other controls: the live recording's name changes, for one.
+    for part in parts.split(", "):
+        expect(page.locator(part).get_by_text("news").first).to_be_attached()
     names = page.evaluate(KINDS_JS, parts)
     for name in names:
         # A refresh may move the control between finding its place and pressing.
@@ -123,25 +125,46 @@ def visitor(visit: Visit) -> Iterator[Visitor]:
 
 
 @pytest.fixture
-def load(visitor: Visitor) -> Iterator[int]:
-    """The id of a benchmark that runs on the live bank."""
-    run = api_post(visitor, "/api/benchmarks/", bank="shown", duration=600, rate=1, read_only=100)
-    yield run["id"]
-    assert visitor.context.request.delete(f"/api/benchmarks/{run['id']}/", headers=auth_headers(visitor)).ok
+def runs(visitor: Visitor) -> Iterator[tuple[int, int, int]]:
+    """The ids of a benchmark, a scenario and a simulation. None ends by itself, and the bank is left free."""
+    with ExitStack() as stack:
+        stack.callback(until_blocking, lambda: not api_get(visitor, "/api/experiments/")["running"], "", 60)
+
+        def start(route: str, cancelled_at: str, **body: object) -> int:
+            run = api_post(visitor, f"/api/{route}/", **body)["id"]
+            delete = visitor.context.request.delete
+            stack.callback(delete, f"/api/{cancelled_at}/{run}/", headers=auth_headers(visitor))
+            return run
+
+        yield (
+            start("benchmarks", "benchmarks", bank="shown", duration=600, rate=1, read_only=100),
+            start("scenarios", "verdicts", name="first-transfer", bank="shown", by_step=True),
+            start("verdicts", "verdicts", kind="simulation", seed=1, last=50),  # it waits for the scenario
+        )
 
 
-def test_a_click_that_spans_a_refresh_arrives_on_every_page(visitor: Visitor, load: int) -> None:
-    page = visitor.page
+@pytest.fixture
+def testset(visitor: Visitor) -> Iterator[str]:
+    """The page of a run, whose private bank is stopped afterwards."""
+    path = f"/testsets/{api_post(visitor, '/api/testsets/', file='one-node.csv')['id']}/"
+    yield path
+    # It is refused if the set has ended.
+    visitor.context.request.post(f"/api{path}stop/", headers=auth_headers(visitor))
+    api_post(visitor, f"/api{path}release/")
+
+
+def test_a_click_that_spans_a_refresh_arrives_on_every_page(
+    visitor: Visitor, runs: tuple[int, int, int], testset: str
+) -> None:
+    page, (load, scenario, simulation) = visitor.page, runs
     api_post(visitor, "/api/transactions/", sender=2811, receiver=2812, amount=1)
-    plan = api_post(visitor, "/api/redistributions/", dry_run=True)
-    scenario = api_post(visitor, "/api/scenarios/", name="first-transfer", bank="shown", by_step=True)
-    simulation = api_post(visitor, "/api/verdicts/", kind="simulation", seed=1, last=50)
+    plan = api_post(visitor, "/api/redistributions/", dry_run=True, wait_s=0)
     for path, parts, expected in [
-        (f"/lab/{simulation['id']}/", "#verdict-state", "Cancel"),
+        (f"/lab/{simulation}/", "#verdict-state", "Cancel"),
         (f"/benchmarks/{load}/", "#bench-state", "Cancel"),
         ("/benchmarks/", "#runs", f"run-{load}"),
-        (f"/lab/{scenario['id']}/", "#scenario-panel", "Cancel"),
-        ("/lab/scenarios/", "#verdicts", f"verdict-{scenario['id']}"),
+        (f"/lab/{scenario}/", "#scenario-panel", "Cancel"),
+        ("/lab/scenarios/", "#verdicts", f"verdict-{scenario}"),
         ("/transactions/", "#rows", "Play"),
         ("/accounts/2811/", "#account-history", "Download"),
         ("/shards/", "#plans", f"/redistributions/{plan['id']}/"),
@@ -149,12 +172,9 @@ def test_a_click_that_spans_a_refresh_arrives_on_every_page(visitor: Visitor, lo
         keep_changing(page)
         visitor.open_live_page(path).locator(parts).scroll_into_view_if_needed()
         assert expected in " ".join(hold_each_control(page, parts)), path
-    for run in (simulation, scenario):
-        visitor.context.request.delete(f"/api/verdicts/{run['id']}/", headers=auth_headers(visitor))
 
-    run = api_post(visitor, "/api/testsets/", file="one-node.csv")
     keep_changing(page)
-    page.goto(f"/testsets/{run['id']}/")
+    page.goto(testset)
     page.locator("#next-set").click()
     assert "Stop" in " ".join(hold_each_control(page, "#run"))
 
@@ -163,6 +183,8 @@ def test_a_click_arrives_also_where_refreshes_wait_for_an_event(visitor: Visitor
     page, post, headers = visitor.page, visitor.context.request.post, auth_headers(visitor)
     transfers = {"senders": [2811, 2812], "receivers": [2812, 2811], "amounts": [1, 10**6]}
     bulk = post("/api/transactions/bulk/", headers=headers | {"Idempotency-Key": "held"}, data=transfers)
+    send_transfer(visitor.open_live_page(), "2811", "2817")
+    until_blocking(lambda: 'id="clips"' in page.request.get("/recordings/").text(), "its clip is kept", 60)
     for path, parts, expected in [
         (bulk.json()["url"], "#bulk-result", "All statuses as CSV"),
         ("/recordings/", "#recordings, #clips", "Save"),
@@ -175,7 +197,7 @@ def test_a_click_arrives_also_where_refreshes_wait_for_an_event(visitor: Visitor
         assert expected in " ".join(hold_each_control(page, parts)), path
 
     # A plan has most controls once it has ended, so its last refresh is repeated.
-    plan = api_post(visitor, "/api/redistributions/", dry_run=True)
+    plan = api_post(visitor, "/api/redistributions/", dry_run=True, wait_s=0)
     keep_changing(page)
     visitor.open_live_page(f"/redistributions/{plan['id']}/").evaluate(
         "setInterval(() => htmx.ajax('GET', location.href, { target: '#state', swap: 'outerMorph' }), 150)"
@@ -183,7 +205,8 @@ def test_a_click_arrives_also_where_refreshes_wait_for_an_event(visitor: Visitor
     assert hold_each_control(page, "#state")
 
     keep_changing(page)
-    chain = "\n".join(["19999 20000", *(f"{vertex} {vertex + 1}" for vertex in range(1, 20_000))])
+    # So large that its search outlasts the first refresh many times over.
+    chain = "\n".join(["199999 200000", *(f"{vertex} {vertex + 1}" for vertex in range(1, 200_000))])
     job = post("/api/partitions/?parts=64", headers=headers | {"Content-Type": "text/plain"}, data=chain)
     path = f"/partitions/{job.json()['id']}/"
     expect(visitor.open_live_page(path).get_by_text("news").first).to_be_attached()
@@ -197,8 +220,13 @@ def test_the_list_of_events_stands_still_while_one_of_its_buttons_is_pressed(vis
         page = visitor.open_live_page()
     open_view(page, "Events")
     first = api_post(visitor, "/api/transactions/", sender=2813, receiver=2814, amount=1)
-    page.locator(f"[data-feed-list] [data-follow*='{first['id']}@']").hover()
-    page.mouse.down()
+    button = page.locator(f"[data-feed-list] [data-follow*='{first['id']}@']")
+    # An event may move the button between finding its place and pressing.
+    while not button.evaluate("(button) => button.matches(':active')"):
+        page.mouse.move(0, 0)
+        page.mouse.up()
+        button.hover()
+        page.mouse.down()
     frames: list[str] = []
     socket.value.on("framereceived", lambda frame: frames.append(str(frame)))
     second = api_post(visitor, "/api/transactions/", sender=2815, receiver=2816, amount=1)
@@ -225,10 +253,9 @@ def test_a_list_that_grows_keeps_its_scroll_position_selection_and_focus(visitor
     assert rows.evaluate("(rows) => rows.scrollTop") >= 150
 
 
-def test_a_refresh_keeps_an_open_section_and_what_is_typed_in_it(visitor: Visitor) -> None:
-    run = api_post(visitor, "/api/testsets/", file="one-node.csv")
+def test_a_refresh_keeps_an_open_section_and_what_is_typed_in_it(visitor: Visitor, testset: str) -> None:
     page = visitor.page
-    page.goto(f"/testsets/{run['id']}/")
+    page.goto(testset)
     page.locator("#next-set").click()
     page.get_by_label("Show all results").check()
     page.get_by_text("Print what the bank holds now").click()

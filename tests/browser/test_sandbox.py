@@ -169,7 +169,7 @@ def test_an_open_branch_plays_from_its_fork_and_keeps_its_row_in_the_link(visit:
     page.get_by_role("button", name="Play to the end").press("Enter")
     expect(page.locator("#stage")).to_have_attribute("data-playing", "")
     stops, names = page.locator("[data-stop]"), ["send A", "End: A commits", "kill n3", "End: A commits"]
-    expect(stops).to_have_text(names, timeout=40_000)
+    expect(stops).to_have_text(names)
     expect(page.locator("[data-node='3']")).to_have_attribute("data-state", "down")
 
     stops.nth(1).click()

@@ -54,7 +54,7 @@ def test_layout_does_not_shift_when_the_scripts_arrive(visit: Visit, path: str, 
     tops_before_scripts = page.evaluate(PANEL_TOPS_JS)
     delayed_requests[0].continue_()
     page.locator("#live[data-link=live]").wait_for()
-    expect(page.locator("[data-checks-chip]")).to_be_visible(timeout=30_000)
+    expect(page.locator("[data-checks-chip]")).to_be_visible()
     assert page.evaluate(PANEL_TOPS_JS) == tops_before_scripts
 
 

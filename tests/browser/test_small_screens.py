@@ -18,6 +18,11 @@ ARE_UNCOVERED = """(selector) => [...document.querySelectorAll(selector)].every(
   const { x, y, width, height } = element.getBoundingClientRect();
   return document.elementFromPoint(x + width / 2, y + height / 2) === element;
 })"""
+ARE_BELOW_EACH_OTHER = """(selectors) => selectors
+  .map((selector) => [...document.querySelectorAll(selector)].at(-1)?.getBoundingClientRect())
+  .map((box) => (box?.top + box?.bottom) / 2)
+  .every((middle, index, all) => index === 0 || all[index - 1] < middle)"""
+AFTER_A_FRAME = "new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))"
 FLAWS_OF_EACH_BEAT = """([beats, direction]) => Array.from({ length: beats }, () => {
   const texts = [...document.querySelectorAll(":is([data-memory], [data-disk]) text")];
   const cutOff = texts.filter(({ textContent }) => textContent.endsWith("…"));
@@ -101,6 +106,7 @@ def test_memory_and_disk_are_neither_tiny_nor_cut_off_nor_run_together(visit: Vi
             old = page.locator("[data-picture] > svg").get_attribute("viewBox")
             page.set_viewport_size({"width": width, "height": height})
             expect(page.locator("[data-picture] > svg")).not_to_have_attribute("viewBox", old)
+            page.evaluate(AFTER_A_FRAME)  # that change may have been the last beat's
             step = [max(story.captions) + 1, "back" if turn % 2 else "forward"]
             assert page.evaluate(FLAWS_OF_EACH_BEAT, step) == [], (story.name, width)
 
@@ -109,5 +115,4 @@ def test_memory_and_disk_are_neither_tiny_nor_cut_off_nor_run_together(visit: Vi
 def test_a_checkpoint_stands_in_the_log_where_it_was_written(visit: Visit, screen) -> None:
     page = opened(visit, "#story=redo&at=7", **screen)
     lines = [f"[data-disk] {line}" for line in ("[data-tx=B]", ".checkpoint-rule", "[data-tx=C]")]
-    heights = [middle_of(page, line)[1] for line in lines]
-    assert heights == sorted(heights)
+    page.wait_for_function(ARE_BELOW_EACH_OTHER, arg=lines)
