@@ -19,9 +19,9 @@ from msgspec import Struct
 from consensus.core.tracing import slot_contents
 from consensus.protocol import codec
 from consensus.protocol.messages.base import Message
-from consensus.protocol.messages.paxos import HELD, Accept
+from consensus.protocol.messages.paxos import HELD, Accept, Accepted
 from consensus.protocol.types import Ballot, NodeId, Slot
-from consensus.trace.message_summary import Head, head_of, is_slot_message
+from consensus.trace.message_summary import SLOT_KINDS, SLOT_TAGS, decode_head, head_of
 from consensus.trace.slot_summary import slot_fields
 
 BYTES_MAX: Final = 8 << 20
@@ -64,8 +64,9 @@ class HeldTrace:
         """The nodes with which one of these has yet to reach the last held slot."""
 
     def note(
-        self, kind: str, about: Collection[Slot | str], fields: Callable[[], Fields], size: int = NOTE_BYTES
+        self, kind: str, about: Collection[Slot | str], fields: Callable[[], Fields], value_bytes: int = 0
     ) -> None:
+        size = NOTE_BYTES + value_bytes
         self._notes.append(Note(next(self._numbers), time.time_ns(), kind, about, fields, size))
         self._size += size
         while self._size > BYTES_MAX:
@@ -90,7 +91,7 @@ class HeldTrace:
 
     def accepted(self, slot: Slot, ballot: Ballot, value: bytes) -> None:
         self._hold(slot)
-        self.note("paxos.accepted", (slot,), partial(_accepted, slot, ballot, value), NOTE_BYTES + len(value))
+        self.note("paxos.accepted", (slot,), partial(_accepted, slot, ballot, value), len(value))
 
     def chosen(self, watermark: Slot, ballot: Ballot) -> None:
         if slots := self._slots_between(self._watermark, watermark):
@@ -110,54 +111,44 @@ class HeldTrace:
             del self._slots[next(iter(self._slots))]
 
     def _slots_between(self, after: Slot, last: Slot) -> list[Slot]:
-        return [slot for slot in takewhile(after.__lt__, reversed(self._slots)) if slot <= last]
+        return [*filter(last.__ge__, takewhile(after.__lt__, reversed(self._slots)))]
 
     # --- the messages about them -------------------------------------------------------------
 
     def sent(self, to: NodeId, connection: str, messages: Sequence[bytes], first: int) -> None:
         if to in self._awaited:
-            self._exchanged("msg.send", to, (connection, self._node, to), messages, first)
+            for index, data in enumerate(messages, first):
+                if data[1] in SLOT_TAGS and (slots := self._slots_of(head := decode_head(data), to)):
+                    fields = partial(_message, connection, self._node, to, index, head, len(data))
+                    self.note("msg.send", slots, fields)
 
     def received(self, sender: NodeId, connection: str, messages: Sequence[Message], first: int) -> None:
         for message in messages:
             if type(message) is Accept and message.traced & HELD:
                 self._hold(message.slot)
         if sender in self._awaited:
-            self._exchanged("msg.recv", sender, (connection, sender, self._node), messages, first)
+            for index, message in enumerate(messages, first):
+                if type(message) in SLOT_KINDS and (slots := self._slots_of(message, sender)):
+                    fields = partial(_message, connection, sender, self._node, index, message)
+                    self.note("msg.recv", slots, fields, len(message.value) if type(message) is Accept else 0)
 
-    def lost(self, to: NodeId, message: bytes, why: str) -> None:
-        if (
-            to in self._awaited
-            and is_slot_message(message)
-            and (head := head_of(message)).slot in self._slots
-        ):
-            fields = {"mid": "", "to": to, "m": head.name, "bytes": len(message), "why": why, **head.fields()}
+    def lost(self, to: NodeId, data: bytes, why: str) -> None:
+        if to in self._awaited and data[1] in SLOT_TAGS and (head := head_of(data)).slot in self._slots:
+            fields = {"mid": "", "to": to, "m": head.name, "bytes": len(data), "why": why, **head.fields()}
             self.note("msg.drop", (head.slot,), fields.copy)
 
-    def _exchanged(
-        self,
-        kind: str,
-        peer: NodeId,
-        link: tuple[str, NodeId, NodeId],
-        messages: Sequence[Message | bytes],
-        first: int,
-    ) -> None:
-        """Note those that name a held slot, or are the first on ``link`` to say that one is chosen."""
-        for index, message in enumerate(messages, first):
-            if not is_slot_message(message):
-                continue
-            head = head_of(message)
-            slots = [head.slot] if head.slot in self._slots else []
-            if head.watermark > self._chosen_with[peer]:
-                slots += self._slots_between(self._chosen_with[peer], head.watermark)
-                self._chosen_with[peer] = head.watermark
-            elif head.name == "accepted":
-                self._accepted_with[peer] = head.slot
-            if slots:
-                size = len(message if isinstance(message, bytes) else codec.encode(message))
-                self.note(kind, slots, partial(_message, *link, index, head, size))
+    def _slots_of(self, message: Message, peer: NodeId) -> list[Slot]:
+        """The held slot that it names, and those that it is the first between the two to call chosen."""
+        slot, watermark = getattr(message, "slot", 0), getattr(message, "watermark", 0)
+        slots = [slot] if slot in self._slots else []
+        if type(message) is Accepted:
+            self._accepted_with[peer] = slot
+        elif watermark > self._chosen_with[peer]:
+            slots += self._slots_between(self._chosen_with[peer], watermark)
+            self._chosen_with[peer] = watermark
         if self._accepted_with[peer] >= self._last <= self._chosen_with[peer]:
-            self._awaited.remove(peer)
+            self._awaited.discard(peer)
+        return slots
 
 
 def _accepted(slot: Slot, ballot: Ballot, value: bytes) -> Fields:
@@ -169,6 +160,12 @@ def _applied(slot: Slot, value: bytes, batches: Mapping[str, str]) -> Fields:
     return {"s": slot, **slot_contents(batch), **slot_fields(batch), "batches": batches or None}
 
 
-def _message(connection: str, sender: NodeId, to: NodeId, index: int, head: Head, size: int) -> Fields:
-    mid = f"{connection}.{sender}.{to}.{index}"
+def _message(
+    connection: str, sender: NodeId, to: NodeId, index: int, message: Message, size: int = 0
+) -> Fields:
+    mid, head, size = (
+        f"{connection}.{sender}.{to}.{index}",
+        head_of(message),
+        size or len(codec.encode(message)),
+    )
     return {"mid": mid, "n": sender, "to": to, "m": head.name, "bytes": size, **head.fields()}

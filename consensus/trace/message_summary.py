@@ -62,7 +62,7 @@ class AcceptHead(Message, frozen=True, tag=6):
     watermark: Slot
 
 
-_decode: Final = msgspec.msgpack.Decoder(
+decode_head: Final = msgspec.msgpack.Decoder(
     AcceptHead
     | paxos.Accepted
     | paxos.Commit
@@ -147,12 +147,7 @@ def batch_fields(message: Message) -> dict[int, dict[str, str]]:
     }
 
 
-def is_slot_message(message: Message | bytes) -> bool:
-    # Byte 1 of an encoded message is its type tag.
-    return message[1] in SLOT_TAGS if isinstance(message, bytes) else type(message) in SLOT_KINDS
-
-
 def head_of(message: Message | bytes) -> Head:
     """Summarize a message of ``SLOT_KINDS`` or ``ELECTION_KINDS``, given decoded or as bytes."""
-    decoded = _decode(message) if isinstance(message, bytes) else message
+    decoded = decode_head(message) if isinstance(message, bytes) else message
     return Head(_NAMES[type(decoded)], *_SUMMARIZERS[type(decoded)](decoded))

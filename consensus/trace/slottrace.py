@@ -23,7 +23,7 @@ from consensus.protocol import codec
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import NodeId, Slot
 from consensus.trace.clock import SYSTEM, Clock
-from consensus.trace.message_summary import SLOT_TAGS, Head, head_of, is_slot_message
+from consensus.trace.message_summary import SLOT_KINDS, SLOT_TAGS, Head, head_of
 from consensus.trace.slot_summary import slot_fields
 
 OPEN_MAX: Final = 64
@@ -70,8 +70,13 @@ class Frame(NamedTuple):
         return [
             (index, head_of(message))
             for index, message in enumerate(self.messages)
-            if is_slot_message(message)
+            if _is_slot_message(message)
         ]
+
+
+def _is_slot_message(message: Message | bytes) -> bool:
+    # Byte 1 of an encoded message is its type tag.
+    return message[1] in SLOT_TAGS if isinstance(message, bytes) else type(message) in SLOT_KINDS
 
 
 class OpenSlot:

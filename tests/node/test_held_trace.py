@@ -68,7 +68,7 @@ def test_a_leader_tells_a_late_vote_a_loss_and_a_slot_that_it_never_applied():
 def test_no_message_is_read_once_the_held_slots_are_over(monkeypatch):
     held = HeldTrace(2, (1, 3))
     follow(held, 10, "1.6")
-    monkeypatch.setattr(held_trace, "head_of", lambda message: pytest.fail(f"read {message}"))
+    monkeypatch.setattr(held, "_slots_of", lambda message, peer: pytest.fail(f"read {message}"))
     held.received(1, "c", [Accept(BALLOT, 12, 11, b"", UNTRACED)], 3)
     held.sent(1, "c", [codec.encode(Accepted(BALLOT, 12))], 1)
 
