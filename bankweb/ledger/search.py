@@ -40,10 +40,7 @@ class Found(NamedTuple):
     has_more_references: bool = False
     account: int | None = None
     spellings: Sequence[str] = ()
-
-    @property
-    def has_more_spellings(self) -> bool:
-        return len(self.spellings) == SPELLINGS_MAX
+    has_more_spellings: bool = False
 
 
 async def find(filters: dict[str, Any], cursor: str, owner: str, *, is_exact: bool = False) -> Found:
@@ -56,15 +53,16 @@ async def find(filters: dict[str, Any], cursor: str, owner: str, *, is_exact: bo
         return Found(page.rows, page.next, account=_account_in(str(filters.get("account", ""))))
     account = _account_in(text)
     quoted = re.fullmatch(r'"(.+)"', text, re.DOTALL)  # then it is a whole reference, and no account
-    similar = (
-        [] if account or quoted or is_exact else await read(references.beginning_with, text, SPELLINGS_MAX)
-    )
+    similar = []
+    if not (account or quoted or is_exact):
+        similar = await read(references.beginning_with, text, SPELLINGS_MAX + 1)
+    similar, has_more = similar[:SPELLINGS_MAX], len(similar) > SPELLINGS_MAX
     spellings = [text, quoted[1]] if quoted else list(dict.fromkeys((text, *similar)))
     similar = similar if len(spellings) > 1 else []
     subject = {"account": account} if account else {"reference": text, "spellings": spellings}
     page = await history.page(filters | subject, cursor)
     if cursor:
-        return Found(page.rows, page.next, account=account, spellings=similar)
+        return Found(page.rows, page.next, account=account, spellings=similar, has_more_spellings=has_more)
     (with_id, bulk_with_id), (keyed, keyed_bulk) = await _with_id(text), await _under_key(owner, text)
     with_id += [] if is_exact else await _with_end_of_id(text)
     outcome = filters.get("outcome")
@@ -85,6 +83,7 @@ async def find(filters: dict[str, Any], cursor: str, owner: str, *, is_exact: bo
         bool(referenced.next),
         account,
         similar,
+        has_more,
     )
 
 

@@ -327,7 +327,9 @@ async def test_the_page_finds_a_reference_by_its_beginning_in_any_case_and_rest_
         assert await rows_of_page(site, text) == [ids[index] for index in found], text
     assert "that begin with" in await page(site, "mie") and "that begin with" not in await page(site, "Mehl")
     assert await search(site, "miete märz") == await search(site, "Miete") == []
-    await site.post(f"{URL}batch/", [{**TRANSFER, "reference": f"Miete {n}"} for n in range(60)])
+    await site.post(f"{URL}batch/", [{**TRANSFER, "reference": f"Miete {n}"} for n in range(47)])
+    assert "only the first" not in await page(site, "mie"), "there are exactly 50"
+    await site.post(URL, {**TRANSFER, "reference": "Miete Juni"})
     assert "only the first 50 references" in await page(site, "mie")
 
 
