@@ -7,8 +7,10 @@ import json
 import random
 import re
 import secrets
+import sqlite3
 import time
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -18,9 +20,12 @@ from benchmarks.swept_bank import SweptBank
 from consensus.cli.common.command import UsageError
 
 START: Final = "a start, to the first page"
+KEYED: Final = "a transfer with a key"
+PERSONAL: Final = "a transfer with a personal token"
+AGED: Final = "a transfer beside 50,000 keys, while others expire"
 XLSX: Final = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
 PAGES: Final = """/ /transactions/ /transactions/?q=1 /transactions/?q=rent /accounts/1/ /consensus/1/
-    /shards/clusters/ /benchmarks/ /lab/ /lab/step/ /lab/scenarios/ /testsets/ /recordings/"""
+    /shards/clusters/ /benchmarks/ /lab/ /lab/step/ /lab/scenarios/ /testsets/ /recordings/ /shards/"""
 LOOKUPS: Final = """accounts/1/ accounts/1/replicas/ accounts/?limit=1000 accounts/summary/?to=10 clusters/
     accounts/1/statement/ nodes/ nodes/1/db/ nodes/1/log/?limit=1 nodes/1/locks/ views/ performance/ metrics/
     shard-map/ recordings/ transactions/ transactions/?account=1 transactions/?outcome=aborted
@@ -28,7 +33,13 @@ LOOKUPS: Final = """accounts/1/ accounts/1/replicas/ accounts/?limit=1000 accoun
     map/now/"""
 SURVEYS: Final = """accounts/summary/ audit/ audit/?totals=1 nodes/1/export/ accounts/1/statement.csv map/
     map/accounts/1/ map/traffic/ access-stats/"""
-"""These read all accounts or all recent transfers, as ``/shards/`` does to count each cluster's work."""
+"""Unlike the others, these read all accounts or all recent transfers."""
+_COPY_KEY: Final = """
+    WITH RECURSIVE copies(number) AS (SELECT 1 UNION ALL SELECT number + 1 FROM copies WHERE number < ?)
+    INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, answer, created, incarnation)
+    SELECT actor, lower(hex(randomblob(16))), body_hash, tx_ids, answer, datetime('now', ?), incarnation
+    FROM copies, (SELECT * FROM ledger_claim LIMIT 1)
+"""
 
 
 class Feature(NamedTuple):
@@ -72,8 +83,15 @@ def give_a_past(bank: SweptBank) -> None:
     bank.ask("/api/transactions/bulk/", _csv(_transfers(bank, 5_000, payer=1)), "text/csv")
 
 
+def _age(bank: SweptBank) -> None:
+    """Write into the site's database the keys of a busy day, and some that the site has yet to delete."""
+    with closing(sqlite3.connect(bank.data / "site.sqlite3", timeout=60)) as database, database:
+        database.execute("PRAGMA cache_size=-200000")  # KiB, for the index of random keys
+        database.executemany(_COPY_KEY, [(20_000 * bank.scale, "-2 days"), (50_000 * bank.scale, "0 days")])
+
+
 def _reading(bank: SweptBank) -> Iterator[Feature]:
-    surveys = [*(f"/api/{each}" for each in SURVEYS.split()), "/shards/"]
+    surveys = [f"/api/{each}" for each in SURVEYS.split()]
     for path in (*PAGES.split(), *(f"/api/{each}" for each in LOOKUPS.split()), *surveys):
         yield Feature(f"GET {path}", partial(bank.ask, path), grows=path in surveys)
     [newest, *_] = json.loads(bank.ask("/api/recordings/"))["results"]
@@ -88,7 +106,6 @@ def _paying(bank: SweptBank) -> Iterator[Feature]:
         return partial(bank.ask, f"/api/transactions/{path}", body, kind, token)
 
     [single], rows = _items([(1, 2, 1)]), _transfers(bank, 5_000)
-    yield Feature("a transfer with a key", post("", single), grows=False)
     yield Feature("a batch of 1,000", post("batch/", _items(_transfers(bank, 1_000))))
     yield Feature(
         "a batch of 1,000 from one payer", post("batch/", _items(_transfers(bank, 1_000, 1), "pay"))
@@ -105,7 +122,10 @@ def _paying(bank: SweptBank) -> Iterator[Feature]:
     bank.submit(*["/admin/auth/user/add/"] * 2, **user, password1=password, password2=password)
     bank.submit("/transactions/", "/sign-in/", username="sweep", password=password)
     [token] = re.findall(r"<code>(person-\w+)", bank.submit(*["/tokens/"] * 2, name="a", days="1").decode())
-    yield Feature("a transfer with a personal token", post("", single, token=token), grows=False)
+    yield Feature(KEYED, post("", single), grows=False)
+    yield Feature(PERSONAL, post("", single, token=token), grows=False)
+    _age(bank)
+    yield Feature(AGED, post("", single), grows=False)
 
 
 def _calling(bank: SweptBank) -> Iterator[Feature]:

@@ -20,15 +20,18 @@ from statistics import median
 from typing import Final, NamedTuple
 from unittest.mock import patch
 
+import msgspec
+
 from benchmarks import features, rest, wide
 from benchmarks.live import running_reader, watching
 from benchmarks.processor import Processes, calculation_ms, ended_children_s
-from consensus.benchmark.http import Site
+from consensus.benchmark.http import Connection, Site
+from consensus.benchmark.metrics import Latencies
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.pace import CONSTANT, arrivals
 from consensus.benchmark.runner import run_bench
 from consensus.cli.bench.harness import Figure, Group, Report, run_program, standard_topology
-from consensus.cli.bench.rest_load import TransferGenerator
+from consensus.cli.bench.rest_load import OK, SINGLE_PATH, LoadResult, TransferGenerator, run_on_connections
 from consensus.cli.common.command import UsageError
 from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.bank import BankClient
@@ -47,6 +50,9 @@ PAGE_TIMEOUT_S: Final = 30.0
 TIMED_IMPORTS: Final = 3
 RATE: Final = 100.0
 """Transfers per second in the ``transfer`` row."""
+REST_RATE: Final = 300.0
+COMMITTED_SHARE_MIN: Final = 0.99
+"""Of ``REST_RATE``. It is below 1 because waiting for the last replies lengthens the measured time."""
 KILLS: Final = 9
 FAILOVER_TIMEOUT_S: Final = 10.0
 SOCKETS: Final = 100
@@ -100,22 +106,12 @@ def _measure_import() -> list[Figure]:
 async def _measure_idle_nodes(seconds: float) -> list[Figure]:
     async with served_bank(standard_topology()) as bank:
         await asyncio.sleep(SETTLE_S)
-        processes, began_s = Processes.from_process_tree(bank.pid), time.monotonic()
-        nodes_before, others_before = processes.nodes(), processes.others()
-        await asyncio.sleep(seconds)
-        nodes_usage = processes.nodes() - nodes_before
-        others_usage = processes.others() - others_before
-        elapsed_s = time.monotonic() - began_s
-    # A "wake" is a voluntary context switch: a node slept and was woken up.
-    details = {
-        "site and parent %": 100 * others_usage.seconds / elapsed_s,
-        "wakes a second": nodes_usage.wakes / elapsed_s,
-    }
-    return [
-        Figure(
-            "nine idle nodes, % of a core", 100 * nodes_usage.seconds / elapsed_s, target=5.0, details=details
-        )
-    ]
+        processes = Processes.from_process_tree(bank.pid)
+        wakes_before = processes.nodes().wakes
+        nodes_pct, others_pct = await _share_of_a_core(processes, seconds)
+        wakes = processes.nodes().wakes - wakes_before
+    details = {"site and parent %": others_pct, "wakes a second": wakes / seconds}
+    return [Figure("nine idle nodes, % of a core", nodes_pct, target=5.0, details=details)]
 
 
 async def _measure_unvisited_bank(seconds: float) -> list[Figure]:
@@ -253,6 +249,33 @@ async def _measure_open_page(seconds: float) -> list[Figure]:
     ]
 
 
+async def open_loop(site: Site, transfers: TransferGenerator, rate: float, duration_s: float) -> LoadResult:
+    """Send ``rate`` single transfers per second, at even intervals.
+
+    A request's latency is measured from the time at which it was scheduled, even if it was sent later.
+    """
+    schedule = arrivals(rate, CONSTANT, "rest")
+    warmup_s = min(rest.WARMUP_S, duration_s)
+    latencies, failed_requests, committed_transfers = Latencies(), 0, 0
+    start_s = time.monotonic() + 0.1
+
+    async def send_requests(connection: Connection) -> None:
+        nonlocal failed_requests, committed_transfers
+        # All connections share the schedule, whose times are in seconds after ``start_s``.
+        while (scheduled_s := next(schedule).at_s) < warmup_s + duration_s:
+            await asyncio.sleep(max(0.0, start_s + scheduled_s - time.monotonic()))
+            status, response_body = await connection.post(SINGLE_PATH, msgspec.json.encode(transfers.next()))
+            if scheduled_s >= warmup_s:
+                latencies.add((time.monotonic() - start_s - scheduled_s) * 1e3)
+                failed_requests += status != OK
+                committed_transfers += b'"outcome":"committed"' in response_body
+
+    measuring_from_s = start_s + warmup_s
+    await run_on_connections(site, rest.CONNECTIONS, send_requests)
+    measured_s = max(duration_s, time.monotonic() - measuring_from_s)
+    return LoadResult(committed_transfers / measured_s, latencies.report(), failed_requests)
+
+
 async def _measure_rest_api(seconds: float) -> list[Figure]:
     # Compile the account partitioner now, so that the compilation does not disturb the measurement.
     await compile_first(to_stderr)
@@ -262,16 +285,16 @@ async def _measure_rest_api(seconds: float) -> list[Figure]:
         processes = Processes.from_process_tree(bank.pid)
         nodes_before, others_before = processes.nodes(), processes.others()
         site, transfers = Site.from_url(bank.url), TransferGenerator(topology, seed=1)
-        load_result = await rest.open_loop(site, transfers, rest.RATE, seconds)
+        load_result = await open_loop(site, transfers, REST_RATE, seconds)
         nodes_usage = processes.nodes() - nodes_before
         others_usage = processes.others() - others_before
     # The CPU times include the warm-up, so its transfers are counted too.
-    sent_count = rest.RATE * (seconds + min(rest.WARMUP_S, seconds))
+    sent_count = REST_RATE * (seconds + min(rest.WARMUP_S, seconds))
     cpu_ms = {
         "nodes": 1e3 * nodes_usage.seconds / sent_count,
         "site": 1e3 * others_usage.seconds / sent_count,
     }
-    title = f"REST, single transfers at {rest.RATE:g} a second"
+    title = f"REST, single transfers at {REST_RATE:g} a second"
     latency = {
         "p50": load_result.latency["p50"] or 0.0,
         "per second": load_result.tps,
@@ -280,6 +303,9 @@ async def _measure_rest_api(seconds: float) -> list[Figure]:
     p95_ms = load_result.latency["p95"] or 0.0
     return [
         Figure(f"{title}: p95 ms", p95_ms, target=25.0, details=latency, is_answered=p95_ms > 0),
+        Figure(
+            "committed, over that rate", load_result.tps / REST_RATE, COMMITTED_SHARE_MIN, is_minimum=True
+        ),
         Figure("processor ms of one", sum(cpu_ms.values()), target=2.5, details=cpu_ms),
     ]
 

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import psutil
 
+from benchmarks.processor import NODE_MODULE
 from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.runner import run_bench
 from consensus.cli.bench.harness import Figure, Group, Report, run_program, standard_topology
@@ -24,8 +25,6 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 GROWTH_MAX_PCT: Final = 5.0
 SAMPLE_INTERVAL_S: Final = 5.0
-WORKER_MODULE: Final = "consensus.node"
-"""The command line of every node worker contains this."""
 MB: Final = 1e6
 LOAD: Final = "bank under load"
 
@@ -35,7 +34,7 @@ def resident_memory_mb(pid: int) -> dict[str, float]:
     parent = psutil.Process(pid)
     for process in (parent, *parent.children(recursive=True)):
         try:
-            category = "nodes" if WORKER_MODULE in " ".join(process.cmdline()) else "site"
+            category = "nodes" if NODE_MODULE in " ".join(process.cmdline()) else "site"
             memory_mb[category] += process.memory_info().rss / MB
         except psutil.NoSuchProcess:
             to_stderr(f"process {process.pid} is gone")

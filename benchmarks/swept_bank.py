@@ -1,4 +1,4 @@
-"""A bank for ``make bench-wide``. Only documented interfaces are used, so any release can be measured."""
+"""A bank for ``make bench-wide``. It is used through documented interfaces, so other releases fit too."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from operator import sub
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.error import HTTPError
@@ -23,6 +24,8 @@ from consensus.cli.common.command import UsageError
 from consensus.supervisor.served_bank import clean_environment, runbank
 
 TIMEOUT_S: Final = 600.0
+TICK_MS: Final = 10.0
+"""The system counts processor time in such steps."""
 QUIET_SHARE: Final = 0.03
 """In a quiet bank, the site and each node use less of a core than this, on average."""
 _PAXOS_BANK: Final = "from bankweb.program import main; main()"
@@ -38,17 +41,24 @@ with connect(sys.argv[1]) as folder, connect(sys.argv[2]) as url:
 
 
 class Cost(NamedTuple):
-    """Of one use of a feature, in all processes but this one."""
+    """Of one use of a feature, in all processes but this one. ``site_ms`` leaves out the nodes."""
 
     processor_ms: float
+    site_ms: float
     wall_ms: float
 
 
-def _children_s() -> float:
+def _used() -> Cost:
+    """What all children have used so far, and the clock."""
     while True:
         with suppress(psutil.Error):  # one has just ended, and will be counted by its parent
             processes = Processes.from_process_tree(os.getpid())
-            return processes.nodes().seconds + processes.others().seconds - time.process_time()
+            site_s = processes.others().seconds - time.process_time()
+            return Cost(1e3 * (site_s + processes.nodes().seconds), 1e3 * site_s, 1e3 * time.monotonic())
+
+
+def _used_since(before: Cost) -> Cost:
+    return Cost(*map(sub, _used(), before))
 
 
 class SweptBank(ExitStack):
@@ -61,7 +71,7 @@ class SweptBank(ExitStack):
         self._options = f"--no-ambient --nodes={nodes} --accounts={self.accounts} --balance=10000000".split()
         self._environment = clean_environment() | {"PYTHONPATH": str(checkout)}
         self._browser = build_opener(ProxyHandler({}), HTTPCookieProcessor())
-        self._idle_share, self._processes = 0.0, 3 * nodes + 1
+        self._idle, self._processes = Cost(0, 0, 1), 3 * nodes + 1
 
     def start(self) -> None:
         """Stop the bank if it runs, start it, and open its first page."""
@@ -75,22 +85,25 @@ class SweptBank(ExitStack):
     def wait_until_quiet(self) -> None:
         """Wait for background work, such as compiling the partitioner, and note what the idle bank costs."""
         for _ in range(int(2 * TIMEOUT_S)):
-            before_s, began_s = _children_s(), time.monotonic()
+            before = _used()
             time.sleep(0.5)
-            self._idle_share = (_children_s() - before_s) / (time.monotonic() - began_s)
-            if self._idle_share < QUIET_SHARE * self._processes:
+            self._idle = _used_since(before)
+            if self._idle.processor_ms / self._idle.wall_ms < QUIET_SHARE * self._processes:
                 return
         raise UsageError("the bank does not come to rest")
 
     def cost(self, work: Callable[[], object], seconds: float) -> Cost:
         """``work`` runs at least once, and is repeated for ``seconds``."""
-        before_s, began_s, count = _children_s(), time.monotonic(), 0
+        before, count = _used(), 0
+        began_s = time.monotonic()
         while not count or time.monotonic() - began_s < seconds:
             work()
             count += 1
-        wall_s = time.monotonic() - began_s
-        used_s = _children_s() - before_s - self._idle_share * wall_s
-        return Cost(1e3 * max(used_s, 0.01) / count, 1e3 * wall_s / count)
+        wall_ms, used = 1e3 * (time.monotonic() - began_s), _used_since(before)
+        idle_periods = wall_ms / self._idle.wall_ms
+        processor_ms = max(used.processor_ms - idle_periods * self._idle.processor_ms, TICK_MS)
+        site_ms = max(used.site_ms - idle_periods * self._idle.site_ms, TICK_MS)
+        return Cost(processor_ms / count, site_ms / count, wall_ms / count)
 
     def ask(self, path: str, body: Any = None, kind: str = "application/json", token: str = "") -> bytes:
         """GET, or POST with a new key. Pages are opened with the session, as a browser does."""

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from benchmarks.features import GROUPS, give_a_past
+from benchmarks.features import AGED, GROUPS, KEYED, PERSONAL, give_a_past
 from benchmarks.swept_bank import Cost, SweptBank
 from consensus.cli.bench.harness import Figure, Group, Report, run_program
 from consensus.supervisor.launcher import PROJECT
@@ -22,6 +22,10 @@ from consensus.supervisor.temporary_bank import temporary_folder, to_stderr
 ACCOUNTS: Final = 9_000
 REPEAT_S: Final = 0.5
 RATIO_MAX: Final = {False: 2.0, True: 15.0}
+OVER_KEYED_MAX: Final = {PERSONAL: 1.3, AGED: 1.2}
+"""The site's time for these in the larger bank, over that for a transfer with the bank's token and a key."""
+COMPARED_REPEATS: Final = 8
+"""Those targets are narrow, so their rows run this many times as long."""
 Costs = dict[str, tuple[Cost, bool]]
 
 
@@ -43,7 +47,8 @@ def costs(
             if is_repeatable:
                 work()  # imports and templates are not part of its cost
             bank.wait_until_quiet()
-            found[name] = bank.cost(work, seconds if is_repeatable else 0), grows
+            repeats = COMPARED_REPEATS if name in (KEYED, *OVER_KEYED_MAX) else int(is_repeatable)
+            found[name] = bank.cost(work, repeats * seconds), grows
             to_stderr(f"  {name}: {found[name][0].processor_ms:,.1f} ms")
     return found
 
@@ -53,6 +58,11 @@ def figures(results: Mapping[str, Costs]) -> Iterator[Figure]:
         large = results["ten times"][name][0]
         details = {"ms": usual.processor_ms, "at ten times": large.processor_ms, "wall ms": usual.wall_ms}
         yield Figure(name, large.processor_ms / usual.processor_ms, RATIO_MAX[grows], details=details)
+        if name in OVER_KEYED_MAX:
+            keyed_ms = results["ten times"][KEYED][0].site_ms
+            details = {"site ms": large.site_ms, "against": keyed_ms}
+            title = f"{name}, at ten times, over {KEYED}"
+            yield Figure(title, large.site_ms / keyed_ms, OVER_KEYED_MAX[name], details=details)
 
 
 async def measure(

@@ -74,25 +74,16 @@ def runbank(
 
 
 @asynccontextmanager
-async def served_bank(
-    topology: Topology, *, ambient: bool | None = False, data_path: Path | None = None, can_grow: bool = False
-) -> AsyncIterator[ServedBank]:
+async def served_bank(topology: Topology, *, ambient: bool | None = False) -> AsyncIterator[ServedBank]:
     """Run a temporary bank and its site, from when each cluster has a leader with a majority.
 
-    ``data_path`` is its data folder, for a caller that needs to know where that is. With ``ambient`` None,
-    the bank has the ambient traffic that nobody asks for. A bank that ``can_grow`` takes only the sizes of
-    ``topology``, and keeps its own in the data folder.
+    With ``ambient`` None, the bank has the ambient traffic that nobody asks for.
     """
     with temporary_folder() as folder:
-        data_path, topology_path = data_path or folder / "data", folder / "nodes.yaml"
+        data_path, topology_path = folder / "data", folder / "nodes.yaml"
+        topology_path.write_text(topology_file.dump(topology), encoding="utf-8")
         options = {None: [], True: ["--ambient"], False: ["--no-ambient"]}[ambient]
-        if can_grow:
-            clusters = topology.clusters
-            options += [f"--clusters={len(clusters)}", f"--nodes={len(clusters[0].members)}"]
-            options += [f"--accounts={topology.accounts}", f"--balance={topology.initial_balance}"]
-        else:
-            topology_path.write_text(topology_file.dump(topology), encoding="utf-8")
-            options += ["--config", str(topology_path)]
+        options += ["--config", str(topology_path)]
         with runbank(data_path, *options) as (url, child):
             deadline_s = time.monotonic() + START_TIMEOUT_S
             while await RestApi(url).status_of("health/ready/") != HTTPStatus.OK:

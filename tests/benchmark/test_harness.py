@@ -17,6 +17,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from benchmarks import laptop as laptop_bench
 from benchmarks import live as live_bench
 from benchmarks import memory as memory_bench
 from benchmarks import rest as rest_bench
@@ -244,10 +245,11 @@ async def check_rest_bench(topology: Topology, site: Site) -> None:
     report = Report()
     await rest_bench.measure_singles(report, topology, rounds=1, duration_s=1.0, seed=1)
     await report.measure(rest_load.bulk_group(site, topology, duration_s=1.0), rounds=1)
-    assert [(row.value > 0, row.details["failed"]) for row in report.rows] == [(True, 0)] * 3
-    bulk_row = report.rows[-1]
+    *singles_rows, bulk_row, batch_row = report.rows
+    assert [(row.value > 0, row.details["failed"]) for row in (*singles_rows, bulk_row)] == [(True, 0)] * 3
+    assert (batch_row.value, batch_row.target) == (bulk_row.details["batches per second"], 5_000)
     assert bulk_row.value == bulk_row.details["bulks per second"] / bulk_row.details["batches per second"]
-    at_a_rate = await rest_bench.open_loop(site, rest_load.TransferGenerator(topology, 1), 40.0, 1.0)
+    at_a_rate = await laptop_bench.open_loop(site, rest_load.TransferGenerator(topology, 1), 40.0, 1.0)
     assert 0 < at_a_rate.tps <= 41 and at_a_rate.latency["p95"] > 0 and not at_a_rate.failed
     assert report.conserved and report.replicas_agree
 

@@ -1,4 +1,4 @@
-"""Sends transfers with keys over REST, for ``make bench`` and ``make bench-rest``."""
+"""Sends transfers over REST, for ``make bench`` and ``make bench-rest``."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ BULK_PATH: Final = "/api/transactions/bulk/"
 KEYED_LOADS: Final = ((BATCH_PATH, 2, 1_000), (BATCH_PATH, 1, 10_000), (BULK_PATH, 2, 50_000))
 """Closed-loop loads with Idempotency-Keys: (path, requests in flight, transfers per request)."""
 BULK_RATIO_MIN: Final = 5.0
+BATCH_TPS_MIN: Final = 5_000.0
 CROSS_SHARE: Final = 0.2
 OK: Final = 200
 
@@ -55,17 +56,18 @@ class TransferGenerator:
         return {"sender": sender, "receiver": receiver, "amount": rng.randint(1, 10)}
 
 
-async def keyed_loop(
-    site: Site, path: str, bodies: list[bytes], clients: int, duration_s: float
+async def closed_loop(
+    site: Site, path: str, bodies: list[bytes], clients: int, duration_s: float, *, is_keyed: bool = True
 ) -> LoadResult:
-    """Keep ``clients`` requests in flight, each with a new key. The time runs until the last is answered."""
+    """Keep ``clients`` requests in flight. The time runs until the last is answered."""
     latencies, failed_requests, committed_transfers = Latencies(), 0, 0
     next_body, start_s = itertools.cycle(bodies).__next__, time.monotonic()
 
     async def send_requests(connection: Connection) -> None:
         nonlocal failed_requests, committed_transfers
         while (sent_s := time.monotonic()) < start_s + duration_s:
-            status, response_body = await connection.post(path, next_body(), secrets.token_hex(16))
+            key = secrets.token_hex(16) if is_keyed else ""
+            status, response_body = await connection.post(path, next_body(), key)
             latencies.add((time.monotonic() - sent_s) * 1e3)
             failed_requests += status != OK
             # The status of a transfer, but not the key in a bulk's counts.
@@ -85,7 +87,7 @@ def bulk_group(site: Site, topology: Topology, duration_s: float, seed: int = 1)
         if path == BULK_PATH:
             requests = [{f"{name}s": [row[name] for row in rows] for name in rows[0]} for rows in requests]
         bodies = [*map(msgspec.json.encode, requests)]
-        return lambda round_number: keyed_loop(site, path, bodies, clients, duration_s)
+        return lambda round_number: closed_loop(site, path, bodies, clients, duration_s)
 
     return Group("Bulks over REST", {_keyed_label(*each): load(*each) for each in KEYED_LOADS}, _bulk_figures)
 
@@ -101,6 +103,7 @@ def _bulk_figures(results: Mapping[str, Any]) -> Iterator[Figure]:
     ratio = bulk_rate / max(*batch_rates, 1.0)
     name = "bulks over REST, with keys, 20 % across, over batch/"
     yield Figure(name, ratio, BULK_RATIO_MIN, is_minimum=True, details=details)
+    yield Figure("batches over REST, per second", max(batch_rates), BATCH_TPS_MIN, is_minimum=True)
 
 
 async def run_on_connections(
