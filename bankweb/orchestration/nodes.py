@@ -87,7 +87,8 @@ def bank_identity() -> str | None:
     if connections().identity.name:
         return connections().identity.name
     reported = [str(view.status.get("bank", "")) for view in connections().nodes.values() if view.status]
-    return max(filter(None, reported), key=reported.count, default="") if reported else None
+    names = dict.fromkeys(filter(None, reported))
+    return max(names, key=reported.count, default="") if reported else None
 
 
 def cluster_rows() -> list[schemas.Cluster]:
