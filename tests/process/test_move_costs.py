@@ -19,7 +19,7 @@ import pytest
 from consensus.client.sync import SyncBankClient
 from consensus.protocol import topology_file
 from consensus.supervisor.folder import DataFolder
-from tests.process.served import RunningBank, runbank, until
+from tests.process.served import WAIT_S, RunningBank, runbank, until
 
 DELAY_MS = 120
 MOVES_MAX = 12
@@ -67,7 +67,7 @@ def payments_during_a_move(bank: RunningBank, client: SyncBankClient, to: int) -
         moving = None
         while moving is None or not moving.done():
             sent_us = time.time_ns() // 1_000
-            assert client.transfer(1, 2, 1).outcome == "committed"
+            assert client.transfer(1, 2, 1, deadline_s=WAIT_S).outcome == "committed"
             payments.append(Payment(sent_us, time.time_ns() // 1_000))
             moving = moving or pool.submit(move)
     return payments, moving.result()
