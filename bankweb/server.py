@@ -75,7 +75,7 @@ class BoundedRequest(http_protocol.WebRequest):
     _is_body_complete = False
     _is_lost = False
     _outflow: Outflow | None = None
-    __hash__ = object.__hash__  # Daphne's is by identity too, but in Python, and is called ten times
+    __hash__ = object.__hash__  # Daphne's is by identity too, but is written in Python
 
     def __init__(self, channel: Channel, *args: Any) -> None:
         super().__init__(channel, *args, parsePOSTFormSubmission=False)  # Django parses the body

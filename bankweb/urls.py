@@ -8,10 +8,13 @@ from django.urls import URLPattern, URLResolver, include, path
 from bankweb import account_pages, errors
 from bankweb.ending import end_experiment
 from bankweb.identity.roles import open_to_operators, open_to_viewers
+from bankweb.ledger.accounts import AccountDetail
 from bankweb.manual.views import manual
 from bankweb.rest.docs import Docs, Root, Schema
 
 urlpatterns: list[URLPattern | URLResolver] = [
+    # Programs read too many different accounts for a cache of paths, and an ``include`` is slow to resolve.
+    path("api/accounts/<int:account>/", open_to_viewers(AccountDetail.as_view()), name="api-account"),
     path("api/", include("bankweb.ledger.api_urls")),
     path("api/", include("bankweb.orchestration.api_urls")),
     path("api/", include("bankweb.testsets.api_urls")),

@@ -8,8 +8,7 @@ from bankweb.identity.roles import open_to_operators, open_to_viewers
 from bankweb.ledger import accounts, bulk_views, by_key, reset, statements, transactions
 
 urlpatterns = [
-    # Django tries these in order, so the two busiest come first.
-    path("accounts/<int:account>/", open_to_viewers(accounts.AccountDetail.as_view()), name="api-account"),
+    # Django tries these in order, so the busiest comes first. ``bankweb.urls`` has that of one account.
     path("transactions/", open_to_viewers(transactions.Transactions.as_view()), name="api-transactions"),
     path(
         "transactions/batch/",

@@ -286,7 +286,7 @@ async def mapped(function: Callable[..., T], *columns: Sequence[Any]) -> list[T]
 
 
 class _ErrorsAsProblems:
-    """A class, because ``contextmanager`` takes five times as long, and a transfer passes here thrice."""
+    """A class, because ``contextmanager`` is slower, and each payment passes here three times."""
 
     def __enter__(self) -> None:
         pass
