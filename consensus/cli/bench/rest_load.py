@@ -61,10 +61,11 @@ async def closed_loop(
 ) -> LoadResult:
     """Keep ``clients`` requests in flight. The time runs until the last is answered."""
     latencies, failed_requests, committed_transfers = Latencies(), 0, 0
-    next_body, start_s = itertools.cycle(bodies).__next__, time.monotonic()
+    next_body, start_s = itertools.cycle(bodies).__next__, 0.0
 
     async def send_requests(connection: Connection) -> None:
-        nonlocal failed_requests, committed_transfers
+        nonlocal failed_requests, committed_transfers, start_s
+        start_s = start_s or time.monotonic()  # opening the connections can take a second
         while (sent_s := time.monotonic()) < start_s + duration_s:
             key = secrets.token_hex(16) if is_keyed else ""
             status, response_body = await connection.post(path, next_body(), key)
