@@ -37,13 +37,17 @@ class Context:
         self.election_max_us = int(timings.election_max_ms * 1000)
         self.resend_us = int(timings.resend_ms * 1000)
         self.patience_us = 2 * int(timings.twopc_ms * 1000)
-        """How long a request may wait for convoys. That outlasts one whose participant is down."""
+        """After so long a silence, another cluster counts as down. That outlasts the wait for a vote."""
+        self.heard_us = dict.fromkeys(topology.cluster_by_id, 0)
+        """When this leader last heard from the leader of each other cluster, or else took over."""
         self.limits = topology.limits
         self.lease_us = int(timings.election_min_ms * 1000 * LEASE_SHARE) if topology.lease else 0
         """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
         self.has_convoys = False
         """Whether every node of the bank can apply a convoy, as far as this node knows."""
         self.held_back_max = HELD_BACK_MAX
+        self.slow_sync_us = self.heartbeat_us
+        """A leader's sync that takes longer extends its timeouts, as a late heartbeat does."""
         self.now_us = 0
         self.buffered_us = 0
         """How long the current message was buffered before this step. Timeouts count from its arrival."""
@@ -106,6 +110,7 @@ class Groups:
         cluster = self._ctx.topology.cluster_by_node.get(sender)
         if cluster is not None and sender not in self._ctx.members:
             self._leader_by_cluster[cluster.id] = sender
+            self._ctx.heard_us[cluster.id] = self._ctx.now_us
 
     def send(self, cluster: ClusterId, message: Message, everyone: bool = False) -> None:
         """Send ``message`` to the last known leader of ``cluster``.

@@ -24,28 +24,27 @@ That is all for the sandbox. **With convoys** (feature level 6), an account
 can serve hundreds of waiters at once, and these rules are added. docs/protocol/convoys.md has the reasons.
 
 * A place is no lock. A prepare gives way only to holders, and transactions within the cluster overtake all
-  places. A waiter times out only if one of its accounts was held throughout the last ``lock_wait_ms``, and
-  made no *progress*: no holder came to an end by itself. Otherwise it waits as long again.
-* For ``patience_us``, only a holder whose decision is overdue times anybody out. Behind any other, a client's
-  transaction waits on, and a prepare gives way. Whoever gives way runs again.
+  places. Whoever gives way runs again.
+* A waiter times out only behind a holder that needs a cluster which has been silent for ``patience_us``, and
+  only if the account made no *progress* in the last ``lock_wait_ms``: no holder came to an end by itself. If
+  this cluster can abort the holder, that must hold for ``patience_us``. Otherwise it waits as long again.
 * A client's transaction that is held up at one account *gives up* its places at the free ones, so that others
   can use them. It takes them back when it is no longer held up, or it would need them all free by chance.
-* A waiter is *overdue* ``patience_us`` after a line before it last made progress. It keeps all its places,
-  and overtakes those of others. Unless it claims an account of another cluster, it gets one last wait.
-* A prepare cannot wait for a long line, since its vote is due. So it goes to the *front* if it waits for a
+* An account shows *life* by progress, or while the clusters of its holder are heard from. A waiter is
+  *overdue* ``patience_us`` after a line before it last showed life. A prepare then overtakes all places, and
+  a client's transaction goes to the front and keeps all its places.
+* A prepare cannot wait for a long line, since it holds locks. So it goes to the *front* if it waits for a
   convoy of this cluster, or has waited for ``lock_wait_ms``. The two clusters thus take turns.
 * A prepare gives way to "pending" only if it was already waiting when the question was sent.
 * Ages come from other machines' clocks, so age moves a place ahead by at most half of ``lock_wait_ms``.
 * A transaction also claims its accounts in other clusters, until it is decided, so that the transactions that
   need them gather here. A place in such a queue counts only while its waiter waits for such a claim. Nobody
-  times out behind one. If the claims make no progress for ``patience_us``, the waiters ignore them.
-* Where many wait, a commit *hands over* its accounts when it is proposed. A prepare can thus arrive before
-  the commit that it follows. So behind a holder with the same coordinator, it waits up to ``patience_us``.
-* A queue that a convoy has joined, or whose account one has held, is *patient* until it is empty. A client's
-  transaction waits there for up to ``patience_us``, by default a second. A prepare gives way to an older
-  transaction of this cluster only once that is *stuck*: it has reported that it waits at a participant. Every
-  member of a cycle is stuck, so the one behind the oldest gives way. Any other prepare that waits for a
-  stuck holder, even through the places of others, overtakes all places from then on.
+  times out behind one. If the claims show no life for ``patience_us``, the waiters ignore them.
+* Where many wait, a commit *hands over* its accounts when it is proposed.
+* A queue that a convoy has joined, or whose account one has held, is *patient* until it is empty. There, a
+  prepare gives way to an older transaction of this cluster only once that is *stuck*: it has reported that it
+  waits at a participant. Every member of a cycle is stuck, so the one behind the oldest gives way. Any other
+  prepare that waits for a stuck holder, even through the places of others, overtakes all places from then on.
 * Another cluster's convoy with no other participant waits for nothing more, so nobody gives way to it.
 
 **Work.** A queue can have thousands of waiters, and what one of them costs must not grow with that number. So
@@ -59,7 +58,7 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, KeysView, Mapping, Sequence
 from heapq import merge
-from itertools import chain, count, takewhile
+from itertools import chain, count, islice, takewhile
 from operator import attrgetter
 from typing import Any, Final
 
@@ -145,7 +144,7 @@ class Waiter(Struct, eq=False):
     number: int
     """Counts the waiters in the order of their arrival."""
     since_us: int
-    """When it arrived, or a line before it last made progress."""
+    """When it arrived, or a line before it last showed life."""
     watched: AccountId = 0
     given_up: frozenset[AccountId] = frozenset()
     """Where its place holds nobody back for now."""
@@ -190,7 +189,13 @@ def _remove(waiters: list[Waiter], waiter: Waiter, key: Callable[[Waiter], Any])
 
 
 def _is_behind_others(waiter: Waiter, queue: _Queue) -> bool:
-    return bool(queue.places) and queue.places[0].place < waiter.place
+    """Prepares that came later do not count, or a stream of them would keep it from becoming overdue."""
+    for ahead in islice(queue.places, PLACES_SEEN_MAX):
+        if ahead.place >= waiter.place:
+            return False
+        if ahead.number < waiter.number or type(ahead.request) is not Prepare:
+            return True
+    return len(queue.places) > PLACES_SEEN_MAX
 
 
 def _is_convoy(party: Party) -> bool:
@@ -216,7 +221,6 @@ class Scheduler:
     """Others may read its public fields, and write none.
 
     ``is_open``: this cluster collects the transaction's votes. ``is_decided``: it logs another's decision.
-    ``is_overdue``: another's decision should have come by now.
     ``ask`` sends a TxResolve, which both asks the coordinator and tells it that the transaction is stuck.
     """
 
@@ -226,11 +230,10 @@ class Scheduler:
         state: Callable[[], BankState],
         is_open: Callable[[TxId], bool],
         is_decided: Callable[[Party], bool],
-        is_overdue: Callable[[Party], bool],
         ask: Callable[[Party], None],
     ) -> None:
         self._ctx, self._state = ctx, state
-        self._is_open, self._is_decided, self._is_overdue, self._ask = is_open, is_decided, is_overdue, ask
+        self._is_open, self._is_decided, self._ask = is_open, is_decided, ask
         self._wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
         self._numbers = count()
         self.clear()
@@ -275,9 +278,8 @@ class Scheduler:
         accounts = waiter.accounts if accounts is None else accounts
         ctx, own_accounts = self._ctx, self._state().accounts.places
         for account in accounts:
-            queue = self._queues[account]
-            # If the claims on another cluster's account make no progress, each waiter goes and asks there.
-            is_fruitless = queue.is_held and ctx.now_us - queue.since_us >= ctx.patience_us
+            # If the claims on another cluster's account show no life, each waiter goes and asks there.
+            is_fruitless = self._queues[account].is_held and self._is_lifeless(account, ctx.patience_us)
             if account in own_accounts or not is_fruitless:
                 for holder in self._holders(account):
                     yield Obstacle(account, holder, True)
@@ -394,8 +396,9 @@ class Scheduler:
         self._changed += waiter.accounts
 
     def _move_to_the_front(self, waiter: Waiter) -> None:
-        """Only turns and older prepares stay ahead of this prepare."""
-        if waiter.place[0] <= (front_us := 1 - self._ctx.wall_offset_us):
+        """The front has the turns, then clients' transactions, and then prepares, each kind by age."""
+        front_us = (2 if type(waiter.request) is Prepare else 1) - self._ctx.wall_offset_us
+        if waiter.place[0] <= front_us:
             return
         queues = list(map(self._queues.__getitem__, waiter.accounts))
         lines = [line for queue in queues for line in (queue.waiters, queue.places)]
@@ -588,7 +591,7 @@ class Scheduler:
         return min([next(iter(each.values())).deadline_us for each in (self._timed, self._resting) if each])
 
     def expire(self) -> None:
-        """Each waiter whose ``lock_wait_ms`` are over times out, gives way, or gets as many again."""
+        """Each waiter whose ``lock_wait_ms`` are over times out, or gets as many again."""
         now_us = self._ctx.now_us
         lines = (self._timed.values(), self._resting.values())
         for waiter in [w for line in lines for w in takewhile(lambda each: each.deadline_us <= now_us, line)]:
@@ -597,34 +600,31 @@ class Scheduler:
                 self._give_up_free_accounts(waiter)
                 continue
             self._renew(waiter, waiter.accounts)
-            in_the_way = self._blame(waiter)
-            blamed = [hold.account for hold in in_the_way if self._ends_the_wait(waiter, hold)]
+            blamed = [hold.account for hold in self._blame(waiter)]
             # Under the plain rules, a waiter also times out if only places are in its way.
             may_wait_on = self._is_beside_convoys(waiter) or any(map(self._holders, waiter.accounts))
             if blamed or not may_wait_on:
                 waiter.request.abort(self.withdraw(waiter), Status.LOCK_TIMEOUT, blamed)
-            elif in_the_way and type(waiter.request) is Prepare:
-                waiter.request.abort(self.withdraw(waiter), Status.LOCK_CONFLICT, [])
             else:
                 self._extend(waiter)
         self.dispatch()
 
     def _may_rest(self, waiter: Waiter) -> bool:
-        """Whether it is in a line for convoys that has made progress within half of ``patience_us``."""
+        """Whether it is in a line for convoys that has shown life within half of ``patience_us``."""
         if not self._ctx.has_convoys or type(waiter.request) is not Transaction or waiter.is_overdue:
             return False
         queue = self._queues[waiter.watched]
-        is_moving = self._ctx.now_us - queue.since_us < self._ctx.patience_us // 2
+        is_moving = not self._is_lifeless(waiter.watched, self._ctx.patience_us // 2)
         return queue.is_patient and is_moving and _is_behind_others(waiter, queue)
 
     def _renew(self, waiter: Waiter, accounts: Iterable[AccountId], rests: bool = False) -> None:
-        """Set its next deadline, and note the progress of the lines before it at ``accounts``."""
+        """Set its next deadline, and note the life of the lines before it at ``accounts``."""
         waiter.deadline_us = self._ctx.now_us + (self._ctx.patience_us // 2 if rests else self._wait_us)
         self._stop_timing(waiter)
         (self._resting if rests else self._timed)[waiter.request.tx] = waiter
-        for queue in map(self._queues.__getitem__, accounts):
-            if queue.since_us > waiter.since_us and _is_behind_others(waiter, queue):
-                waiter.since_us = queue.since_us
+        for account in accounts:
+            if _is_behind_others(waiter, self._queues[account]):
+                waiter.since_us = max(waiter.since_us, self._alive_us(account))
 
     def _stop_timing(self, waiter: Waiter) -> None:
         if self._timed.pop(waiter.request.tx, None) is None:
@@ -635,13 +635,18 @@ class Scheduler:
         self._changed += waiter.accounts
         if not ctx.has_convoys or type(request) is TurnRequest:
             return
+        is_newly_overdue = not waiter.is_overdue and ctx.now_us - waiter.since_us >= ctx.patience_us
+        waiter.is_overdue |= is_newly_overdue
         if type(request) is Prepare:
             self._move_to_the_front(waiter)
+            if is_newly_overdue:
+                self._let_overtake(waiter)
             self._ask(request)  # or its coordinator would take this cluster for unavailable
-        if not waiter.is_overdue and ctx.now_us - waiter.since_us >= ctx.patience_us:
-            waiter.is_overdue = True
-            self._let_overtake(waiter)
-        if type(request) is Transaction and not waiter.is_overdue and self._is_held_up(waiter):
+            self._judge(waiter)  # a question or its answer may have been lost
+        elif waiter.is_overdue:
+            self._take_places_back(waiter)
+            self._move_to_the_front(waiter)
+        elif self._is_held_up(waiter):
             self._give_up_free_accounts(waiter)
         else:
             self._take_places_back(waiter)
@@ -667,33 +672,11 @@ class Scheduler:
     def _blame(self, waiter: Waiter) -> list[Obstacle]:
         """The holders that have kept it waiting for too long."""
         holds = list(takewhile(_holds, self.waits_for(waiter)))
-        if self._has_had_its_last_wait(waiter):
-            return holds
         if self._is_beside_convoys(waiter):
             holds = [hold for hold in holds if self._has_lasted_too_long(waiter, hold)]
         if holds and self._is_next_in_line(waiter):  # a decision that is being logged is about to free it
             holds = [hold for hold in holds if not (hold.party and self._is_decided(hold.party))]
         return holds
-
-    def _ends_the_wait(self, waiter: Waiter, hold: Obstacle) -> bool:
-        """A holder whose decision is not overdue yet may merely be slow, or wait for others itself."""
-        if not self._ctx.has_convoys or type(waiter.request) is TurnRequest:
-            return True
-        if self._has_had_its_last_wait(waiter):
-            return True
-        return self._is_out_of_patience(waiter, hold) or bool(hold.party and self._is_overdue(hold.party))
-
-    def _is_out_of_patience(self, waiter: Waiter, hold: Obstacle) -> bool:
-        """Only the time without progress at this account counts, however long it has waited for others."""
-        stalled_us = max(waiter.request.arrived_us, self._queues[hold.account].since_us)
-        return self._ctx.now_us - stalled_us >= self._ctx.patience_us
-
-    def _has_had_its_last_wait(self, waiter: Waiter) -> bool:
-        """An overdue waiter that is still here has not found its accounts free for a single moment.
-
-        That does not follow if it claims an account of another cluster, for which it may have waited.
-        """
-        return waiter.is_overdue and all(map(self._is_own, waiter.accounts))
 
     def _is_next_in_line(self, waiter: Waiter) -> bool:
         """Transactions within the cluster do not count, because they take no locks."""
@@ -707,14 +690,29 @@ class Scheduler:
         is_lock = self._is_own(hold.account) and holder.tx not in self._postponed
         if not is_lock or not self._was_held_throughout(hold):
             return False
-        if self._is_out_of_patience(waiter, hold) or type(request) is TurnRequest:
+        if type(request) is TurnRequest:
             return True
-        if hold.account in waiter.given_up:  # it has let this holder pass
-            return False
-        if type(request) is Prepare:
-            may_follow_a_hand_over = holder.coordinator == request.coordinator
-            return not may_follow_a_hand_over
-        return not self._queues[hold.account].is_patient
+        if holder.coordinator in (0, self._ctx.cluster.id):  # it will abort here, so wait for that
+            alive_us = max(request.arrived_us, self._alive_us(hold.account))
+        else:
+            alive_us = self._heard_us(holder)
+        return self._ctx.now_us - alive_us >= self._ctx.patience_us
+
+    def _heard_us(self, holder: Party) -> int:
+        """Since when the most silent of the clusters that can end this holder has been silent."""
+        own = self._ctx.cluster.id
+        item = holder.item if isinstance(holder, Transaction) else holder
+        homes = item.homes if isinstance(item, CrossItem | Prepared) else ()
+        clusters = {*homes, holder.coordinator} - {0, own}
+        return min([self._ctx.heard_us.get(cluster, 0) for cluster in clusters], default=0)
+
+    def _alive_us(self, account: AccountId) -> int:
+        """When the account last made progress, or the clusters of its holder were heard from."""
+        return max([self._queues[account].since_us, *map(self._heard_us, self._holders(account))])
+
+    def _is_lifeless(self, account: AccountId, span_us: int) -> bool:
+        before_us = self._ctx.now_us - span_us
+        return self._queues[account].since_us <= before_us and self._alive_us(account) <= before_us
 
     def _was_held_throughout(self, hold: Obstacle) -> bool:
         """Whether the account had holders, and made no progress, for all of the last ``lock_wait_ms``."""

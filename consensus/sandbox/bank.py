@@ -162,7 +162,7 @@ class Bank(ManualCluster):
     def _equip(self, replica: Replica) -> None:
         replica.trace_level = 1
         # What a cluster has forgotten decides what a late message does there, and links keep their beats.
-        replica.ctx.held_back_max = sys.maxsize
+        replica.ctx.held_back_max = replica.ctx.slow_sync_us = sys.maxsize
         _revive_overtaken_requests(replica.paxos)
         self.variants.equip(replica)
 

@@ -8,7 +8,7 @@ from consensus.core import scheduler as scheduler_module
 from consensus.core.context import FAR_US, Context
 from consensus.core.scheduler import Prepare, Scheduler, Transaction
 from consensus.protocol.messages.client import Status
-from consensus.protocol.messages.entries import Batch, Decide, DecideRow
+from consensus.protocol.messages.entries import Batch, CrossItem, Decide, DecideRow
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
 from tests.core.bank.batches import ALICE, BALLOT, apply, cross_prepare_entry, make_machine, pay
 from tests.core.twophase.parties import TOPOLOGY
@@ -27,16 +27,13 @@ class Leader:
         self.machine = make_machine(HERE)
         state = self.state = self.machine.state
         self.requests, self.started, self.aborted, self.asked, self.blamed = {}, "", {}, "", []
-        self.voted_on = self.punctual = ""
-        self.scheduler = Scheduler(
-            self.ctx, lambda: state, self._is_open, lambda party: False, self._is_overdue, self._ask
-        )
+        self.voted_on = ""
+        self.alive = set()
+        """The clusters that this leader keeps hearing from."""
+        self.scheduler = Scheduler(self.ctx, lambda: state, self._is_open, lambda party: False, self._ask)
 
     def _is_open(self, tx):
         return chr(tx.number) not in self.voted_on
-
-    def _is_overdue(self, party):
-        return chr(party.tx.number) not in self.punctual
 
     def _ask(self, party):
         self.asked += chr(party.tx.number)
@@ -63,7 +60,9 @@ class Leader:
         return self._request(Transaction, letter, accounts, 0, None, 0, None)
 
     def cross(self, letter, *accounts, **options):
-        return self._request(Transaction, letter, accounts, HERE, None, 0, None, **options)
+        return self._request(
+            Transaction, letter, accounts, HERE, CrossItem(0, 0, (), (HERE, THERE)), 0, None, **options
+        )
 
     def prepare(self, letter, *accounts, coordinator=THERE, **options):
         return self._request(Prepare, letter, accounts, coordinator, None, **options)
@@ -81,6 +80,7 @@ class Leader:
         until_us = self.ctx.now_us + 1_000 * ms
         while self.scheduler.wake_us() <= until_us:
             self.ctx.now_us = self.scheduler.wake_us()
+            self.ctx.heard_us |= dict.fromkeys(self.alive, self.ctx.now_us)
             self.scheduler.expire()
         self.ctx.now_us = until_us
 
@@ -127,7 +127,7 @@ def test_a_bulk_cannot_count_on_free_accounts_while_a_claim_is_on_its_way_to_the
 
 
 def test_a_waiter_times_out_behind_a_holder_and_the_one_behind_it_runs(leader):
-    leader.cross("A", 11), leader.cross("B", 11, 12)
+    leader.prepare("A", 11), leader.cross("B", 11, 12)
     leader.wait(1)
     leader.cross("C", 12)
     leader.wait(98)
@@ -138,7 +138,7 @@ def test_a_waiter_times_out_behind_a_holder_and_the_one_behind_it_runs(leader):
 
 @pytest.mark.parametrize("is_progress", [False, True])
 def test_holders_that_follow_each_other_count_as_one_wait_unless_convoys_see_progress(leader, is_progress):
-    leader.cross("A", 11), leader.cross("B", 11), leader.cross("C", 11)
+    leader.cross("A", 11), leader.prepare("B", 11, older_ms=10), leader.cross("C", 11)
     leader.wait(60)
     leader.end("A", is_progress)
     leader.wait(40)
@@ -148,7 +148,7 @@ def test_holders_that_follow_each_other_count_as_one_wait_unless_convoys_see_pro
 @pytest.mark.parametrize(("has_convoys", "timeout_ms"), [(False, 100), (True, 200)])
 def test_the_time_behind_a_place_counts_only_without_convoys(has_convoys, timeout_ms):
     leader = Leader(has_convoys)
-    leader.cross("A", 11), leader.cross("B", 11, 12), leader.cross("C", 12)
+    leader.cross("A", 11), leader.prepare("B", 11, 12, older_ms=10), leader.cross("C", 12)
     leader.wait(90)
     leader.end("A")
     leader.wait(timeout_ms - 91)
@@ -275,14 +275,27 @@ def test_a_transfer_in_a_long_line_times_out_behind_a_lock_on_the_payer_that_it_
     assert (leader.aborted, leader.blamed) == ({"B": TIMEOUT}, [13])
 
 
-def test_behind_a_holder_whose_decision_is_not_overdue_a_prepare_gives_way_and_a_client_waits_a_second():
+@pytest.mark.parametrize("holder", ["prepare", "cross"])
+def test_a_slow_holder_times_nobody_out_until_its_cluster_has_been_silent_for_a_second(holder):
     leader = Leader(has_convoys=True)
-    leader.punctual = "A"
-    leader.prepare("A", 11, coordinator=3), leader.cross("B", 11), leader.prepare("C", 11, older_ms=10)
-    leader.wait(999)
-    assert leader.aborted == {"C": Status.LOCK_CONFLICT}
-    leader.wait(1)
-    assert leader.aborted["B"] == TIMEOUT
+    leader.alive = {THERE}
+    getattr(leader, holder)("A", 11)
+    leader.cross("B", 11), leader.local("C", 11, 12), leader.prepare("D", 11, older_ms=10, coordinator=3)
+    leader.wait(5_000)
+    leader.alive = set()
+    leader.wait(900)
+    assert leader.aborted == {}
+    leader.wait(200)
+    assert leader.aborted == dict.fromkeys("BCD", TIMEOUT)
+
+
+def test_a_waiting_prepare_repeats_its_report_and_its_question():
+    leader = Leader(has_convoys=True)
+    leader.alive = {THERE}
+    leader.prepare("A", 11), leader.prepare("B", 11, coordinator=3)
+    leader.asked = ""
+    leader.wait(200)
+    assert (sorted(leader.asked), leader.aborted) == (list("AABB"), {})
 
 
 def test_a_prepare_and_a_line_take_turns():
@@ -323,7 +336,7 @@ def test_a_waiter_does_not_time_out_behind_those_whom_it_has_let_pass():
 
 def test_an_overdue_waiter_outlasts_a_slow_holder_that_it_has_let_pass():
     leader = Leader(has_convoys=True)
-    leader.punctual = "AC"
+    leader.alive = {THERE}
     leader.cross("A", 11, is_convoy=True), leader.cross("B", 11, 12, 1)
     leader.wait(800)
     leader.cross("C", 12), leader.end("A")
@@ -352,22 +365,18 @@ def test_an_overdue_waiter_overtakes_the_places():
     assert (leader.started, leader.aborted) == ("C", {})
 
 
-def test_an_overdue_waiter_times_out_if_its_accounts_are_never_free_together():
-    """Prepares that overtake all places hold the accounts 11 and 12 in turn, each for less than a wait."""
+@pytest.mark.parametrize("kind", ["local", "cross"])
+def test_an_overdue_waiter_gets_two_accounts_that_slow_prepares_hold_in_turn(kind):
     leader = Leader(has_convoys=True)
-    leader.cross("A", 11), leader.cross("B", 11, 12)
-    holder, waited_ms = "A", 0
-    while not leader.aborted:
-        assert waited_ms <= 1_200
-        letter = chr(200 + waited_ms)
-        leader.prepare(letter, 12 - waited_ms // 40 % 2)
-        if waiter := leader.scheduler.waiters.get(leader.requests[letter].tx):
-            leader.scheduler._let_overtake(waiter)
-            leader.scheduler.dispatch()
+    leader.alive = {THERE}
+    leader.prepare("a", 11), leader.prepare("b", 12), getattr(leader, kind)("W", 11, 12)
+    for holder, letter in zip("abcdefgh", "cdefghij", strict=True):
+        leader.prepare(letter, *leader.requests[holder].accounts)
+        leader.wait(300)
         leader.end(holder)
-        leader.wait(40)
-        holder, waited_ms = letter, waited_ms + 40
-    assert leader.aborted == {"B": TIMEOUT} and waited_ms > 1_100
+        if "W" in leader.started:
+            break
+    assert leader.started.startswith("abcdeW") and TIMEOUT not in leader.aborted.values()
 
 
 def reads_per_waiter(count, holder, accounts_of):
@@ -452,9 +461,9 @@ def test_the_work_of_a_release_and_of_a_deadline_is_linear(leader, monkeypatch):
 
 def test_a_convoy_that_times_out_blames_only_the_accounts_that_were_held_all_the_time():
     leader = Leader(has_convoys=True)
-    leader.cross("A", 11), leader.prepare("B", 11, 12, 13, is_convoy=True)
+    leader.prepare("A", 11), leader.prepare("B", 11, 12, 13, is_convoy=True)
     leader.wait(20)
-    leader.cross("C", 12, older_ms=40)
+    leader.prepare("C", 12, older_ms=40)
     leader.wait(80)
     assert (leader.started, leader.aborted, leader.blamed) == ("AC", {"B": TIMEOUT}, [11])
 

@@ -183,7 +183,7 @@ def test_a_receiver_that_stays_locked_fails_only_its_own_transfers():
         bank.crash(node)
     for transfer in ((1, 13), (1, 11), (1, 12), (2, 13)):
         bank.pay(*transfer)
-    bank.hop(140)
+    bank.hop(240)
     assert statuses(bank) == [None, Status.LOCK_TIMEOUT, 0, 0, Status.LOCK_TIMEOUT]
 
 
@@ -326,7 +326,7 @@ def test_extreme_conditions_of_members_fail_only_these():
 def test_a_lock_in_one_of_two_participants_fails_only_the_members_that_need_it():
     bank = bank_with((21, 13))
     bank.intercept = lambda flight: not isinstance(flight.message, TxDecision) or flight.source < 7
-    bank.hop(110)
+    bank.hop(210)
     bank.request(1, Submit(SESSION, 0, [Item(2 + i, (1, -2, 12 + i, 1, 22, 1)) for i in range(3)]))
     bank.hop(30)
     assert bank.client.status_by_number == {1: 0, 2: 0, 3: Status.LOCK_TIMEOUT, 4: 0}
@@ -429,15 +429,18 @@ def test_members_whose_age_lies_in_the_future_stop_giving_way():
 def test_a_convoy_that_gives_way_is_formed_again_once_a_round_and_only_until_its_rival_ends():
     bank = DistantBank()
     bank.intercept = lambda flight: not (isinstance(flight.message, TxVote) and flight.target >= 7)
-    bank.pay(21, 11)  # it keeps account 11 locked, gives way for lack of a vote, and then aborts
+    bank.pay(21, 11)  # it keeps account 11 locked for as long as its votes are lost
     bank.hop(3)
     for payer in (1, 2, 3):
         bank.pay(payer, 11)
-    bank.hop(220)
-    assert statuses(bank) == [Status.PARTICIPANT_UNAVAILABLE, 0, 0, 0]
+    bank.hop(200)
+    assert statuses(bank) == [None] * 4
+    bank.intercept = lambda flight: True
+    bank.hop(40)
+    assert statuses(bank) == [0] * 4
     hops_per_round = 4  # prepare, question, "pending", vote
-    assert 1 < bank.replica(1).ctx.counters["convoys"] <= 220 // hops_per_round
-    assert bank.replica(4).machine.state.accounts[11].balance == 103
+    assert 1 < bank.replica(1).ctx.counters["convoys"] <= 200 // hops_per_round
+    assert bank.replica(4).machine.state.accounts[11].balance == 104
 
 
 def test_a_member_whose_payer_has_begun_to_move_is_sent_again_instead_of_aborted():

@@ -84,7 +84,6 @@ class Aborts:
     def __init__(self, bank):
         self._bank = bank
         self._lock_wait_s = bank.topology.timings.lock_wait_ms / 1e3
-        self._patience_s = 2 * bank.topology.timings.twopc_ms / 1e3
         self._transactions = {}
         self._convoys = {}
         """The undecided ones, with their coordinators."""
@@ -244,21 +243,7 @@ class Aborts:
         )
         if is_locked and self._locked_s(transfer, gave_up_s, waited_s) > waited_s / 2:
             return "locks"
-        if self._is_overdue(transfer, gave_up_s):
-            return "a long queue"
         return None
-
-    def _is_overdue(self, transfer, gave_up_s):
-        """Whether it has had its last wait, in which others that need its accounts were proposed."""
-        from_s = gave_up_s - self._lock_wait_s
-        if len(self._clusters_of(transfer)) > 1 or from_s - transfer.began_s < self._patience_s:
-            return False
-        return any(
-            from_s <= attempt.proposed_s <= gave_up_s
-            for other in self._rivals(transfer, from_s, gave_up_s)
-            for attempt in other.attempts
-            if other.accounts & transfer.accounts
-        )
 
     def _locks_on(self, transfer, from_s, to_s):
         """The locks of others on its accounts, which leaves out those of its own convoys."""

@@ -10,7 +10,7 @@ import pytest
 
 from consensus.protocol.messages.entries import Condition
 from consensus.supervisor.consistent_cut import take_cut
-from tests.virtual.bank import Setup, on_virtual_bank, until
+from tests.virtual.bank import Setup, on_virtual_bank, run, until
 from tests.virtual.waiters import until_convoys
 
 pytestmark = pytest.mark.long
@@ -55,18 +55,34 @@ async def test_no_transaction_of_a_batch_aborts_for_another(bank, shape):
     assert Counter(ends) == {"committed": count}
 
 
-@on_virtual_bank(replace(FAR, accounts=9_000, far_s=0.17), seed=1)
-async def test_none_aborts_although_each_holder_outlasts_a_lock_wait(bank):
-    dice, firsts = random.Random(1), (0, 3_000, 6_000)
+SLOW = {
+    "links": replace(FAR, accounts=9_000, far_s=0.2),
+    "disks": replace(FAR, accounts=9_000, far_s=0.001, sync_s=0.15, nodes=3),
+}
 
-    def payout():
-        payer, seller = dice.choice(firsts) + 1, dice.choice(firsts) + dice.randint(10, 2_900)
-        return [(payer, -10), (seller, 9), (dice.choice(firsts) + 2, 1)]
 
-    async with bank.client() as client:
-        await until_convoys(bank)
-        ends = await asyncio.gather(*(end_of(client, payout()) for _ in range(3_000)))
-    assert Counter(ends) == {"committed": 3_000}
+def payout_anywhere(dice):
+    payer, seller, fee = (dice.choice((0, 3_000, 6_000)) for _ in range(3))
+    return [(payer + 1, -10), (seller + dice.randint(10, 2_900), 9), (fee + 2, 1)]
+
+
+def among_hubs(dice):
+    """Within a cluster or across them, so that some need two accounts that others hold in turn."""
+    payer, *others = dice.sample((1, 2, 3, 3_001, 3_002, 6_001), dice.randint(2, 4))
+    return [(payer, -len(others)), *((account, 1) for account in others)]
+
+
+@pytest.mark.parametrize("slow", SLOW)
+@pytest.mark.parametrize(("legs", "count"), [(payout_anywhere, 2_000), (among_hubs, 200)])
+def test_none_aborts_behind_holders_that_are_merely_slow(slow, legs, count):
+    async def pay_all(bank):
+        dice = random.Random(1)
+        async with bank.client() as client:
+            await until_convoys(bank)
+            ends = await asyncio.gather(*(end_of(client, legs(dice)) for _ in range(count)))
+        assert Counter(ends) == {"committed": count}
+
+    run(pay_all, SLOW[slow], 1)
 
 
 @on_virtual_bank(FAR)

@@ -95,7 +95,7 @@ class Waiters:
             # While one of its accounts was held, a later transaction may have taken another. It waits for
             # that one as for any holder. Nobody may pass it after its own bound.
             passed = [left_us - since_us for each in departures for left_us, other in each if other > place]
-            claim_us = ctx.patience_us + leader._wait_us
+            claim_us = ctx.patience_us // 2 + leader._wait_us
             bound_us = max([bound_us, *(at_us + claim_us for at_us in passed if at_us <= bound_us)])
         for each in departures:
             each.append((ctx.now_us, place))

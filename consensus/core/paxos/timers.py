@@ -248,7 +248,8 @@ class Heartbeats:
 class Patience:
     """Extends timeouts on a busy machine, so that a leader that only waits for a processor is not replaced.
 
-    The extension is twice the longest delay of a heartbeat or an acknowledgement in the last 30 to 60 s.
+    The extension is twice the longest delay of a heartbeat, an acknowledgement or a leader's own sync in the
+    last 30 to 60 s.
     """
 
     __slots__ = ("_cap_us", "_current_max_us", "_extra_us", "_previous_max_us", "_window_end_us")

@@ -50,9 +50,6 @@ IGNORED_FIELDS: Final = frozenset(
         "_next_hint_index",
         "_asked_us",
         "_stuck",
-        "stuck_at",
-        "_were_stuck",
-        "_overdue",
         "_has_new_waits",
         "prepares",
         "_formed",
@@ -210,6 +207,7 @@ class AbstractLeader(Replica):
         log.next_slot = (log.in_flight[-1].slot if log.in_flight else self.applied) + 1 + skipped_slots
         # A convoy's id is unique in a real bank. Here it must also be the same on every path to its slot.
         self.ctx.first_nonce, self.admission.convoys._formed = 2 * log.next_slot + is_deposed, 0
+        self.ctx.heard_us = dict.fromkeys(self.ctx.heard_us, 0)
         self.ctx.out = Outputs()
 
     def state(self) -> LeaderState:

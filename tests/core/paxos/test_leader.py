@@ -284,6 +284,16 @@ def test_a_leader_whose_disk_stalls_steps_down() -> None:
     assert {"name": "disk_stalled"} in [event.fields for event in take_outputs(paxos).events]
 
 
+def test_a_leader_whose_disk_is_merely_slow_stays_until_it_stalls() -> None:
+    paxos = make_leader()
+    for sync_ms in (150, 300):  # a proposal may have to wait for the sync before its own
+        paxos.propose(b"v")
+        assert pass_time(paxos, sync_ms, acking=(2, 3))
+        sync_journal(paxos)
+    paxos.propose(b"v")
+    assert not pass_time(paxos, 850, acking=(2, 3))
+
+
 def test_leader_whose_disk_keeps_up_does_not_step_down() -> None:
     paxos = make_leader()
     for _ in range(8):

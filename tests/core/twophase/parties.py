@@ -111,7 +111,6 @@ class ParticipantHarness(Party):
             lambda: self.machine.state,
             is_open=lambda tx: True,
             is_decided=lambda party: self.participant.is_decided(party),
-            is_overdue=lambda party: self.participant.is_overdue(party),
             ask=lambda party: self.participant.ask(party),
         )
         self.participant = Participant(

@@ -162,30 +162,32 @@ def test_prepared_transaction_aborts_when_votes_time_out() -> None:
     assert len(leader.decide_rows) == 1 and leader.take_sends() == [], "the decision is waiting to be logged"
 
 
-@pytest.mark.parametrize(("stuck_at", "status"), [((2, 3), MOVED), ((2,), Status.PARTICIPANT_UNAVAILABLE)])
-def test_transaction_gives_way_if_each_late_vote_waits_for_a_lock(stuck_at: tuple[int], status: int) -> None:
+@pytest.mark.parametrize(
+    ("stuck_at", "waited_ms", "status"),
+    [(3, 3_000, MOVED), (2, 500, Status.PARTICIPANT_UNAVAILABLE)],
+    ids=["the one that owes its vote", "one that has voted"],
+)
+def test_a_participant_that_says_stuck_gets_time(stuck_at: int, waited_ms: int, status: int) -> None:
     leader = leader_awaiting_votes()
     leader.ctx.has_convoys = True
-    for cluster in stuck_at:
-        leader.coordinator.on_resolve(TxResolve(cluster, [TxRow(ALICE, 0, 2)]))
-    leader.wait(500)
+    leader.coordinator.on_votes(vote(2))
+    for _ in range(waited_ms // 100):
+        assert leader.decide_rows == []
+        leader.coordinator.on_resolve(TxResolve(stuck_at, [TxRow(ALICE, 0, 2)]))
+        leader.wait(100)
     assert [row.status for row in leader.decide_rows] == [status]
     assert len(leader.gave_way) == (status == MOVED)
 
 
-def test_an_account_gives_way_for_lack_of_a_vote_only_once_between_two_commits() -> None:
-    leader = CoordinatorHarness()
+def test_a_participant_that_was_stuck_and_falls_silent_is_unavailable() -> None:
+    leader = leader_awaiting_votes()
     leader.ctx.has_convoys = True
-    for number, has_votes in enumerate((False, False, True, False)):
-        leader.prepare(number, LEGS)
-        slot = leader.machine.state.slot
-        for cluster in (2, 3):
-            leader.coordinator.on_resolve(TxResolve(cluster, [TxRow(ALICE, number, slot)]))
-            if has_votes:
-                leader.coordinator.on_votes(vote(cluster, attempt_slot=slot, number=number))
-        leader.wait(500)
-        leader.apply(Decide(leader.decide_rows[-1:]))
-    assert [row.status for row in leader.decide_rows] == [MOVED, Status.PARTICIPANT_UNAVAILABLE, 0, MOVED]
+    leader.wait(400)
+    leader.coordinator.on_resolve(TxResolve(3, [TxRow(ALICE, 0, 2)]))
+    leader.wait(499)
+    assert leader.decide_rows == []
+    leader.wait(1)
+    assert [row.status for row in leader.decide_rows] == [Status.PARTICIPANT_UNAVAILABLE]
 
 
 def test_dropped_prepare_is_neither_resent_nor_decided() -> None:
