@@ -21,8 +21,9 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from math import inf
+from operator import itemgetter
 from typing import Any, Final
 
 from bankweb.orchestration import cuts, disks
@@ -176,7 +177,7 @@ class Atomic:
         for cluster, node in leader_by_cluster.items():
             # The query "ends" lists under "finished" the outcomes that this cluster has as a participant.
             reply = await connections().ask(node, "ends")
-            for outcome in without_retried((reply or {}).get("finished", ())):
+            for outcome in with_next_convoys((reply or {}).get("finished", ())):
                 outcomes_by_tx = participant_outcomes.setdefault(outcome["coordinator"], {})
                 outcomes_by_tx.setdefault(outcome["tx"], []).append((cluster, outcome))
         mismatches: dict[tuple[str, ClusterId], str] = {}
@@ -217,15 +218,13 @@ class Atomic:
             del self._counted_ids[next(iter(self._counted_ids))]
 
 
-def without_retried(outcomes: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Leave out the aborts before a convoy's commit, since their transactions may have run again in it."""
-    last_convoy: dict[ClusterId, int] = {}
-    for row in outcomes:
+def with_next_convoys(outcomes: Sequence[dict[str, Any]]) -> Iterator[dict[str, Any]]:
+    """Give each of a participant's outcomes the ``number`` of its coordinator's next committed convoy."""
+    next_convoys: dict[ClusterId, int] = {}
+    for row in sorted(outcomes, key=itemgetter("number"), reverse=True):
+        yield row | {"next_convoy": next_convoys.get(row["coordinator"])}
         if row["commit"] and is_convoy(row["tx"]):
-            last_convoy[row["coordinator"]] = max(row["number"], last_convoy.get(row["coordinator"], 0))
-    return [
-        row for row in outcomes if row["commit"] or row["number"] > last_convoy.get(row["coordinator"], 0)
-    ]
+            next_convoys[row["coordinator"]] = row["number"]
 
 
 def differs(row: dict[str, Any], known: dict[str, Any], cluster: ClusterId) -> bool:
@@ -236,12 +235,14 @@ def differs(row: dict[str, Any], known: dict[str, Any], cluster: ClusterId) -> b
 
     The coordinator's ``number`` is None once all participants have acknowledged its decision. From then on,
     an abort is a contradiction if the committed attempt was prepared in that cluster. An account's former
-    owner knows only the attempt that it has cancelled.
+    owner knows only the attempt that it has cancelled. Nor does a participant know the members of a convoy,
+    so the transaction may have run again in one that began between that attempt and the commit's ``slot``.
     """
     if row["commit"] == known["commit"]:
         return False
     if known["number"] is None:
-        return row["commit"] or cluster in known["prepared_in"]
+        may_have_run_again = (convoy := row.get("next_convoy")) is not None and convoy < known["slot"]
+        return row["commit"] or (cluster in known["prepared_in"] and not may_have_run_again)
     return row["commit"] or known["number"] == row["number"]
 
 

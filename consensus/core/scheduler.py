@@ -279,8 +279,8 @@ class Scheduler:
         ctx, own_accounts = self._ctx, self._state().accounts.places
         for account in accounts:
             # If the claims on another cluster's account show no life, each waiter goes and asks there.
-            is_fruitless = self._queues[account].is_held and self._is_lifeless(account, ctx.patience_us)
-            if account in own_accounts or not is_fruitless:
+            is_own = account in own_accounts
+            if is_own or not (self._queues[account].is_held and self._is_lifeless(account, ctx.patience_us)):
                 for holder in self._holders(account):
                     yield Obstacle(account, holder, True)
         if not waiter.respects_places:

@@ -103,6 +103,7 @@ async def test_coordinator_and_participant_report_the_same_outcome(tmp_path: Pat
             # "number" becomes None once all participants have acknowledged the decision.
             while not coordinator_outcomes or coordinator_outcomes[0]["number"] is not None:
                 coordinator_outcomes = (await bank.call(1, "ends", txs=[tx_id]))["known"]
+        assert coordinator_outcomes[0].pop("slot") > participant_outcomes[0]["number"]
         assert coordinator_outcomes == [{"tx": tx_id, "number": None, "commit": True, "prepared_in": [2]}]
         with pytest.raises(OperatorError, match="txs"):
             await bank.call(1, "ends", txs=["x"])

@@ -112,12 +112,15 @@ async def test_long_held_locks_are_reported_unless_the_coordinator_has_no_leader
     assert verdict["ok"] and "1 wait for a coordinator without a leader" in verdict["detail"]
 
 
-def test_an_abort_before_the_commit_of_a_convoy_may_be_of_an_attempt_that_gave_way():
-    from bankweb.observatory.checks import without_retried
+def test_an_abort_is_excused_only_by_a_convoy_in_which_the_transaction_may_have_run_again():
+    from bankweb.observatory.checks import differs, with_next_convoys
 
-    convoy = {"tx": str(TxId(bytes(10) + CONVOY_SUFFIX, 1)), "coordinator": 1, "number": 5, "commit": True}
-    before, after, foreign = (
-        {"tx": "a-1", "coordinator": coordinator, "number": number, "commit": False}
-        for coordinator, number in ((1, 4), (1, 6), (3, 4))
-    )
-    assert without_retried([after, convoy, before, foreign]) == [after, convoy, foreign]
+    def is_reported(**of_the_convoy):
+        abort = {"tx": TX, "coordinator": 1, "number": 4, "commit": False}
+        convoy = abort | {"tx": str(TxId(bytes(10) + CONVOY_SUFFIX, 1)), "number": 6, "commit": True}
+        rows = {row["tx"]: row for row in with_next_convoys([abort, convoy | of_the_convoy])}
+        return differs(rows[TX], {"number": None, "commit": True, "prepared_in": [2], "slot": 7}, 2)
+
+    assert not is_reported()
+    assert is_reported(number=3) and is_reported(number=8)
+    assert is_reported(coordinator=3) and is_reported(commit=False)

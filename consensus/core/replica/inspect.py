@@ -263,7 +263,7 @@ def cross_cluster_outcomes(replica: Replica, txs: list[str]) -> dict[str, Any]:
     * ``known``: the transactions in ``txs`` that this cluster coordinated and decided.
 
     A row's ``number`` is the slot of the prepare entry in the coordinator's log. In ``known``, it is None
-    once all participants have acknowledged the decision.
+    once all participants have acknowledged the decision, and ``slot`` is then that of the outcome.
     """
     state = replica.machine.state
     cross_state = state.cross
@@ -282,7 +282,7 @@ def cross_cluster_outcomes(replica: Replica, txs: list[str]) -> dict[str, Any]:
                 {"tx": tx_text, "number": decision.attempt_slot, "commit": decision.commit}
             )
         elif outcome is not None and not outcome.is_fence:
-            row = {"tx": tx_text, "number": None, "commit": not outcome.status}
+            row = {"tx": tx_text, "number": None, "commit": not outcome.status, "slot": outcome.slot}
             coordinator_rows.append(row | {"prepared_in": list(outcome.parts[::5])})
     return {"applied": state.slot, "finished": participant_rows, "known": coordinator_rows}
 

@@ -127,7 +127,7 @@ def test_reports_and_counters_follow_a_transfer_through_two_phase_commit():
         assert replica.coordinator.busy and replica.coordinator.is_kept_waiting() == is_overdue
     node.receive_from(4, txn.TxAck(2, [txn.TxRow(ALICE, 0, 2)]))
     node.wait_ms(50)
-    known |= {"number": None, "prepared_in": [2]}
+    known |= {"number": None, "slot": 3, "prepared_in": [2]}
     assert inspect.cross_cluster_outcomes(replica, asked)["known"] == [known]
     node.feed(bulk(3))
     node.receive_from(4, prepare(0, 5))
