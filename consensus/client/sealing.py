@@ -131,7 +131,7 @@ class Sealing:
             counted: the nodes among which the quorums must be, if not among all.
 
         Raises:
-            NoQuorumError, UnconfirmedError
+            NoQuorumError, UnconfirmedError, and OperatorError as in :meth:`ask`
         """
         clusters = joining or self._topology.clusters
         self.require_quorums(answers, clusters)
@@ -141,12 +141,12 @@ class Sealing:
         document = msgspec.to_builtins(seal)
         tickets = {node: {"seal": document, "ticket": answers[node].ticket} for node in asked}
         self.nodes = list(await self._send("seal", WRITE_TIMEOUT_S, tickets))
-        holders = await self._confirm()
         try:
+            holders = await self._confirm()
             self.require_quorums(
                 {n: holders[n] for n in holders if counted is None or n in counted}, clusters
             )
-        except NoQuorumError as error:
+        except OperatorError as error:
             if missing := await self._withdraw(self.id, asked):
                 raise UnconfirmedError(
                     f"no node has begun anew, but some may stay sealed: {self._describe(missing)}. "

@@ -63,3 +63,21 @@ def a_seal_names_every_cluster(patch):
 
 def a_seal_carries_no_lives(patch):
     patch.setattr(sealing, "Seal", lambda *fields: replace(seals.Seal(*fields), lives=()))
+
+
+def a_node_of_any_shape_is_sealed(patch):
+    patch.setattr(sealing, "difference", lambda stored, given: "")
+
+
+def only_data_fix_the_shape(patch):
+    record = NodeFolder._record_shape
+
+    def despite_seals(folder, shape, has_data):
+        record(folder, shape, any(folder._incarnation_numbers()))
+
+    patch.setattr(NodeFolder, "_record_shape", despite_seals)
+
+
+def a_node_does_not_tell_of_leases(patch):
+    answer = CommandHandler._formation
+    patch.setattr(CommandHandler, "_formation", lambda *arguments: answer(*arguments) | {"lease_ms": 0})

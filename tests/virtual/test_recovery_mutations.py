@@ -194,6 +194,24 @@ DETECTIONS = [
         test_seals.test_a_replaced_node_makes_no_quorum_with_one_that_knows_its_successor_only_from_a_seal,
         "DID NOT RAISE",
     ),
+    *(
+        (seals.a_node_of_any_shape_is_sealed, test, "DID NOT RAISE")
+        for test in (
+            test_seals.test_a_reset_refuses_a_topology_that_lacks_a_cluster,
+            test_seals.test_a_reset_makes_no_voter_of_an_empty_node_with_another_topology,
+            test_seals.test_a_restore_makes_no_voter_of_an_empty_node_with_another_topology,
+        )
+    ),
+    (
+        seals.only_data_fix_the_shape,
+        test_seals.test_an_empty_node_that_is_sealed_does_not_start_with_another_topology,
+        "DID NOT RAISE",
+    ),
+    (
+        seals.a_node_does_not_tell_of_leases,
+        test_seals.test_a_leader_that_has_missed_a_reset_has_no_lease_when_it_returns,
+        "a stale read",
+    ),
 ]
 
 

@@ -337,14 +337,42 @@ async def test_a_reset_refuses_a_topology_with_other_members(bank):
     assert await balances(bank) == SAVED
 
 
-@on_virtual_bank(THREE)
-async def test_a_reset_makes_no_voter_of_an_empty_node_with_another_topology(bank):
+async def start_empty_and_richer(bank, node):
     topology = bank.topology
     bank.topology = msgspec.structs.replace(topology, initial_balance=1_000)
-    await lose_disk(bank, 1)
+    await lose_disk(bank, node)
     bank.topology = topology
+
+
+@on_virtual_bank(THREE)
+async def test_a_reset_makes_no_voter_of_an_empty_node_with_another_topology(bank):
+    await start_empty_and_richer(bank, 1)
     with pytest.raises(OperatorError, match=r"node 1 started with another topology .*initial_balance"):
         await reset(bank)
+
+
+@on_virtual_bank(THREE)
+async def test_a_restore_makes_no_voter_of_an_empty_node_with_another_topology(bank):
+    await save(bank)
+    await start_empty_and_richer(bank, 1)
+    with pytest.raises(backup.BackupError, match="node 1 started with another topology"):
+        await restore(bank)
+    assert await balances(bank) == SAVED
+
+
+@on_virtual_bank(THREE)
+async def test_a_reset_that_finds_another_topology_only_after_sealing_takes_its_seals_back(bank):
+    confirm = Sealing._confirm
+
+    async def confirm_late(sealing):
+        await start_empty_and_richer(bank, 3)
+        return await confirm(sealing)
+
+    await save(bank)
+    with mock.patch.object(Sealing, "_confirm", confirm_late):
+        with pytest.raises(OperatorError, match="node 3 started with another topology"):
+            await reset(bank)
+    assert await balances(bank) == SAVED
 
 
 @on_virtual_bank(replace(THREE, init=True))
