@@ -194,7 +194,7 @@ def _identity(event: TraceEvent) -> Hashable:
 
 def _is_held_loss(event: TraceEvent) -> bool:
     """A lost message has no id by which to tell its two events for the same."""
-    return event["k"] == "msg.drop" and ("move" in event or "s" in event)
+    return event["k"] == "msg.drop" and ("move" in event or event.get("m") in ("accept", "accepted"))
 
 
 def _is_near(time_us: int, sorted_us: list[int]) -> bool:

@@ -54,7 +54,7 @@ class HeldTrace:
         self._notes: deque[Note] = deque()
         self._size = 0
         self._slots: dict[Slot, Collection[str]] = {}
-        """The held slots, each with the batches that applying it has advanced."""
+        """The held slots in ascending order, each with the batches that applying it has advanced."""
         self._last: Slot = 0
         self._watermark: Slot = 0
         self._accepted_with = dict.fromkeys(self._others, 0)
@@ -104,6 +104,8 @@ class HeldTrace:
             self.note("paxos.applied", (slot,), partial(_applied, slot, value, batches))
 
     def _hold(self, slot: Slot) -> None:
+        if slot < self._last and slot not in self._slots:
+            self._slots = dict(sorted({**self._slots, slot: ()}.items()))
         self._slots.setdefault(slot, ())
         self._last = max(self._last, slot)
         self._awaited.update(self._others)

@@ -65,6 +65,16 @@ def test_a_leader_tells_a_late_vote_a_loss_and_a_slot_that_it_never_applied():
     ]
 
 
+def test_a_slot_is_told_as_chosen_although_an_earlier_one_arrived_after_it():
+    held = HeldTrace(2, (1, 3))
+    for slot in (12, 10):
+        held.accepted(slot, BALLOT, FLIP)
+    for watermark in (10, 12):
+        held.received(1, "c", [Commit(BALLOT, watermark)], watermark)
+        held.chosen(watermark, BALLOT)
+    assert told(held, "1.7")[-2:] == [("commit", 12, 2), ("paxos.chosen", 12, None)]
+
+
 def test_no_message_is_read_once_the_held_slots_are_over(monkeypatch):
     held = HeldTrace(2, (1, 3))
     follow(held, 10, "1.6")

@@ -176,3 +176,27 @@ async def test_an_event_that_was_held_and_reported_is_played_once_at_the_held_ti
         52,
         53,
     ]
+
+
+@pytest.mark.parametrize("slot", [{"s": 1}, {}], ids=["traced slot", "level 2"])
+async def test_a_lost_accept_that_was_held_and_reported_is_played_once(site, slot):
+    row, at_us = plan("hand", "paused"), now_us()
+    loss = {"k": "msg.drop", "n": 1, "mid": "", "to": 2, "m": "accept", "why": "cut", "ts": at_us}
+    held = [loss | {"s": 1}, {"k": "mig.start", "n": 1, "plan": row.key, "part": 0, "ts": at_us}]
+    held += [
+        {"k": "paxos.applied", "n": 1, "s": number, "batches": {"1.50": state}, "ts": at_us}
+        for number, state in enumerate(FLIP, 1)
+    ]
+
+    async def ask(node, name, **_):
+        return {"events": held if node == 1 else [], "next": None}
+
+    await records.add(row)
+    clips = batch_clips.BatchClips(row, [], ask)
+    async with clips.keeping():
+        clips.note(batch(0, 0, phase=""))
+        live_feed().on_event(loss | slot)
+        clips.note(batch(0, 10))
+        await clips.settle(())
+    events = json.loads(gzip.decompress(await records.clip(row, 0)))["events"]
+    assert [event.get("s") for event in events if event["k"] == "msg.drop"] == [1]
