@@ -49,7 +49,7 @@ def members_fail_with_their_convoys(patch):
 
 
 def waiters_walk_past_given_up_places(patch):
-    """A place that was given up stays in the list that every waiter behind it goes through."""
+    """A place that was given up stays in the list that every waiter behind it goes through, without rest."""
     waits_for = Scheduler.waits_for
 
     def walk(self, waiter, accounts=None):
@@ -61,6 +61,7 @@ def waiters_walk_past_given_up_places(patch):
         yield from (each for each in waits_for(self, waiter, accounts) if not each.holds)
 
     patch.setattr(Scheduler, "waits_for", walk)
+    patch.setattr(Scheduler, "_may_rest", lambda self, waiter: False)
 
 
 def places_are_given_up_for_good(patch):
