@@ -31,6 +31,8 @@ SMALLEST = replace(SCOPES["one-transfer"], window=1, elections=0, timeouts=0)
         SCOPES["one-transfer"],
         replace(SCOPES["convoy"], elections=0),
         SCOPES["overdraft"],
+        replace(SCOPES["payouts"], ahead=0, elections=1),
+        pytest.param(SCOPES["giving-way"], marks=[DEEP, pytest.mark.timeout(600)]),
         replace(SCOPES["bulk"], timeouts=0),
     ],
     ids=lambda scope: scope.name,

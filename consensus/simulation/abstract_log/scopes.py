@@ -134,8 +134,8 @@ SCOPES: Final = {
         ),
         Scope("convoy", 2, (_TOGETHER, _submit(_pay(1, 2, 11)), _RESOLVE), elections=1),
         Scope("payouts", 3, (_PAYOUTS, _RESOLVE), slots=1),
-        Scope("overdraft", 2, (_OVERDRAFT,), slots=3, ahead=0, failing=1),
-        Scope("giving-way", 2, (_FIRST, _submit(_pay(1, 11, 1))), ahead=0),
+        Scope("overdraft", 2, (_OVERDRAFT,), slots=3, failing=1),
+        Scope("giving-way", 2, (_FIRST, _submit(_pay(1, 11, 1)))),
         Scope(
             "bulk", 3, (_bulk(1, 2, 11, 21),), (Relocation((21,), 3, 2),), slots=3, elections=1, timeouts=1
         ),
