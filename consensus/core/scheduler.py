@@ -28,8 +28,8 @@ can serve hundreds of waiters at once, and these rules are added. docs/protocol/
 * A waiter times out only behind a holder that needs a cluster which has been silent for ``patience_us``, and
   only if the account made no *progress* in the last ``lock_wait_ms``: no holder came to an end by itself. If
   this cluster can abort the holder, that must hold for ``patience_us``. Otherwise it waits as long again.
-* A client's transaction that is held up at one account *gives up* its places at the free ones, so that others
-  can use them. It takes them back when it is no longer held up, or it would need them all free by chance.
+* A waiter that is held up at one account *gives up* its places at the free ones, so that others can use
+  them. It takes them back when it is no longer held up, or it would need them all free by chance.
 * An account shows *life* by progress, or while the clusters of its holder are heard from. A waiter is
   *overdue* ``patience_us`` after a line before it last showed life. A prepare then overtakes all places, and
   a client's transaction goes to the front and keeps all its places.
@@ -639,17 +639,18 @@ class Scheduler:
         waiter.is_overdue |= is_newly_overdue
         if type(request) is Prepare:
             self._move_to_the_front(waiter)
+        if waiter.is_overdue:
+            self._take_places_back(waiter)
+            self._move_to_the_front(waiter)
+        elif not all(map(self._holders, waiter.accounts)) and self._is_held_up(waiter):
+            self._give_up_free_accounts(waiter)
+        elif waiter.given_up and not self._is_held_up(waiter):
+            self._take_places_back(waiter)
+        if type(request) is Prepare:
             if is_newly_overdue:
                 self._let_overtake(waiter)
             self._ask(request)  # or its coordinator would take this cluster for unavailable
             self._judge(waiter)  # a question or its answer may have been lost
-        elif waiter.is_overdue:
-            self._take_places_back(waiter)
-            self._move_to_the_front(waiter)
-        elif self._is_held_up(waiter):
-            self._give_up_free_accounts(waiter)
-        else:
-            self._take_places_back(waiter)
 
     def _is_held_up(self, waiter: Waiter) -> bool:
         """Whether it has more to wait for than recent holders, at the accounts that it has not given up."""

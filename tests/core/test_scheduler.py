@@ -354,11 +354,23 @@ def test_a_local_transaction_goes_before_a_prepare_that_overtakes_too():
     assert leader.started == "ACB"
 
 
+def test_a_prepare_that_is_held_up_lets_another_pass_for_which_its_holder_may_wait():
+    leader = Leader(has_convoys=True)
+    leader.alive = {THERE}
+    leader.prepare("A", 11), leader.prepare("B", 11, 12, older_ms=10), leader.prepare("C", 12)
+    leader.wait(99)
+    assert leader.started == "A"
+    leader.wait(2)
+    assert (leader.started, leader.aborted) == ("AC", {})
+
+
 def test_an_overdue_waiter_overtakes_the_places():
     leader = Leader(has_convoys=True)
     leader.scheduler.pause(frozenset([11]))
     leader.prepare("A", 11)  # it waits for a read, so nobody times out behind it
-    leader.prepare("B", 11, 12), leader.cross("C", 12)
+    leader.prepare("B", 11, 12)
+    leader.wait(1_010)  # it is overdue, and keeps its places
+    leader.cross("C", 12)
     leader.wait(990)
     assert leader.started == ""
     leader.wait(20)

@@ -50,6 +50,7 @@ IGNORED_FIELDS: Final = frozenset(
         "_next_hint_index",
         "_asked_us",
         "_stuck",
+        "stuck_us",
         "_has_new_waits",
         "prepares",
         "_formed",

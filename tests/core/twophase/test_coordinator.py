@@ -179,9 +179,23 @@ def test_a_participant_that_says_stuck_gets_time(stuck_at: int, waited_ms: int, 
     assert len(leader.gave_way) == (status == MOVED)
 
 
+@pytest.mark.parametrize(("has_voted", "statuses"), [(False, [Status.PARTICIPANT_UNAVAILABLE]), (True, [])])
+def test_a_stuck_participant_excuses_no_other(has_voted: bool, statuses: list[int]) -> None:
+    leader = leader_awaiting_votes()
+    leader.ctx.has_convoys = True
+    leader.wait(400)
+    leader.coordinator.on_resolve(TxResolve(3, [TxRow(ALICE, 0, 2)]))
+    leader.wait(50)
+    if has_voted:
+        leader.coordinator.on_votes(vote(2))
+    leader.wait(50)
+    assert [row.status for row in leader.decide_rows] == statuses
+
+
 def test_a_participant_that_was_stuck_and_falls_silent_is_unavailable() -> None:
     leader = leader_awaiting_votes()
     leader.ctx.has_convoys = True
+    leader.coordinator.on_votes(vote(2))
     leader.wait(400)
     leader.coordinator.on_resolve(TxResolve(3, [TxRow(ALICE, 0, 2)]))
     leader.wait(499)
