@@ -56,9 +56,7 @@ class Waiters:
             return outputs
 
         def enqueue_and_note(leader, request):
-            # A receiver that moves here ends the wait for it, and is then no longer in another cluster.
-            claims_a_receiver = not all(account in leader._state().accounts for account in request.accounts)
-            self._queued[request] = leader._ctx.now_us, claims_a_receiver
+            self._queued[request] = leader._ctx.now_us
             self._places[leader] += len(request.accounts)
             self._places_in_step += len(request.accounts)
             return enqueue(leader, request)
@@ -83,15 +81,15 @@ class Waiters:
             self._findings.append(f"a step reads waiters {reads} times, for {places} places in the queues")
 
     def _check_wait(self, leader, request, place):
-        ctx, (since_us, claims_a_receiver) = leader._ctx, self._queued.pop(request)
-        if type(request) is TurnRequest or not ctx.has_convoys or ctx.cluster.id in self._struck:
+        ctx, since_us = leader._ctx, self._queued.pop(request)
+        if not ctx.has_convoys or ctx.cluster.id in self._struck:
             return
         bound_us = ctx.patience_us + 2 * leader._wait_us + TIMER_SLACK_US
         departures = [self._departures[leader, account] for account in request.accounts]
         if ctx.now_us - since_us > bound_us:  # it may wait for those before it
             earlier = (left_us for each in departures for left_us, other in each if other < place)
             since_us = max([since_us, *earlier])
-        if claims_a_receiver and ctx.now_us - since_us > bound_us:
+        if ctx.now_us - since_us > bound_us:
             # While one of its accounts was held, a later transaction may have taken another. It waits for
             # that one as for any holder. Nobody may pass it after its own bound.
             passed = [left_us - since_us for each in departures for left_us, other in each if other > place]
@@ -100,7 +98,7 @@ class Waiters:
         for each in departures:
             each.append((ctx.now_us, place))
         waited_us = ctx.now_us - since_us
-        if self._exceeds("waiter", waited_us, bound_us):
+        if type(request) is not TurnRequest and self._exceeds("waiter", waited_us, bound_us):
             self._findings.append(
                 f"a waiter has waited {waited_us / 1e3:.0f} ms for the accounts {request.accounts[:16]} at "
                 f"n{ctx.me}, above the bound of {bound_us / 1e3:.0f} ms"
