@@ -40,6 +40,8 @@ class Context:
         """After so long a silence, another cluster counts as down. That outlasts the wait for a vote."""
         self.heard_us = dict.fromkeys(topology.cluster_by_id, 0)
         """When this leader last heard from the leader of each other cluster, or else took over."""
+        self.deaf: set[ClusterId] = set()
+        """The clusters that have missed a vote and acknowledged nothing since. They count as silent."""
         self.limits = topology.limits
         self.lease_us = int(timings.election_min_ms * 1000 * LEASE_SHARE) if topology.lease else 0
         """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
@@ -110,7 +112,8 @@ class Groups:
         cluster = self._ctx.topology.cluster_by_node.get(sender)
         if cluster is not None and sender not in self._ctx.members:
             self._leader_by_cluster[cluster.id] = sender
-            self._ctx.heard_us[cluster.id] = self._ctx.now_us
+            if cluster.id not in self._ctx.deaf:
+                self._ctx.heard_us[cluster.id] = self._ctx.now_us
 
     def send(self, cluster: ClusterId, message: Message, everyone: bool = False) -> None:
         """Send ``message`` to the last known leader of ``cluster``.

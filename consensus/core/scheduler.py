@@ -221,6 +221,7 @@ class Scheduler:
     """Others may read its public fields, and write none.
 
     ``is_open``: this cluster collects the transaction's votes. ``is_decided``: it logs another's decision.
+    ``is_abandoned``: another's decision is so late that its coordinator counts as silent, whatever it sends.
     ``ask`` sends a TxResolve, which both asks the coordinator and tells it that the transaction is stuck.
     """
 
@@ -230,10 +231,12 @@ class Scheduler:
         state: Callable[[], BankState],
         is_open: Callable[[TxId], bool],
         is_decided: Callable[[Party], bool],
+        is_abandoned: Callable[[Party], bool],
         ask: Callable[[Party], None],
     ) -> None:
         self._ctx, self._state = ctx, state
         self._is_open, self._is_decided, self._ask = is_open, is_decided, ask
+        self._is_abandoned = is_abandoned
         self._wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
         self._numbers = count()
         self.clear()
@@ -701,6 +704,8 @@ class Scheduler:
 
     def _heard_us(self, holder: Party) -> int:
         """Since when the most silent of the clusters that can end this holder has been silent."""
+        if self._is_abandoned(holder):
+            return 0
         own = self._ctx.cluster.id
         item = holder.item if isinstance(holder, Transaction) else holder
         homes = item.homes if isinstance(item, CrossItem | Prepared) else ()

@@ -30,7 +30,9 @@ class Leader:
         self.voted_on = ""
         self.alive = set()
         """The clusters that this leader keeps hearing from."""
-        self.scheduler = Scheduler(self.ctx, lambda: state, self._is_open, lambda party: False, self._ask)
+        self.scheduler = Scheduler(
+            self.ctx, lambda: state, self._is_open, lambda party: False, lambda party: False, self._ask
+        )
 
     def _is_open(self, tx):
         return chr(tx.number) not in self.voted_on

@@ -111,6 +111,45 @@ async def test_the_lock_of_a_dead_coordinator_ends_the_wait_of_a_whole_line(bank
         assert set(ends) == {"lock_timeout"} and time.monotonic() - began_s < 1.2
 
 
+@on_virtual_bank(FAR)
+async def test_a_participant_that_sends_but_cannot_hear_ends_the_wait_of_a_whole_line(bank):
+    async with bank.client() as client:
+        await until_convoys(bank)
+        client.submit_nowait((9, -1, 199, 1), lambda result: None)
+        await until(lambda: 199 in bank.leader(2).replica.machine.state.cross.locks)
+        bank.network.cut([1], [2], 10)  # it keeps asking for that decision
+        began_s = time.monotonic()
+        ends = await asyncio.gather(*(end_of(client, [(1, -1), (110 + n % 80, 1)]) for n in range(2_000)))
+        assert set(ends) == {"participant_unavailable", "lock_timeout"} and time.monotonic() - began_s < 3
+        await until(lambda: not bank.leader(1).replica.coordinator.busy, every_s=0.1)
+        assert not bank.leader(1).replica.ctx.deaf
+
+
+@on_virtual_bank(replace(FAR, nodes=3))
+async def test_a_lock_that_its_coordinator_cannot_be_asked_about_ends_a_wait(bank):
+    first, _, third = (cluster.members for cluster in bank.topology.clusters)
+    async with bank.client() as client:
+        await until_convoys(bank)
+        bank.network.cut(first, third, 60)
+        # The third cluster resends this abort for as long as the cut lasts.
+        assert await end_of(client, [(250, -1), (5, 1)]) == "participant_unavailable"
+        deposed, process = bank.leader(3).me, bank.process("payer")
+
+        async def pay():
+            async with bank.client() as payer:
+                await end_of(payer, [(250, -1), (251, 1)])
+                bank.network.cut([deposed], third, 60)
+                await end_of(payer, [(250, -1), (2, 1)])
+
+        process.spawn(pay())
+        await until(lambda: 2 in bank.leader(1).replica.machine.state.cross.locks)
+        process.kill(), bank.kill(deposed)
+        for bound_s in (4.5, 0.5):
+            began_s = time.monotonic()
+            ends = await asyncio.gather(*(end_of(client, [(payer, -1), (2, 1)]) for payer in (7, 150)))
+            assert set(ends) == {"lock_timeout"} and time.monotonic() - began_s < bound_s
+
+
 @on_virtual_bank(replace(FAR, balance=500))
 async def test_a_batch_spends_what_another_cluster_has_and_the_rest_fails_for_that(bank):
     async with bank.client() as client:

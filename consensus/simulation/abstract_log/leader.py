@@ -49,6 +49,7 @@ IGNORED_FIELDS: Final = frozenset(
         "freezes",
         "_next_hint_index",
         "_asked_us",
+        "_overdue_us",
         "_stuck",
         "stuck_us",
         "_has_new_waits",
@@ -208,7 +209,7 @@ class AbstractLeader(Replica):
         log.next_slot = (log.in_flight[-1].slot if log.in_flight else self.applied) + 1 + skipped_slots
         # A convoy's id is unique in a real bank. Here it must also be the same on every path to its slot.
         self.ctx.first_nonce, self.admission.convoys._formed = 2 * log.next_slot + is_deposed, 0
-        self.ctx.heard_us = dict.fromkeys(self.ctx.heard_us, 0)
+        self.ctx.heard_us, self.ctx.deaf = dict.fromkeys(self.ctx.heard_us, 0), set()
         self.ctx.out = Outputs()
 
     def state(self) -> LeaderState:

@@ -111,6 +111,7 @@ class ParticipantHarness(Party):
             lambda: self.machine.state,
             is_open=lambda tx: True,
             is_decided=lambda party: self.participant.is_decided(party),
+            is_abandoned=lambda party: self.participant.is_abandoned(party),
             ask=lambda party: self.participant.ask(party),
         )
         self.participant = Participant(
