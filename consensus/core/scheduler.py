@@ -98,6 +98,8 @@ PREPARED_PER_WAITER_MAX: Final = 4
 """With fewer waiters, nothing is handed over: they would get out of step with the rest, and cost slots."""
 PLACES_SEEN_MAX: Final = 16
 """A waiter sees only the first places of a queue. A cycle through a later one lasts until a deadline."""
+_FRONT_US: Final = -FAR_US
+"""Not derived from the wall clock, which may be adjusted while a waiter stands there."""
 _NO_RESPONSE: Final = (Status.PARTICIPANT_UNAVAILABLE, Status.LOCK_TIMEOUT)
 
 
@@ -345,7 +347,9 @@ class Scheduler:
         if len(self.waiters) >= WAITERS_MAX or tx in self.waiters:
             return False
         place_us, respects_places = request.age_us - self._ctx.wall_offset_us, True
-        if self._ctx.has_convoys and type(request) is not TurnRequest:
+        if self._ctx.has_convoys and type(request) is TurnRequest:
+            place_us = _FRONT_US
+        elif self._ctx.has_convoys:
             place_us = min(now_us, max(place_us, now_us - self._wait_us // 2))
             respects_places = bool(request.coordinator)
         accounts = sorted(set(request.accounts))
@@ -400,7 +404,7 @@ class Scheduler:
 
     def _move_to_the_front(self, waiter: Waiter) -> None:
         """The front has the turns, then clients' transactions, and then prepares, each kind by age."""
-        front_us = (2 if type(waiter.request) is Prepare else 1) - self._ctx.wall_offset_us
+        front_us = _FRONT_US + (2 if type(waiter.request) is Prepare else 1)
         if waiter.place[0] <= front_us:
             return
         queues = list(map(self._queues.__getitem__, waiter.accounts))

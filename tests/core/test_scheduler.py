@@ -366,6 +366,20 @@ def test_a_prepare_that_is_held_up_lets_another_pass_for_which_its_holder_may_wa
     assert (leader.started, leader.aborted) == ("AC", {})
 
 
+def test_the_front_stays_where_it_is_when_the_wall_clock_is_adjusted():
+    leader = Leader(has_convoys=True)
+    leader.alive = {THERE}
+    leader.prepare("A", 11), leader.prepare("B", 11, 12, older_ms=10)
+    leader.wait(150)  # it has gone to the front, and given up its place at 12
+    leader.ctx.wall_offset_us += 1
+    leader.wait(100)
+    leader.ctx.wall_offset_us -= 10
+    turns = []
+    leader.scheduler.take_turn(TxId(b"turn", 0), 11, lambda: turns.append(11))
+    leader.end("A")
+    assert (leader.started, turns) == ("A", [11])
+
+
 def test_an_overdue_waiter_overtakes_the_places():
     leader = Leader(has_convoys=True)
     leader.scheduler.pause(frozenset([11]))
