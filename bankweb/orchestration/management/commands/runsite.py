@@ -18,7 +18,7 @@ from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
 from django.core.management.base import CommandError, CommandParser, SystemCheckError
-from django.db import DatabaseError, connection, connections
+from django.db import DatabaseError, connection, connections, transaction
 
 from bankweb import lazy_imports
 from bankweb.database_errors import describe_database_error
@@ -51,6 +51,14 @@ def is_migrated() -> bool:
     )
 
 
+def migrate() -> None:
+    """All or nothing. Django may commit a migration before it records it, and then fails to repeat it."""
+    with connection.constraint_checks_disabled(), transaction.atomic():  # SQLite needs this order
+        if connection.vendor == "postgresql":  # it alters no table whose checks are pending
+            connection.cursor().execute("SET CONSTRAINTS ALL IMMEDIATE")
+        call_command("migrate", interactive=False, verbosity=0)
+
+
 class Command(LightCommand):
     help = "Serve the site of a running bank; runbank starts this command."
 
@@ -75,7 +83,7 @@ class Command(LightCommand):
         try:
             _check_encoding()
             if not is_migrated():
-                call_command("migrate", interactive=False, verbosity=0)
+                migrate()
         except DatabaseError as error:
             # The database may only be restarting. CommandError exits with status 1, after which runbank
             # starts the site again.
