@@ -96,7 +96,8 @@ async def _next_older(account: AccountId, below: Rank, must_be_held: bool) -> En
             inherited = {ancestor.incarnation for origin in origins for ancestor in origin.ancestors}
             nearest = max((each for each in inherited if each <= last.record.incarnation), default=0)
             if nearest < last.record.incarnation:
-                below, count = Rank(below.is_present_bank, place_key(nearest + 1, 0, is_change=True), 0), 1
+                leap = Rank(below.is_present_bank, place_key(nearest + 1, 0, is_change=True), 0)
+                below, count = min(below, leap), 1  # its place may be of an earlier incarnation than its row
     return None
 
 

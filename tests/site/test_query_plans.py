@@ -16,6 +16,8 @@ from django.utils import timezone
 from msgspec.structs import replace
 
 from bankweb.ledger import records
+from bankweb.ledger.account_gaps import Gap, gaps_of
+from bankweb.ledger.history import Page
 from bankweb.ledger.models import Batch, Bulk, Claim
 from bankweb.ledger.schemas import Position
 from tests.site.fakes import Site, record_of, restore_to
@@ -193,6 +195,22 @@ async def test_a_page_of_an_account_costs_its_rows_before_and_after_a_reset(site
     await site.get("/api/accounts/1/")
     await store([ended(4)])
     assert (await listed(path))[:2] == (["2-4", "1-8000"], [(1, 3), (7999, 7999)])
+
+
+async def test_the_search_for_gaps_ends_if_a_key_names_an_earlier_incarnation(site, bank, workers):
+    """A reset came between the claim of the key and the transaction, which a repeat has then resolved."""
+    bank.incarnation = 2
+    restore_to(bank, workers, (1, 5, 5))
+    await site.get("/api/accounts/1/")
+    legs, accounts = (1, -1, 2, 1), {"1": {"version": 9, "balance": 5}}
+    resolved = record_of("a", "aborted", legs, accounts, incarnation=1)
+    resolved.result.positions.append(Position(cluster=1, slot=9, index=0, ballot=[1, 1]))
+    answers = [
+        record_of("a", "unknown", legs, incarnation=2),
+        replace(resolved, body=records.encode(resolved.result)),
+    ]
+    await sync_to_async(records.store_transactions)(answers)
+    assert await gaps_of(1, Page([], ""), 5, "") == [Gap(3, 1, 5)]
 
 
 async def test_what_has_expired_is_deleted_in_portions(full_site):
