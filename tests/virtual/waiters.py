@@ -40,6 +40,7 @@ class Waiters:
     @contextmanager
     def watching(self):
         step, enqueue, withdraw = Replica.step, Scheduler._enqueue, Scheduler.withdraw
+        move = Scheduler._move_to_the_front
 
         class CountedWaiter(Waiter):
             def __getattribute__(waiter, name):
@@ -61,16 +62,24 @@ class Waiters:
             self._places_in_step += len(request.accounts)
             return enqueue(leader, request)
 
+        def note_and_move(leader, waiter):
+            # At the front, it would seem never to have waited for those that were before it until now.
+            if waiter.is_overdue:
+                self._queued[waiter.request] = self._since_us(leader, waiter.request, waiter.place)
+            move(leader, waiter)
+
         def withdraw_and_check(leader, waiter):
             request = withdraw(leader, waiter)
             self._places[leader] -= len(request.accounts)
             self._check_wait(leader, request, waiter.place)
+            del self._queued[request]
             return request
 
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(scheduler, "Waiter", CountedWaiter)
             patch.setattr(Replica, "step", step_and_count)
             patch.setattr(Scheduler, "_enqueue", enqueue_and_note)
+            patch.setattr(Scheduler, "_move_to_the_front", note_and_move)
             patch.setattr(Scheduler, "withdraw", withdraw_and_check)
             yield self
         assert not self._findings, self._findings[0]
@@ -80,15 +89,20 @@ class Waiters:
         if self._exceeds("work of a step", reads, READS_PER_PLACE_MAX * places):
             self._findings.append(f"a step reads waiters {reads} times, for {places} places in the queues")
 
+    def _since_us(self, leader, request, place):
+        """When it arrived, or the last one before it left."""
+        departures = (self._departures[leader, account] for account in request.accounts)
+        earlier = (left_us for each in departures for left_us, other in each if other < place)
+        return max([self._queued[request], *earlier])
+
     def _check_wait(self, leader, request, place):
-        ctx, since_us = leader._ctx, self._queued.pop(request)
+        ctx, since_us = leader._ctx, self._queued[request]
         if not ctx.has_convoys or ctx.cluster.id in self._struck:
             return
         bound_us = ctx.patience_us + 2 * leader._wait_us + TIMER_SLACK_US
         departures = [self._departures[leader, account] for account in request.accounts]
         if ctx.now_us - since_us > bound_us:  # it may wait for those before it
-            earlier = (left_us for each in departures for left_us, other in each if other < place)
-            since_us = max([since_us, *earlier])
+            since_us = self._since_us(leader, request, place)
         if ctx.now_us - since_us > bound_us:
             # While one of its accounts was held, a later transaction may have taken another. It waits for
             # that one as for any holder. Nobody may pass it after its own bound.
