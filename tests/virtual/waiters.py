@@ -34,13 +34,17 @@ class Waiters:
         self._places = Counter()
         self._places_in_step = 0
         self._queued = {}
+        self._claiming = set()
+        """Those that claimed an account of another cluster when they arrived."""
+        self._lasted_us = defaultdict(int)
+        """When a holder was last found to have lasted a whole lock wait, by leader and account."""
         self._departures = defaultdict(list)
         """The time and the place of each waiter that has left a queue, by leader and account."""
 
     @contextmanager
     def watching(self):
         step, enqueue, withdraw = Replica.step, Scheduler._enqueue, Scheduler.withdraw
-        move = Scheduler._move_to_the_front
+        move, has_lasted = Scheduler._move_to_the_front, Scheduler._was_held_throughout
 
         class CountedWaiter(Waiter):
             def __getattribute__(waiter, name):
@@ -58,6 +62,8 @@ class Waiters:
 
         def enqueue_and_note(leader, request):
             self._queued[request] = leader._ctx.now_us
+            if not all(account in leader._state().accounts for account in request.accounts):
+                self._claiming.add(request)
             self._places[leader] += len(request.accounts)
             self._places_in_step += len(request.accounts)
             return enqueue(leader, request)
@@ -67,6 +73,11 @@ class Waiters:
             if waiter.is_overdue:
                 self._queued[waiter.request] = self._since_us(leader, waiter.request, waiter.place)
             move(leader, waiter)
+
+        def note_lasting(leader, hold):
+            if is_so := has_lasted(leader, hold):
+                self._lasted_us[leader, hold.account] = leader._ctx.now_us
+            return is_so
 
         def withdraw_and_check(leader, waiter):
             request = withdraw(leader, waiter)
@@ -80,6 +91,7 @@ class Waiters:
             patch.setattr(Replica, "step", step_and_count)
             patch.setattr(Scheduler, "_enqueue", enqueue_and_note)
             patch.setattr(Scheduler, "_move_to_the_front", note_and_move)
+            patch.setattr(Scheduler, "_was_held_throughout", note_lasting)
             patch.setattr(Scheduler, "withdraw", withdraw_and_check)
             yield self
         assert not self._findings, self._findings[0]
@@ -106,7 +118,12 @@ class Waiters:
         if ctx.now_us - since_us > bound_us:
             # While one of its accounts was held, a later transaction may have taken another. It waits for
             # that one as for any holder. Nobody may pass it after its own bound.
-            passed = [left_us - since_us for each in departures for left_us, other in each if other > place]
+            passed = [
+                left_us - since_us
+                for account, each in zip(request.accounts, departures, strict=True)
+                for left_us, other in each
+                if other > place and (request in self._claiming or left_us < self._lasted_us[leader, account])
+            ]
             claim_us = ctx.patience_us // 2 + leader._wait_us
             bound_us = max([bound_us, *(at_us + claim_us for at_us in passed if at_us <= bound_us)])
         for each in departures:
