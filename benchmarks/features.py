@@ -152,7 +152,7 @@ def _commands(bank: SweptBank) -> Iterator[Feature]:
         (bank.folder / name).write_text(text, encoding="ascii")
     yield Feature("--help", partial(bank.command, "--help"), grows=False)
     yield Feature("POST /api/testsets/", partial(bank.ask, "/api/testsets/", {"content": files["sets.csv"]}))
-    for typed in ("PrintBalance(1)", "PrintDB", "load pay.csv"):
+    for typed in ("PrintBalance(1)", "PrintDB", "load pay.csv --allow-repeats"):  # random rows may recur
         shell = partial(bank.command, "bankshell --site {site}", typed)
         yield Feature(f"bankshell: {typed}", shell, typed != "PrintBalance(1)", is_repeatable=False)
     for line in (
