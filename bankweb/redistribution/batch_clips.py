@@ -110,7 +110,7 @@ class BatchClips:
             claims["rolled_back"] = (-batch.number,)
         fault_s = max(self._fault_s.get(cluster, -math.inf) for cluster in (batch.source, batch.target))
         if fault_s > batch.began_s - OUTAGE_S:
-            claims["fault"] = (fault_s, time.time() - batch.began_s)  # it may have waited before it froze
+            claims["fault"] = (fault_s, batch.took_ms)
         won = {role: claim for role, claim in claims.items() if claim > self._claims.get(role, ())}
         self._claims |= won
         return list(won)
