@@ -109,7 +109,7 @@ def test_the_abort_of_a_convoy_is_told_only_of_the_members_that_it_ends():
     bank.hop()
     for node in (7, 8, 9):
         bank.crash(node)
-    bank.hop(110)
+    bank.hop(220)  # over a second, after which it counts as down
     bank.pay(1, 11)
     bank.pay(1, 12)
     bank.hop(60)
