@@ -1,8 +1,6 @@
 #!/usr/bin/env python
 """Django's command line for the bank."""
 
-from __future__ import annotations
-
 import sys
 
 

@@ -1,7 +1,5 @@
 """The page of an account. It works without JavaScript; with JavaScript, it also updates live."""
 
-from __future__ import annotations
-
 import zlib
 from typing import Any, Final
 from urllib.parse import urlencode

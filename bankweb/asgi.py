@@ -4,8 +4,6 @@ Django handles HTTP requests, and Channels handles the websockets of nodes and b
 also starts the site's background services.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

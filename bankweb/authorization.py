@@ -1,7 +1,5 @@
 """Reads the token in a request's ``Authorization`` header."""
 
-from __future__ import annotations
-
 import hmac
 
 from django.conf import settings

@@ -4,8 +4,6 @@ The driver's own messages contain hosts, ports and user names, so only the log a
 Each text below completes a sentence such as "The site's database failed: ...", so "it" means the database.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 _FULL: Final = "its disk is full; free some space there, and it will resume by itself"

@@ -4,12 +4,10 @@ The database connection may break after the commit, so a write that reports an e
 These functions either check whether such a write succeeded, or repeat it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from django.db import Error as DatabaseError
 
@@ -19,7 +17,6 @@ from bankweb.tasks import start
 
 _log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 RETRY_S: Final = 1.0
 """Seconds between two attempts to reach the database."""
 CONFIRM_TIMEOUT_S: Final = 15.0
@@ -61,7 +58,7 @@ async def write_until_stored(write: Callable[[], Awaitable[Any]]) -> None:
             return
 
 
-async def carry_out_decision(work: Coroutine[Any, Any, T], run_id: str) -> T:
+async def carry_out_decision[T](work: Coroutine[Any, Any, T], run_id: str) -> T:
     """Run ``work``, which stores a decision and then acts on it, and return its result.
 
     If ``work`` takes longer than :data:`CONFIRM_TIMEOUT_S`, this function raises, and ``work`` continues in

@@ -1,7 +1,5 @@
 """Ends the experiment that holds the live bank, whatever its kind: the button in every page's notice."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from django.conf import settings

@@ -7,8 +7,6 @@ sentence that explains the error. ``back`` is the URL of the page whose form was
 involved.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """Orders files by age, also after the wall clock was set back, and finds those beyond a bound."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import time

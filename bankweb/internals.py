@@ -4,8 +4,6 @@ None of it has a public equivalent. ``pyproject.toml`` bounds the versions of th
 ``tests/site/test_internals.py`` fails when one of them changes the code on which this module relies.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Awaitable, Callable
 from functools import lru_cache
@@ -25,9 +23,9 @@ from django.utils.module_loading import import_string
 
 from bankweb.authorization import from_header
 
-Scope = dict[str, Any]
-Receive = Callable[[], Awaitable[dict[str, Any]]]
-SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
+type Scope = dict[str, Any]
+type Receive = Callable[[], Awaitable[dict[str, Any]]]
+type SendMessage = Callable[[dict[str, Any]], Awaitable[None]]
 
 
 class Handler(ASGIHandler):

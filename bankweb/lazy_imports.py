@@ -1,7 +1,5 @@
 """Speeds up the start of the site by skipping or postponing imports."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Iterator

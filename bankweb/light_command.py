@@ -4,8 +4,6 @@ Loading the site's settings creates the data folder and its secrets, and loading
 than the rest of a command's start. So a command loads neither, unless it needs them.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import tempfile

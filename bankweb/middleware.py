@@ -8,8 +8,6 @@ second while it shares two cores with nine nodes.
 The mixin :class:`Inline` avoids the switches by calling the hooks on the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import re
@@ -34,7 +32,7 @@ from whitenoise.responders import StaticFile
 
 from bankweb.rest.body_limit import exceeded_limit
 
-Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
+type Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
 COMPRESSED_BYTES_MIN: Final = 1_400
 """A smaller body fits one packet anyway."""

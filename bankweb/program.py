@@ -4,8 +4,6 @@ Users type ``python manage.py`` in a checkout, or ``paxos-bank`` if the package 
 What all commands have in common is in ``docs/commands.md``.
 """
 
-from __future__ import annotations
-
 import argparse
 import errno
 import io

@@ -16,8 +16,6 @@ A refused request is passed to the application immediately, without its body (se
 time. Without this *lingering close*, the client could lose the response.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import logging

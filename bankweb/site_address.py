@@ -1,7 +1,5 @@
 """Finds out where this machine must listen, so that others reach the site under one of its URLs."""
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from collections.abc import Iterable
@@ -9,7 +7,7 @@ from collections.abc import Iterable
 from consensus.net import sockets
 from consensus.protocol.topology_hosts import ALL_INTERFACES
 
-Address = tuple[str, int]
+type Address = tuple[str, int]
 
 
 def first_local(addresses: Iterable[Address]) -> Address | None:

@@ -1,7 +1,5 @@
 """Speed-ups and flow control for websockets with heavy traffic: the nodes' connections and the live feed."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import sys
@@ -67,7 +65,7 @@ class BusySocket(AsyncWebsocketConsumer):
             await write(text_frame(text))
 
 
-Application = Callable[[Scope, Receive, SendMessage], Awaitable[None]]
+type Application = Callable[[Scope, Receive, SendMessage], Awaitable[None]]
 
 
 class Paced:

@@ -5,8 +5,6 @@ groups: all writes that were queued during one commit go into the next transacti
 commit, when their data is on disk.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -15,7 +13,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from django.db import Error, InterfaceError, OperationalError, connection, connections, transaction
 from django.db.models import QuerySet
@@ -25,9 +23,7 @@ from bankweb.database_errors import describe_database_error
 
 _log = logging.getLogger(__name__)
 
-Item = TypeVar("Item")
-Result = TypeVar("Result")
-Handler = Callable[[list[Any]], list[Any]]
+type Handler = Callable[[list[Any]], list[Any]]
 """A function that writes a list of items to the database and returns one result for each item.
 
 It runs inside a transaction. If that transaction is rolled back, it may be called again with the same items.
@@ -75,7 +71,7 @@ class Writer:
         self.items = 0
         """The number of writes processed so far, including failed ones."""
 
-    async def write(self, handler: Callable[[list[Item]], list[Result]], item: Item) -> Result:
+    async def write[Item, Result](self, handler: Callable[[list[Item]], list[Result]], item: Item) -> Result:
         """Pass ``item`` to ``handler``, together with other waiting items, and return its result.
 
         Raises:
@@ -83,7 +79,9 @@ class Writer:
         """
         return await self.put(handler, item)
 
-    def put(self, handler: Callable[[list[Item]], list[Result]], item: Item) -> asyncio.Future[Result]:
+    def put[Item, Result](
+        self, handler: Callable[[list[Item]], list[Result]], item: Item
+    ) -> asyncio.Future[Result]:
         """Like :meth:`write`, but returns a future, so that callers can limit their wait."""
         write = _Write(handler, item, asyncio.get_running_loop())
         with self._queue_changed:
@@ -247,12 +245,12 @@ def _reader() -> ThreadPoolExecutor:
     return ThreadPoolExecutor(max_workers=1, thread_name_prefix="site-reader")
 
 
-async def read(query: Callable[..., Result], *args: Any) -> Result:
+async def read[Result](query: Callable[..., Result], *args: Any) -> Result:
     """Run a function that reads the database, on the reader's thread and connection."""
     return await asyncio.get_running_loop().run_in_executor(_reader(), _run_query, query, *args)
 
 
-def _run_query(query: Callable[..., Result], *args: Any) -> Result:
+def _run_query[Result](query: Callable[..., Result], *args: Any) -> Result:
     try:
         reconnect_if_stale()
         return query(*args)

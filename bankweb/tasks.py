@@ -3,22 +3,18 @@
 Views need this, because Django cancels a view when its client disconnects.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 _tasks: set[asyncio.Task[Any]] = set()
 
 
-async def finish(work: Coroutine[Any, Any, T]) -> T:
+async def finish[T](work: Coroutine[Any, Any, T]) -> T:
     return await asyncio.shield(start(work))
 
 
-def start(work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+def start[T](work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     """Run ``work`` in the background, keeping a strong reference to its task (the event loop does not)."""
     task = asyncio.get_running_loop().create_task(work)
     _tasks.add(task)

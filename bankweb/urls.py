@@ -1,7 +1,5 @@
 """The URLs of the site. Each app has ``urls`` for its pages and ``api_urls`` for its REST API."""
 
-from __future__ import annotations
-
 from django.contrib import admin
 from django.urls import URLPattern, URLResolver, include, path
 

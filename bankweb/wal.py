@@ -6,8 +6,6 @@ run after the write lock is released, so the settings turn them off. This one ho
 keeps out the commits of every thread and process.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import time
 from contextlib import closing

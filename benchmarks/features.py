@@ -1,7 +1,5 @@
 """The rows of ``make bench-wide``: each finished feature, through each of its interfaces."""
 
-from __future__ import annotations
-
 import io
 import json
 import random

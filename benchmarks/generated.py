@@ -1,7 +1,5 @@
 """Generates a trace with what real ones have: communities, hubs, newcomers and drift."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -5,8 +5,6 @@ plus system time. CPU times and start-up times depend on how fast the machine cu
 speed, a fixed calculation is timed before and after each row.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os
@@ -60,7 +58,7 @@ CLIENTS: Final = 100
 CLICK_POLL_S: Final = 0.5
 SWEPT_TARGETS_S: Final = {features.START: 5.0}
 
-Measurement = Callable[[float], Awaitable[list[Figure]]]
+type Measurement = Callable[[float], Awaitable[list[Figure]]]
 
 
 class Row(NamedTuple):

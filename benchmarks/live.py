@@ -5,8 +5,6 @@ A temporary bank runs with its Django site. The site records the bank's events, 
 polls as a page does, but renders nothing. A real browser on the same cores would also spend time rendering.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

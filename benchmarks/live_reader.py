@@ -5,8 +5,6 @@ arrive in numbered batches, called frames. At the end the program prints the num
 size in bytes, and the 95th percentile of the events' age on arrival, in ms.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

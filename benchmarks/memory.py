@@ -4,8 +4,6 @@ The program samples the resident memory of all processes. Memory that still grow
 run suggests a leak, so the benchmark's target is a limit on that growth.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -9,8 +9,6 @@ this Python interpreter, or for the one that the environment variable ``MTKAHYPA
 also needs the project's requirements. The exit status is 1 if a target is missed.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib.util
 import os

@@ -4,8 +4,6 @@ The systems take turns under the same load. Every system syncs each commit to di
 before acknowledging it. Systems that are not installed are left out.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Measures the CPU time of a bank's processes, and the machine's current speed."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterable

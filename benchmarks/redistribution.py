@@ -8,8 +8,6 @@ transfers between uniformly chosen accounts, with the same share of them crossin
 should be equally fast.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import secrets

@@ -3,8 +3,6 @@
 Clients, site and bank share one machine.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial

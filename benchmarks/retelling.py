@@ -6,8 +6,6 @@ The proxy uses a real websocket, so that a page does the same work as it would f
 websocket with Playwright would take more time than the page's own work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -4,8 +4,6 @@ Visitors ask a temporary site what the page would ask: a move, and soon after it
 amounts of their own, so no two moves are alike.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import random

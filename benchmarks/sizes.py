@@ -5,8 +5,6 @@ separate temporary bank. The sizes of one section take turns, so that other load
 alike. Sections run one after another, so figures from different sections are not comparable.
 """
 
-from __future__ import annotations
-
 import argparse
 import time
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """A bank for ``make bench-wide``. It is used through documented interfaces, so other releases fit too."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -3,8 +3,6 @@
 Without a folder, it generates a trace with hubs, newcomers and drift. Other options go to ``bench``.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 from collections.abc import AsyncIterator

@@ -7,8 +7,6 @@ per second; a real page gets at most 1,200. Then it redistributes, and measures 
 The browser is headless and has no GPU, so expect better results in a desktop browser.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

@@ -4,8 +4,6 @@ The larger bank has ten times the accounts, the past and the inputs. A row's val
 there. Its target is 2 if the job stays the same, and 15 if it grows too.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
@@ -26,7 +24,7 @@ OVER_KEYED_MAX: Final = {PERSONAL: 1.3, AGED: 1.2}
 """The site's time for these in the larger bank, over that for a transfer with the bank's token and a key."""
 COMPARED_REPEATS: Final = 8
 """Those targets are narrow, so their rows run this many times as long."""
-Costs = dict[str, tuple[Cost, bool]]
+type Costs = dict[str, tuple[Cost, bool]]
 
 
 def costs(

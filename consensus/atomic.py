@@ -5,8 +5,6 @@ Nothing here syncs. What must outlast a power cut uses ``supervisor.folder.write
 ``storage.files.Files.replace_file``, whose steps the tests' disks can forget.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -4,8 +4,6 @@ A copy of the folder has the original's ports, secret and process ids, so an ans
 nothing. The file locks of the running processes are the one thing that is not copied.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import fcntl
@@ -42,9 +40,9 @@ def is_locked(path: Path) -> bool:
     try:
         with path.open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except (BlockingIOError, PermissionError):
+    except BlockingIOError, PermissionError:
         return True
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     return False
 

@@ -1,7 +1,5 @@
 """The rule for every percentile of measured values: the nearest rank, so each is a value that occurred."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

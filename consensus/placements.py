@@ -3,8 +3,6 @@
 ``bench --epochs`` and the chapter of Learn on sharding both use them. Clusters are numbered from 0.
 """
 
-from __future__ import annotations
-
 import hashlib
 from bisect import bisect_left
 from collections.abc import Sequence

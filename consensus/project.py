@@ -5,8 +5,6 @@ In a checkout they are at the top level, next to the Python packages. In an inst
 start processes.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -4,8 +4,6 @@ A SIGHUP or SIGTERM that was ignored at the start stays ignored, as ``nohup`` re
 terminal counts as SIGTERM, so a program needs to handle only that.
 """
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Callable

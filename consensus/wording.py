@@ -1,7 +1,5 @@
 """How messages for people list things, and show text that came from outside."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 

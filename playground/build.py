@@ -1,7 +1,5 @@
 """Write the playground: Learn, the sandbox, the map, the partitioner by hand and marking, as static files."""
 
-from __future__ import annotations
-
 import argparse
 import gzip
 import json

@@ -1,7 +1,5 @@
 """Renders the site's templates, and makes their addresses relative to the page."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

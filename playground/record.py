@@ -1,7 +1,5 @@
 """``python -m playground.record``: records the map's redistribution anew, on a bank of real processes."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 from pathlib import Path

@@ -4,8 +4,6 @@
 which has the hashes of all their wheels. Its NumPy has no wheel for WebAssembly, so that is pinned here.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

@@ -1,7 +1,5 @@
 """A teacher's own stories and exercises, and the requests with which the pages open."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Runs the programs that the build needs."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

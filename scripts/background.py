@@ -6,8 +6,6 @@ A running bank holds a lock on the file ``supervisor.pid`` in DATA. If the file 
 is stale and is ignored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -4,8 +4,6 @@ Each process that runs browser tests writes a JSON report of the controls that i
 used; see tests/browser/controls.py. The argument of this script is the folder with the reports of a full run.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

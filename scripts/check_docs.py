@@ -9,8 +9,6 @@ A source path in backticks must exist. A link to a Python file whose text is a n
 ``docs/performance.md``.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import subprocess

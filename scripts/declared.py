@@ -1,7 +1,5 @@
 """Write the tables that Python declares into static/js/base/: faults, figures, words and sentences."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

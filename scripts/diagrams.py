@@ -1,7 +1,5 @@
 """Draw the Mermaid diagrams of docs/ as SVG files for the manual. This needs npm and a browser."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

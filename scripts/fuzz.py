@@ -15,8 +15,6 @@ no money was lost.
 With ``--light``, the second group gets only invalid requests, so that no long job starts.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

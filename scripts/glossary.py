@@ -3,8 +3,6 @@
 The site's pages use the JSON file to show a term's definition in a tooltip, on hover and on focus.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

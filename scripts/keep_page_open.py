@@ -4,8 +4,6 @@ The script reads the page's URL from the first line of stdin, and prints ``live`
 data. When stdin is closed, it prints the number of animation frames that the page has drawn, and exits.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 The page is stored in the repository, because the build of a wheel cannot import the commands.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys

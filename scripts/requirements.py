@@ -12,8 +12,6 @@ allow; ``compile --upgrade`` takes the newest versions.
 It also verifies that requirements-dev.txt has every pin of requirements.txt, at the same version.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os
@@ -105,9 +103,10 @@ def check() -> int:
 
 def compile_all(uv_options: list[str]) -> int:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    python = (ROOT / ".python-version").read_text(encoding="utf-8").strip()
     for file_name, groups in GROUPS_BY_FILE.items():
         command = [sys.executable, "-m", "uv", "pip", "compile", "pyproject.toml"]
-        command += ["--quiet", "--universal", "--python-version", "3.11"]
+        command += ["--quiet", "--universal", "--python-version", python]
         command += [
             "--generate-hashes",
             "--no-header",

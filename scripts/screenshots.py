@@ -1,7 +1,5 @@
 """Make the pictures in docs/images from a real bank, among them the README's moving ones."""
 
-from __future__ import annotations
-
 import io
 import sys
 import tempfile
@@ -45,7 +43,7 @@ SHOWN_MOVES_MS = 3_600
 MAP_HOLD_MS = 2_200
 MAP_COLOURS = 16
 TIMEOUT_S = 180
-Frames = list[tuple[Image.Image, int]]
+type Frames = list[tuple[Image.Image, int]]
 """Pictures, each with the milliseconds for which it is shown."""
 ADVANCE_JS = """(ms) => document.getAnimations().forEach((animation) => {
   animation.pause();

@@ -1,7 +1,5 @@
 """A hook of the build backend, Hatchling: builds the manual and puts its pages into the wheel."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tomllib

@@ -4,8 +4,6 @@ The arguments are the folder with the phases' JUnit files, the run's duration in
 phases that failed.
 """
 
-from __future__ import annotations
-
 import sys
 import xml.etree.ElementTree as ElementTree
 from collections import Counter

@@ -1,7 +1,5 @@
 """Finds child processes by their command lines."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import psutil

@@ -4,17 +4,12 @@ The site's settings read ``PAXOS_BANK_DATA`` when they are loaded. This file set
 no test touches the bank in ``var/``. Each pytest-xdist worker gets a separate folder.
 """
 
-from __future__ import annotations
-
-import ast
 import gc
 import os
 import shutil
 import signal
-import sys
 import tempfile
 from pathlib import Path
-from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -38,29 +33,6 @@ for _name in [name for name in os.environ if name.startswith("PAXOS_BANK_")]:
 _DATA_FOLDER = Path(tempfile.mkdtemp(prefix="paxos-bank-tests-"))
 os.environ["PAXOS_BANK_DATA"] = str(_DATA_FOLDER)
 os.environ["DJANGO_SETTINGS_MODULE"] = "bankweb.settings.local"
-
-
-_parse = ast.parse
-
-
-def _parse_without_collecting(*args: Any, **kwargs: Any) -> Any:
-    """Call ``ast.parse`` with the garbage collector switched off.
-
-    Early releases of Python 3.11 raise SystemError if a finalizer parses code in the middle of another parse.
-    That happens when Hypothesis reads a test's source while a failed future from an earlier test is
-    collected: the future logs a traceback, and formatting a traceback parses code.
-    """
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        return _parse(*args, **kwargs)
-    finally:
-        if was_enabled:
-            gc.enable()
-
-
-if sys.version_info < (3, 12):
-    ast.parse = _parse_without_collecting
 
 
 def pytest_configure(config: pytest.Config) -> None:

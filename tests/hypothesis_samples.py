@@ -1,7 +1,5 @@
 """A decorator that runs a Hypothesis test on few examples by default, and on many in ``make deep``."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from typing import Any
@@ -10,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis.strategies import SearchStrategy
 
-Test = Callable[..., None]
+type Test = Callable[..., None]
 
 
 def sampled(

@@ -1,7 +1,5 @@
 """Finds Node.js and a browser. A test that lacks one is skipped, and fails in continuous integration."""
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

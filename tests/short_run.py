@@ -3,8 +3,6 @@
 An entry of either list is the beginning of a test's id, after ``tests/``: a folder, a file or a function.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 SLOW_MARKS = frozenset({"long", "process", "browser"})

@@ -1,7 +1,5 @@
 """The message codec: messages survive a round trip, and any other bytes either decode or raise CodecError."""
 
-from __future__ import annotations
-
 import enum
 import re
 import types
@@ -74,6 +72,8 @@ def strategy_for(annotation: Any) -> st.SearchStrategy[Any]:
     }
     if annotation in simple_strategies:
         return simple_strategies[annotation]
+    if isinstance(annotation, typing.TypeAliasType):
+        return strategy_for(annotation.__value__)
     origin, args = typing.get_origin(annotation), typing.get_args(annotation)
     if origin is typing.Annotated:
         return st.integers(args[1].ge, args[1].le)
@@ -83,7 +83,7 @@ def strategy_for(annotation: Any) -> st.SearchStrategy[Any]:
         return st.lists(strategy_for(args[0]), max_size=6).map(tuple)
     if origin is dict:
         return st.dictionaries(strategy_for(args[0]), strategy_for(args[1]), max_size=3)
-    if origin in (typing.Union, types.UnionType):
+    if origin is typing.Union:
         return st.one_of([strategy_for(arg) for arg in args])
     if issubclass(annotation, enum.Enum):
         return st.sampled_from(list(annotation))

@@ -1,7 +1,5 @@
 """No reader drops or changes a value in silence, and none is slow to refuse a file beyond its limits."""
 
-from __future__ import annotations
-
 import gzip
 import json
 

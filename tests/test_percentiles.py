@@ -1,7 +1,5 @@
 """Percentiles are by the nearest rank."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.percentiles import percentile

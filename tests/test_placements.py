@@ -1,7 +1,5 @@
 """The placements by a rule."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

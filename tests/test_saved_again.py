@@ -1,7 +1,5 @@
 """Recordings, histories and fault schedules still load after a Windows editor or shell has re-saved them."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

@@ -1,7 +1,5 @@
 """Rows of a table keep their line, and a quote cannot swallow the rows below it."""
 
-from __future__ import annotations
-
 import csv
 import gzip
 import io

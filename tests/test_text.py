@@ -1,7 +1,5 @@
 """A file yields the same text whatever its encoding, line endings and compression."""
 
-from __future__ import annotations
-
 import bz2
 import gzip
 import io

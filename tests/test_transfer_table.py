@@ -1,7 +1,5 @@
 """Tables of transfers to pay, as offices save them."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import io

@@ -3,8 +3,6 @@
 A transaction's *legs* are a flat sequence: account, delta, account, delta, and so on.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Each kind of log entry and of message has its words in one table."""
 
-from __future__ import annotations
-
 import typing
 
 from consensus.protocol import vocabulary

@@ -3,8 +3,6 @@
 ``data/wire.json`` holds one sample of each kind of log entry and journal record, in hexadecimal.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any, get_args

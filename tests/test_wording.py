@@ -1,7 +1,5 @@
 """How messages list things, and show text that came from outside."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.wording import numbered, printable

@@ -1,7 +1,5 @@
 """Test sets and transfers in Excel workbooks."""
 
-from __future__ import annotations
-
 import io
 import tracemalloc
 import zipfile

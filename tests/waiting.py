@@ -1,18 +1,13 @@
 """Helpers that poll until a condition is true, for async and for blocking tests."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 POLL_INTERVAL_S = 0.005
 
 
-async def until(condition: Callable[[], T], what: str = "", timeout_s: float = 20.0) -> T:
+async def until[T](condition: Callable[[], T], what: str = "", timeout_s: float = 20.0) -> T:
     """Wait until ``condition()`` is true and return its value.
 
     After ``timeout_s``, fail the test with a message that includes ``what``, a description of the condition.
@@ -24,7 +19,7 @@ async def until(condition: Callable[[], T], what: str = "", timeout_s: float = 2
     return value
 
 
-def until_blocking(condition: Callable[[], T], what: str = "", timeout_s: float = 20.0) -> T:
+def until_blocking[T](condition: Callable[[], T], what: str = "", timeout_s: float = 20.0) -> T:
     """Like :func:`until`, but for tests without an event loop."""
     deadline_s = time.monotonic() + timeout_s
     while not (value := condition()):

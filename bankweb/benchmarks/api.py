@@ -4,8 +4,6 @@ Benchmarks run one after the other. The request field ``bank`` selects where a b
 a temporary bank that is started for the run. ``shown`` is the live bank, which the site's pages show.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The URLs of the REST API for benchmarks, relative to ``/api/``."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.benchmarks import api, epochs, names

@@ -1,7 +1,5 @@
 """Compares finished runs. It gives a ratio only of runs that did like work, each as fast as it could."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 

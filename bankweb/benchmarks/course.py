@@ -1,7 +1,5 @@
 """Builds the time series of a running benchmark from its reports of progress, and marks events on it."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Replays in epochs on the site: starts one from a file, and keeps where each name lived in each epoch."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 

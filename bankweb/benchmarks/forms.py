@@ -4,8 +4,6 @@ It has a field for each parameter of the REST API. A field that is left empty ge
 preset.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import forms

@@ -1,7 +1,5 @@
 """Notices the faults, elections and redistributions of the live bank during a benchmark or a move."""
 
-from __future__ import annotations
-
 import time
 from typing import Any, Final, Protocol
 

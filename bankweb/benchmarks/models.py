@@ -1,7 +1,5 @@
 """Stores each benchmark run, with everything that is needed to assess and repeat it."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.db import models

@@ -1,7 +1,5 @@
 """The names that replays have given to accounts of the live bank. They hold until a reset or a restore."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Foresees a run on the live bank, whose placement and balances decide how many transfers cross and abort."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The pages on which users start, watch and compare benchmarks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection, Sequence
 from typing import Any, Final

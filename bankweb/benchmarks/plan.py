@@ -1,7 +1,5 @@
 """Previews a benchmark form: describes its load, and gives the value that each empty field will get."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple

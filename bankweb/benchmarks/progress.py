@@ -4,8 +4,6 @@
 which repeats the load at several rates with one step for each rate.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

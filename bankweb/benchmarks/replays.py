@@ -5,8 +5,6 @@ one file, which is deleted when no benchmark uses it. A run records the file's n
 ``parameters["replay"]``, so that the run can be repeated.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import tempfile

@@ -3,8 +3,6 @@
 Most fields of the request are generated from the parameters of ``manage.py bench``.
 """
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
@@ -15,11 +13,11 @@ from bankweb.runs.records import Status
 from consensus.benchmark.parameters import PARAMETERS, Parameter
 
 NAME_MAX: Final = 100
-Bank = Literal["private", "shown"]
+type Bank = Literal["private", "shown"]
 """``private`` is a bank that is started for the run; ``shown`` is the live bank that the site shows."""
-RequestedBank = Literal["private", "live", "shown"]
+type RequestedBank = Literal["private", "live", "shown"]
 """Requests may call the live bank by either name. Responses say ``shown``."""
-MarkKind = Literal["fault", "recovery", "election", "redistribution"]
+type MarkKind = Literal["fault", "recovery", "election", "redistribution"]
 
 
 class BenchmarkMark(Body):

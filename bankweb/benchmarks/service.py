@@ -5,8 +5,6 @@ starts a temporary (private) bank. It can also use the live bank that the site s
 bank's balances.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ methods: ``body`` builds the REST request that starts the run, and ``plan`` buil
 shows before the run.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -209,7 +207,7 @@ def _speed_for(length_s: float, target_s: float) -> int:
     return int(10 ** math.ceil(math.log10(length_s / target_s)))
 
 
-File = WorkloadFile | TransferFile
+type File = WorkloadFile | TransferFile
 
 
 def chosen_columns(form_data: Mapping[str, str]) -> dict[str, str]:

@@ -1,7 +1,5 @@
 """URLs of the benchmark pages."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.benchmarks import pages

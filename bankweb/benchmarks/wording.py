@@ -1,7 +1,5 @@
 """Puts the parameters of a benchmark into the words of its form."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -4,8 +4,6 @@ Individual bank transactions are not in this log. The model ``ledger.models.Kept
 the user who submitted them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import logging

@@ -1,7 +1,5 @@
 """Says in words what an entry of the action log did."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The Django admin pages for users, their roles, and the read-only log of their actions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.contrib import admin

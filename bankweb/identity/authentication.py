@@ -1,7 +1,5 @@
 """Connects the site's authentication (:mod:`bankweb.identity.gate`) to DRF and the OpenAPI document."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from drf_spectacular.extensions import OpenApiAuthenticationExtension

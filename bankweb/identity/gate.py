@@ -8,8 +8,6 @@ If a page's URL has the bank's token in ``?token=…``, the middleware opens a s
 URL without the token.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from html import escape

@@ -4,8 +4,6 @@ A role is lost in several ways: on ``/people/``, or in ``/admin/`` by a change t
 this module listens to the models instead of the pages.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from django.contrib.auth import SESSION_KEY

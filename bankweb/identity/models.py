@@ -1,7 +1,5 @@
 """The Django models for the log of user actions and for personal API tokens."""
 
-from __future__ import annotations
-
 from django.db import models
 from knox.models import AbstractAuthToken
 

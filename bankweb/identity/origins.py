@@ -1,7 +1,5 @@
 """Recognises this site's own pages by their URL, also behind a proxy that changes the ``Host`` header."""
 
-from __future__ import annotations
-
 from urllib.parse import urlsplit
 
 from django.conf import settings

@@ -1,7 +1,5 @@
 """The pages for signing in and out, and for personal API tokens."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from asgiref.sync import sync_to_async

@@ -5,8 +5,6 @@ A hash costs a quarter of a second, also for an unknown name, and anyone may ask
 every page needs for its session. So the hashes get a thread of their own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """The page on which admins add people, and change their roles and passwords."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any, Final

@@ -4,8 +4,6 @@ A token grants the role of its owner until it expires. The database stores only 
 site can show the token only once, when it is created.
 """
 
-from __future__ import annotations
-
 import datetime
 from typing import Any, Final
 

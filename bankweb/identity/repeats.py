@@ -8,8 +8,6 @@ This needs neither a script nor a field in the form.
 The answers are kept in memory. Whatever must not be repeated after a restart has a key in the database too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import secrets

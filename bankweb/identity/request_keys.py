@@ -1,7 +1,5 @@
 """The header Idempotency-Key: its form, and whose keys a request uses."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

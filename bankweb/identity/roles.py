@@ -12,8 +12,6 @@ The URLconfs and the websocket routes mark each URL with one of the ``open_to_â€
 is open to admins only.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from enum import IntEnum
 from typing import Any, Final, NamedTuple

@@ -4,8 +4,6 @@ A user signs in either with a name and a password, or with the *bank's token*, a
 admin rights. A *personal token* belongs to one user. It authenticates requests, but cannot open a session.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Mapping
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Access control for websockets: the counterpart of :mod:`bankweb.identity.gate`."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """The bank's token: a shared secret that gives admin rights to anyone who has it."""
 
-from __future__ import annotations
-
 from django.conf import settings
 from django.utils.crypto import salted_hmac
 

@@ -1,7 +1,5 @@
 """URLs of the pages for signing in and out, and for managing people and personal API tokens."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.identity import pages, people

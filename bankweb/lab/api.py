@@ -1,7 +1,5 @@
 """REST views for the lab's runs."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

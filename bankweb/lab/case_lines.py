@@ -1,7 +1,5 @@
 """The lines of one case on the report's page: what the course's rules require, beside what the bank did."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Lists the runs that a queued lab run has to wait for, with estimates of their remaining time."""
 
-from __future__ import annotations
-
 import math
 from typing import Any, Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """What a simulation or a verification has checked, and what came of it, in words for its page."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """The forms that start a simulation, or a verification (a real bank under load and injected faults)."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ lab's page, or copy it there by hand. A lesson's name is its file name without `
 Files are read on each use, so changes take effect immediately.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The Django model for the lab's runs."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.db import models

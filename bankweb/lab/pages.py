@@ -3,8 +3,6 @@
 Each run is stored with its result as a ``Verdict``. In URLs and view arguments, ``verdict`` is the run's id.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any, Final, NamedTuple

@@ -5,8 +5,6 @@ format. This module stores an uploaded file of test sets, builds the command lin
 each case for the run's page.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import re
@@ -117,7 +115,7 @@ def shell_line(parameters: dict[str, Any]) -> str:
 
 
 PLANNED_TRANSFER: Final = Step("planned", "transfer")
-Bank = tuple[int, int, set[int]]
+type Bank = tuple[int, int, set[int]]
 
 
 class CaseState(NamedTuple):

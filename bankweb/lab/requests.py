@@ -1,7 +1,5 @@
 """Validates requests for lab runs, from REST or from forms, and queues the runs."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

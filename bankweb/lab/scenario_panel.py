@@ -3,8 +3,6 @@
 :func:`bankweb.lab.service.apply_line` explains the keys of a run's ``progress``.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import zlib

@@ -1,7 +1,5 @@
 """Request and response bodies of the lab's REST API."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal, NamedTuple
 
 from msgspec import Meta
@@ -131,10 +129,10 @@ class Scenario(Body):
     name: str
     title: str
     about: str
-    next: Annotated[str, about("Name of the recommended next scenario.")]
-    steps: Annotated[list[str], about("Caption of each step.")]
-    misfit: Annotated[str | None, about("Why it cannot run on the live bank, or null if it can.")]
-    last: Annotated[Verdict | None, about("The scenario's last run on this site.")]
+    next: Annotated[str, Meta(description="Name of the recommended next scenario.")]
+    steps: Annotated[list[str], Meta(description="Caption of each step.")]
+    misfit: Annotated[str | None, Meta(description="Why it cannot run on the live bank, or null if it can.")]
+    last: Annotated[Verdict | None, Meta(description="The scenario's last run on this site.")]
 
 
 class Scenarios(Body):

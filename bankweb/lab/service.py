@@ -4,8 +4,6 @@ Each run is a ``manage.py`` subprocess that prints its progress as JSON lines. T
 :class:`Verdict` row.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from functools import cache

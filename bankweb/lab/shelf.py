@@ -1,7 +1,5 @@
 """What Learn offers, for its page and for the sandbox's script."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Builds URLs of ``/lab/step/``, the page on which a visitor steps through a simulated cluster by hand."""
 
-from __future__ import annotations
-
 import re
 from hashlib import sha256
 from pathlib import Path
@@ -51,7 +49,7 @@ def find(name: str) -> FailedRun | None:
         return None
     try:
         return msgspec.json.decode((_folder() / f"{name}.json").read_bytes(), type=FailedRun)
-    except (FileNotFoundError, msgspec.DecodeError):
+    except FileNotFoundError, msgspec.DecodeError:
         return None
 
 

@@ -5,8 +5,6 @@ the same page, but its moves are in the query, and are played as they always wer
 search, a failed simulation, or a link of an earlier release.
 """
 
-from __future__ import annotations
-
 import asyncio
 from io import BytesIO
 from typing import Any, Final

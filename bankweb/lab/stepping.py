@@ -3,8 +3,6 @@
 A visitor may switch off a safety rule of the consensus core, which must not affect the site's process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The pages for scenarios and lessons: start one, run its steps, and answer its questions."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Lays out the faults of a run on a time line, with a lane for each node. Positions are in percent."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Sequence
@@ -30,7 +28,7 @@ NAMES: Final = {
 NO_FAULTS: Final = ("backup", "restore")
 """What ``verify`` does besides its faults."""
 
-Commits = tuple[Sequence[int], float]
+type Commits = tuple[Sequence[int], float]
 """The number of commits in each of equal spans, and the time at which the last span ends."""
 
 

@@ -1,7 +1,5 @@
 """URLs of the lab's pages. ``<int:verdict>`` is the id of a run, such as a simulation or a scenario."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers

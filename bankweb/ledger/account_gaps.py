@@ -4,8 +4,6 @@ The transactions that the bank still holds are one *sequence* of versions, throu
 are *gone* form one for each incarnation, and where that began is not known.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 

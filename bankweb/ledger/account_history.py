@@ -1,7 +1,5 @@
 """A page of an account's statement as people read it: a row for each payment or gap, and their curve."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from itertools import groupby

@@ -4,8 +4,6 @@ The site stores answers as they arrive, which is not the order in which the bank
 stored with its place. The transactions of the present bank are newer than those of any other.
 """
 
-from __future__ import annotations
-
 import datetime
 import heapq
 from collections.abc import Iterator

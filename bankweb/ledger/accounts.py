@@ -1,11 +1,9 @@
 """The REST API for accounts: list them, summarise a range, read some, compare replicas, audit all."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from django.http import HttpRequest, StreamingHttpResponse
 from drf_spectacular.utils import OpenApiParameter
@@ -67,8 +65,7 @@ POSITION_BYTES_MAX: Final = 2_500
 WHOLE_ATTEMPTS: Final = 12
 WHOLE_PAUSE_S: Final = 0.02
 
-Bounds = dict[str, AccountId]
-Part = TypeVar("Part")
+type Bounds = dict[str, AccountId]
 
 
 class Accounts(BankView):
@@ -102,7 +99,7 @@ class Accounts(BankView):
         return schemas.AccountRowPage(rows, next_url(request, last if rows and last < last_account else None))
 
 
-async def _from_owners(
+async def _from_owners[Part](
     first: AccountId,
     last: AccountId,
     read: Callable[[NodeId, Cluster, Bounds], Awaitable[Part]],

@@ -7,8 +7,6 @@ The traffic pauses during experiments (such as benchmarks) and while there is a 
 clusters that do not answer. Unless somebody has asked for it, it also pauses while nobody visits the site.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

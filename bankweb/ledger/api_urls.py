@@ -1,7 +1,5 @@
 """The REST URLs under ``/api/`` for transactions, accounts, ambient traffic, audits and resets."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers

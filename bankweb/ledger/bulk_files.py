@@ -1,7 +1,5 @@
 """The file behind a bulk request: its transfers, and its stored sheet."""
 
-from __future__ import annotations
-
 import msgspec
 
 from bankweb.ledger import schemas

@@ -3,8 +3,6 @@
 Each part is a bulk request. Its key is the file's digest and its number, and belongs to all users together.
 """
 
-from __future__ import annotations
-
 import heapq
 from operator import attrgetter
 from typing import Final

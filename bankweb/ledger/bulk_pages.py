@@ -1,7 +1,5 @@
 """The pages of a bulk request: upload, preview, progress and result."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import math

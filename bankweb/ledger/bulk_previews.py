@@ -1,7 +1,5 @@
 """What a clerk should know of a file before it is paid, by an upload or by the shell's ``load``."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator
@@ -55,7 +53,7 @@ async def _balance_of(account: int) -> int | None:
     """None if the bank does not tell it at once. The preview then says so, and does not wait."""
     try:
         result = await asyncio.wait_for(gateway().read(account, Level.LINEARIZABLE, 0, ()), BALANCE_WAIT_S)
-    except (TimeoutError, Problem):
+    except TimeoutError, Problem:
         return None
     return result.values[account][1] if result.outcome == "ok" else None
 

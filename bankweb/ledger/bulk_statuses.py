@@ -1,7 +1,5 @@
 """What the site says about a bulk request: a status is what the bank holds now, or ``unknown``."""
 
-from __future__ import annotations
-
 import zlib
 from array import array
 from collections import Counter

@@ -1,7 +1,5 @@
 """The REST routes of bulk requests."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 from typing import Final

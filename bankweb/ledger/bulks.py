@@ -8,8 +8,6 @@ Only one runner may continue at a time. A runner takes a row over by writing its
 save checks the token, so a runner that was only slow stops before it sends more.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

@@ -1,7 +1,5 @@
 """Tells a user what became of the request with one of their Idempotency-Keys. Nothing here pays."""
 
-from __future__ import annotations
-
 import datetime
 from typing import Final
 

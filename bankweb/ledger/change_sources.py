@@ -1,7 +1,5 @@
 """Which bulk request made an account's changes that have no stored transaction."""
 
-from __future__ import annotations
-
 from array import array
 from collections import defaultdict
 from collections.abc import Iterable
@@ -27,7 +25,7 @@ class Source(NamedTuple):
     name: str
 
 
-Known = dict[tuple[int | None, int], tuple[Source, int]]
+type Known = dict[tuple[int | None, int], tuple[Source, int]]
 """The source and the balance of a change, by incarnation and version."""
 
 

@@ -5,8 +5,6 @@ state before it and all events until just after it. It is the file ``clips/<id>.
 The oldest clips are deleted, and their transfers are then played from their steps, without Paxos.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import logging

@@ -1,7 +1,5 @@
 """Forms of the transactions pages."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Mapping
 from typing import Any

@@ -4,15 +4,13 @@ Each site process has one bank client (``consensus.client``), which runs on Daph
 module of the site uses that client. Tests supply a fake client by replacing ``client_factory``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime
 import logging
 from collections.abc import Callable, Sequence
 from functools import cache, partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from django.conf import settings
@@ -38,7 +36,6 @@ from consensus.protocol.types import AccountId, ClusterId, TxId, payer_of
 
 _log = logging.getLogger(__name__)
 
-T = TypeVar("T")
 Legs = tuple[int, ...]
 
 BATCH_OUTSTANDING_MAX: Final = 1_000
@@ -274,7 +271,7 @@ class Gateway:
             return await client.statement_for(request._replace(whole_bulks=whole_bulks))
 
 
-async def mapped(function: Callable[..., T], *columns: Sequence[Any]) -> list[T]:
+async def mapped[T](function: Callable[..., T], *columns: Sequence[Any]) -> list[T]:
     """Like ``map``, but lets other tasks run in between, which the 10,000 items of a batch would stall."""
     if len(columns[0]) <= YIELD_EVERY:
         return list(map(function, *columns))

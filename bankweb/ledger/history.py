@@ -1,7 +1,5 @@
 """Looks up, lists and describes the transactions that this site has sent."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple

@@ -8,14 +8,12 @@ outcomes from the bank. A request that does nothing leaves its key *vacant*, for
 References are stored with the claim. A request that has references but no key stores them at the same point.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime
 import hashlib
 from collections.abc import Coroutine, Iterator, Sequence
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from django.db import Error as DatabaseError
@@ -34,7 +32,6 @@ from bankweb.tasks import finish, start
 from consensus.client.results import OTHER_BANK
 from consensus.protocol.types import TxId
 
-T = TypeVar("T")
 STILL_RUNNING_S: Final = 2.0
 """A margin beyond the bank client's deadline.
 
@@ -66,7 +63,7 @@ _running: dict[tuple[str, str], tuple[str, asyncio.Task[Any]]] = {}
 """The requests in flight in this process: (owner, Idempotency-Key) -> (hash of the request, its task)."""
 
 
-async def run_once(key: Key | None, work: Coroutine[Any, Any, T]) -> T:
+async def run_once[T](key: Key | None, work: Coroutine[Any, Any, T]) -> T:
     """Complete ``work`` even if the caller disconnects, or wait for the request that already uses ``key``."""
     if key is None:
         return await finish(work)

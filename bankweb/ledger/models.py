@@ -1,7 +1,5 @@
 """Tables of transactions that this site has sent. The bank remains the source of truth for money."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.db import models

@@ -1,7 +1,5 @@
 """Tells what became of transactions. Every answer, repeat, lookup and list comes from :func:`tell`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The home page, and pages to send, list and show transactions. They work without JavaScript."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

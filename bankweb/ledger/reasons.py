@@ -1,7 +1,5 @@
 """Every ``reason`` in the answers of the routes that pay, with its meaning, for the OpenAPI document."""
 
-from __future__ import annotations
-
 from typing import Final
 
 OF_ABORTS: Final = {

@@ -3,8 +3,6 @@
 The queries run on the reader and writer threads of :mod:`bankweb.store`.
 """
 
-from __future__ import annotations
-
 import datetime
 import zlib
 from collections.abc import Sequence
@@ -35,7 +33,7 @@ BATCH_JSON: Final = b'{"results":['
 _VACANT: Final = "[]"
 _REFERENCE_JSON: Final = b'"reference":'
 
-Spans = list[list[Any]]
+type Spans = list[list[Any]]
 """Transaction ids in the order of the request, written as ranges ("spans") of consecutive numbers.
 
 Each span is ``[client session in hex, first number, last number]``.
@@ -166,7 +164,7 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
         }
 
 
-TimedRecord = tuple[Record, datetime.datetime]
+type TimedRecord = tuple[Record, datetime.datetime]
 """A record with the time of its first answer."""
 
 

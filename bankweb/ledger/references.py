@@ -6,8 +6,6 @@ its row is written, with an unknown outcome, before it is submitted. The row is 
 the answer, or withdrawn if nothing was submitted. After a kill, :mod:`.resolver` concludes it.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Sequence
 from typing import Final, NamedTuple

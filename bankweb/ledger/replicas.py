@@ -1,7 +1,5 @@
 """The balance of an account on each node, and why nodes differ."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -4,8 +4,6 @@ The bank validates transactions too, and aborts an invalid one with the reason `
 first gives an error that names the field, and does not use up a log slot.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from django.http import HttpRequest

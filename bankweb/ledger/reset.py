@@ -1,7 +1,5 @@
 """The REST route that resets the bank, and that can make the site forget the Idempotency-Keys of payments."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from django.db import Error as DatabaseError

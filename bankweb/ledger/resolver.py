@@ -6,8 +6,6 @@ Resolving also lets the bank delete old outcomes. While one transaction of a cli
 the bank must keep all later outcomes of that session.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -1,14 +1,11 @@
 """REST bodies of transactions, accounts, audits and ambient traffic (the site's background transfers)."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType, field
 
 from bankweb.ledger import reasons
 from bankweb.orchestration.bank import topology
-from bankweb.rest import retry
 from bankweb.rest.bodies import (
     ACCOUNT,
     OPTIONAL_BODY,
@@ -22,21 +19,21 @@ from bankweb.rest.bodies import (
     about,
     example,
 )
-from bankweb.rest.retry import Retry
+from bankweb.rest.retry import RETRY_MEANING, Retry
 from consensus.client.arguments import INT_MAX, REFERENCE_MAX
 from consensus.protocol.faults import STATES
 from consensus.protocol.types import AMOUNT_MAX, KEPT_PREFIX, LEGS_MAX, LEGS_MIN
 
-Outcome = Literal["committed", "aborted", "unknown", "refused"]
-Kind = Literal["intra", "cross"]  # within one cluster, or across clusters
-Source = Literal["form", "rest", "batch"]
-AccountId = Annotated[int, Meta(ge=1, extra_json_schema={ACCOUNT: True})]
-Delta = Annotated[int, Meta(ge=-AMOUNT_MAX, le=AMOUNT_MAX)]
-_AnyAccount = Annotated[int, Meta(ge=-INT_MAX, le=INT_MAX)]
-Leg = Annotated[list[Delta], Meta(min_length=2, max_length=2)]
+type Outcome = Literal["committed", "aborted", "unknown", "refused"]
+type Kind = Literal["intra", "cross"]  # within one cluster, or across clusters
+type Source = Literal["form", "rest", "batch"]
+type AccountId = Annotated[int, Meta(ge=1, extra_json_schema={ACCOUNT: True})]
+type Delta = Annotated[int, Meta(ge=-AMOUNT_MAX, le=AMOUNT_MAX)]
+type _AnyAccount = Annotated[int, Meta(ge=-INT_MAX, le=INT_MAX)]
+type Leg = Annotated[list[Delta], Meta(min_length=2, max_length=2)]
 """``[account, delta]``: one account of a transaction, and the change to its balance."""
 _WITHOUT_CONTROLS: Final = r"^[^\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]*$"
-_Reference = Annotated[
+type _Reference = Annotated[
     Annotated[str, Meta(max_length=REFERENCE_MAX, extra_json_schema={"pattern": _WITHOUT_CONTROLS})] | None,
     about("Your own text, without control characters. It need not be unique, and every viewer sees it."),
     example("order 17"),
@@ -90,7 +87,7 @@ BULK_MAX: Final = 100_000
 _COLUMN: Final = Meta(min_length=1, max_length=BULK_MAX)
 
 
-_Rows = Annotated[list[Annotated[int, Meta(ge=0, le=BULK_MAX - 1)]], Meta(max_length=BULK_MAX)]
+type _Rows = Annotated[list[Annotated[int, Meta(ge=0, le=BULK_MAX - 1)]], Meta(max_length=BULK_MAX)]
 
 
 class FilePart(RequestBody):
@@ -222,7 +219,7 @@ class Transaction(StoredResult, kw_only=True):
     retry: Annotated[
         Retry,
         about(
-            f"{retry.MEANING} For an item of a batch, `same_key` repeats the whole batch, and `new_key` "
+            f"{RETRY_MEANING} For an item of a batch, `same_key` repeats the whole batch, and `new_key` "
             "sends that item alone."
         ),
     ]
@@ -445,7 +442,7 @@ class Audit(Body):
     ) = UNSET
 
 
-AmbientMode = Literal["off", "on", "silent", "yielding", "waiting"]
+type AmbientMode = Literal["off", "on", "silent", "yielding", "waiting"]
 
 
 class Ambient(Body):

@@ -4,8 +4,6 @@ A *scope* stands for one user in one database. The client library begins its key
 is recognised. Other keys name no scope, so only one database of a bank may take new keys: its first site's.
 """
 
-from __future__ import annotations
-
 import hashlib
 import secrets
 

@@ -1,7 +1,5 @@
 """The search of the Transactions page. One text may be an account, an id, a reference or the user's key."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """What the indexes of the Transactions page hold. Stored rows depend on it."""
 
-from __future__ import annotations
-
 import struct
 from typing import Any
 

@@ -5,8 +5,6 @@ database has it (:class:`.Reservation`). The site writes it only through :mod:`.
 failure of the database, and tells it only through :mod:`.outcomes`.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

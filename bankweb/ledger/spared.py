@@ -1,7 +1,5 @@
 """The accounts that somebody has just used by hand. A plan for trial transfers does not move them."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 from functools import cache

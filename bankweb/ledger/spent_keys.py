@@ -3,8 +3,6 @@
 A key is stored with its answer for a day. The transaction that deletes that row adds the hash.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from typing import Any, Final
@@ -16,7 +14,7 @@ from bankweb.rest.problems import Problem
 from bankweb.rest.retry import NO
 from consensus.client.results import ANSWER_EXPIRED
 
-OwnedKey = tuple[str, str]
+type OwnedKey = tuple[str, str]
 """A key's owner, and its text."""
 
 _INSERT: Final = "INSERT INTO ledger_spentkey (hash) VALUES (%s) ON CONFLICT (hash) DO NOTHING"

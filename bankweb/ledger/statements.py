@@ -1,7 +1,5 @@
 """The REST API for an account's statement: a page of it as JSON, or all of it as CSV."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import logging
@@ -50,7 +48,7 @@ _SPACE_FOR_PLUS: Final = re.compile(r"(?<=\d)([Tt ][\d:.,]+) +(?=\d\d(:?\d\d)?$)
 """In a URL, a `+` that is not escaped becomes a space."""
 _PLAIN_TEXT: Final = re.compile(r"\w[\w ./#:-]*")
 
-Period = tuple[datetime.date | None, datetime.date | None]
+type Period = tuple[datetime.date | None, datetime.date | None]
 
 
 class AccountStatement(BankView):

@@ -4,8 +4,6 @@ The nodes report all events of a kept transaction, whatever the trace level. The
 different times, so a transaction's events are stored only once no new event has arrived for :data:`QUIET_S`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

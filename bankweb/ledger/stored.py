@@ -1,7 +1,5 @@
 """Finds the newest record of a transaction, in the database or among the writes that wait for it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

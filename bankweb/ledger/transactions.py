@@ -1,7 +1,5 @@
 """The REST views that run transactions, list them, look up their outcomes, and switch ambient traffic."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest
 
 from bankweb.identity.action_log import actor_of

@@ -3,8 +3,6 @@
 The site's database can also outlive its bank. Every bank counts its incarnations from 1, so a row names both.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Final
@@ -35,7 +33,7 @@ _NEVER_RAN: Final = status_name(Status.COORDINATOR_TIMEOUT)
 ASK_S: Final = 1.0
 """How long a list waits for the outcome of a transaction that a restore has reopened."""
 
-Origins = dict[ClusterId, Origin]
+type Origins = dict[ClusterId, Origin]
 
 _discarded_banks: set[str] = set()
 """Those that were deleted by starting over. Any other bank may live on elsewhere, with its transactions."""

@@ -9,8 +9,6 @@ Idempotency-Key. After a failed write, the answer is also saved in a file (:clas
 If the site restarts, its next process reads that file and resumes the retries.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import logging
@@ -36,7 +34,7 @@ from consensus.storage.database import sync_fully
 
 _log = logging.getLogger(__name__)
 
-Item = Record | BatchEnded | Claiming
+type Item = Record | BatchEnded | Claiming
 """A pending write, which is one of:
 
 * :class:`Record`: the answer to a single transaction.
@@ -55,7 +53,7 @@ BYTES_MAX: Final = 256 << 20
 FILE: Final = "unstored.sqlite3"
 
 
-_Change = tuple[str, bytes | None]
+type _Change = tuple[str, bytes | None]
 """A name and its new body; None deletes the item."""
 
 
@@ -193,7 +191,7 @@ class Unstored:
         try:
             async with asyncio.timeout(WAIT_S):
                 await writer().put(_write_handler(item), item)
-        except (StoreError, TimeoutError):
+        except StoreError, TimeoutError:
             if self._is_current(pending):
                 self._schedule_retry(pending)
                 return await self._write_spill(pending)

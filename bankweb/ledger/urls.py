@@ -1,7 +1,5 @@
 """URLs of the home and transaction pages, and of the switch for background ("ambient") transfers."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers

@@ -1,7 +1,5 @@
 """Tells the ambient traffic when somebody uses the site."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

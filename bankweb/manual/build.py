@@ -3,8 +3,6 @@
 An installed package has no generator, so it copies the pages that it came with.
 """
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import json

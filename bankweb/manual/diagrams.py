@@ -1,7 +1,5 @@
 """Finds the pictures of Mermaid diagrams. ``make diagrams`` draws them, so the manual needs no Mermaid."""
 
-from __future__ import annotations
-
 import re
 from hashlib import sha256
 from typing import Final

@@ -1,7 +1,5 @@
 """Turns the reStructuredText in our docstrings into Markdown, for the reference of the client."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

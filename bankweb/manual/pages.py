@@ -3,8 +3,6 @@
 A file outside ``docs/`` that a page links to becomes a page below ``source/``, so no link needs a network.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Serves the manual. In a checkout, a subprocess builds it into the data folder for its first reader."""
 
-from __future__ import annotations
-
 import asyncio
 import mimetypes
 import re

@@ -1,12 +1,10 @@
 """The REST views for recordings of the nodes' trace events."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Iterator
 from itertools import islice
 from pathlib import Path
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import msgspec
 from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
@@ -30,8 +28,6 @@ from consensus.trace.events import KINDS, TraceError
 from consensus.trace.export import EXPORT_FORMATS
 from consensus.trace.reader import Recording
 from consensus.trace.transactions import OUTCOMES
-
-Result = TypeVar("Result")
 
 EVENTS_MAX: Final = 20_000
 
@@ -80,7 +76,7 @@ async def described(path: Path) -> schemas.Recording:
     return await _read_in_thread(recordings.read_summary, path)
 
 
-async def _read_in_thread(function: Callable[..., Result], *arguments: Any) -> Result:
+async def _read_in_thread[Result](function: Callable[..., Result], *arguments: Any) -> Result:
     """Call ``function`` in a thread. If it cannot read its recording, the response is a 409."""
     try:
         return await asyncio.to_thread(function, *arguments)

@@ -1,7 +1,5 @@
 """URLs of the REST views for recordings, under ``/api/``."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.identity.roles import open_to_viewers

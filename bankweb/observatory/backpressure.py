@@ -9,8 +9,6 @@ asks the nodes to leave out the events of individual slots and transactions for 
 exact counts, and events about the nodes themselves.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

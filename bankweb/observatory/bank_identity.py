@@ -14,8 +14,6 @@ A reset of the bank also changes the history. The periods between resets are num
 *incarnations* (``inc``).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple

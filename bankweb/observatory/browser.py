@@ -5,8 +5,6 @@ browser falls too far behind, its queued frames are dropped. The browser then ge
 keyframe.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import Final, Protocol

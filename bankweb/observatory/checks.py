@@ -17,8 +17,6 @@
     changes. Pages show the result as a banner.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterator, Sequence

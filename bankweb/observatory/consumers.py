@@ -3,8 +3,6 @@
 :mod:`bankweb.observatory.live` describes the messages in both directions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
@@ -143,7 +141,7 @@ def _decode(text: str | None) -> Any:
         return None
     try:
         return msgspec.json.decode(text)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return None
 
 
@@ -155,7 +153,7 @@ _log = logging.getLogger(__name__)
 
 CHECK_INTERVAL_S: Final = 30.0
 
-CloseSocket = Callable[[], Coroutine[Any, Any, None]]
+type CloseSocket = Callable[[], Coroutine[Any, Any, None]]
 
 
 class OpenSockets:

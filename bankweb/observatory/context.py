@@ -9,8 +9,6 @@ can update the toasts with an out-of-band swap. If the request changed something
 the whole page, but leaves the ``messages`` for a page that shows them.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 from django.conf import settings

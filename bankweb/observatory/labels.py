@@ -4,8 +4,6 @@ A small file next to each recording, called its label, stores the chosen name an
 If the label is missing or damaged, the recording has a generic name until it is summarized again.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from itertools import islice
@@ -56,7 +54,7 @@ def file_of(path: Path) -> Path:
 def read(path: Path) -> Label:
     try:
         return msgspec.json.decode(file_of(path).read_bytes(), type=Label)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return Label()
 
 

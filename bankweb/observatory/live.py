@@ -40,8 +40,6 @@ message.
 * ``ctl``: an action of a user of this site (actor, cmd, args, result).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets

@@ -1,7 +1,5 @@
 """Exports a recording file as a standalone web page. The file need not be in a site's data folder."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The help page, and the addresses of a cluster's log."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

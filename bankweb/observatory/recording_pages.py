@@ -4,8 +4,6 @@ On a page that plays a recording, the query parameters ``t`` (a time) and ``q`` 
 select the position.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from datetime import UTC, datetime, timedelta

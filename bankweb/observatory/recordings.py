@@ -11,8 +11,6 @@ Recordings are stored in ``recordings/`` in the bank's data folder. There are th
 The functions here block on file I/O, so views call them in a thread.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import logging
@@ -73,8 +71,8 @@ _TEMPORARY_NAME: Final = r".+-[0-9a-f]{6}(\.ndjson|\.ndjson\.gz\.\d+-\d+)?\.part
 """Of a saved recording, its index or its label."""
 _encode: Final = msgspec.json.Encoder().encode
 
-_Stamp = tuple[str, str, int, int]
-_Span = tuple[int, int, int, int]
+type _Stamp = tuple[str, str, int, int]
+type _Span = tuple[int, int, int, int]
 """The start time, end time, first sequence number and last sequence number of a recording."""
 
 
@@ -442,7 +440,7 @@ def _delete_files(path: Path) -> None:
 QUEUE_BATCHES_MAX: Final = 400
 """Maximum number of batches that wait for the disk. The feed offers 20 a second; any excess is dropped."""
 
-Batch = tuple[bytes, int, dict[str, Any]] | dict[str, Any]
+type Batch = tuple[bytes, int, dict[str, Any]] | dict[str, Any]
 """Either (encoded events, their count, the state after them), or a ``gap`` event in place of lost events."""
 
 

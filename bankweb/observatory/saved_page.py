@@ -4,8 +4,6 @@ The file is the site's page for the recording, with its styles, scripts, icons a
 file, ``static/js/feed/saved.js`` answers the requests that the scripts would otherwise send to the site.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

@@ -1,7 +1,5 @@
 """Request and response bodies of the REST API for recordings. Times are UTC microseconds."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta, field

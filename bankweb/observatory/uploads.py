@@ -3,8 +3,6 @@
 The request body is first copied to a temporary file, so that the check can outlive the request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import logging

@@ -8,8 +8,6 @@ The parameter ``actor`` is the name of whoever requested the action. If a scenar
 steps) requested it, ``scenario`` is the title of that scenario; otherwise it is "".
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -48,7 +46,7 @@ SETTLE_PAUSE_MAX_S: Final = 15.0
 _POLL_S: Final = 0.05
 SCENARIO_TITLE_MAX: Final = 100
 
-ForgetKeys = Callable[[int], Awaitable[None]]
+type ForgetKeys = Callable[[int], Awaitable[None]]
 """Takes the incarnation that a reset has begun."""
 
 

@@ -1,7 +1,5 @@
 """URLs under ``/api/`` for nodes, faults, performance and health."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.identity.roles import open_to_all, open_to_operators, open_to_viewers

@@ -1,7 +1,5 @@
 """Registers the app with Django."""
 
-from __future__ import annotations
-
 from django.apps import AppConfig
 
 import bankweb.orchestration.management  # noqa: F401  (lets Django find the commands)

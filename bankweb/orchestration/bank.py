@@ -1,7 +1,5 @@
 """The topology of the bank that this site serves. While the site runs, it can only gain clusters."""
 
-from __future__ import annotations
-
 import logging
 from functools import cache, lru_cache
 from pathlib import Path

@@ -4,8 +4,6 @@
 ``PrintView`` and ``Performance`` in the summaries name the equivalent commands of the course assignment.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

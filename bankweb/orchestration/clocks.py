@@ -6,8 +6,6 @@ is the node's time minus the midpoint of that interval, with an error of at most
 most accurate.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

@@ -5,8 +5,6 @@ to send commands to a node, except that here the node opens the connection. The 
 ``Welcome``. After that it answers ``Command`` messages and sends ``Telemetry``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import logging

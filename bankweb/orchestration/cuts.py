@@ -3,8 +3,6 @@
 The site requests them over the websockets that the nodes keep open to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 

@@ -9,8 +9,6 @@ is room. Free space alone does not reveal an exceeded quota or limit, so this mo
 node has exited because a write failed.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -13,8 +13,6 @@ Pages show the running experiments in a banner. They get the list from the templ
 from ``experiment`` events.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

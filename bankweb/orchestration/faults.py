@@ -1,7 +1,5 @@
 """Tracks the link faults that users have injected, and lists all active faults of nodes and links."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from bankweb.orchestration import nodes

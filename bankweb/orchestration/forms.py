@@ -1,7 +1,5 @@
 """The form that injects link faults."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import forms

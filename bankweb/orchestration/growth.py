@@ -3,8 +3,6 @@
 The site takes up the cluster when its nodes report as formed (:mod:`bankweb.orchestration.consumers`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable

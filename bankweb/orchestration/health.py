@@ -1,7 +1,5 @@
 """REST endpoints for the liveness and readiness checks, and for Prometheus metrics."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Sequence
 from functools import cache

@@ -1,7 +1,5 @@
 """Describes the hosts of a bank, and finds deployment problems that an operator should know about."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from bankweb.orchestration import processes

@@ -12,8 +12,6 @@ not count as a failure:
   that was wrong should wait longer: Chandra and Toueg, 1996.)
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from typing import Final

@@ -6,8 +6,6 @@ A node connects to ``/ws/worker/`` (:mod:`bankweb.orchestration.consumers`) and 
 have gone silent (:mod:`bankweb.orchestration.liveness`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -40,8 +38,8 @@ CLOSE_SILENT: Final = 4410
 """Websocket close codes: the node has opened a newer connection, or it has stopped reporting."""
 _DEFAULT_DETACH_REASON: Final = "its control connection ended"
 
-Send = Callable[[bytes], Awaitable[None]]
-Close = Callable[[int], Coroutine[Any, Any, None]]
+type Send = Callable[[bytes], Awaitable[None]]
+type Close = Callable[[int], Coroutine[Any, Any, None]]
 """Closes a websocket with the given close code."""
 
 

@@ -1,7 +1,5 @@
 """The state of each node, as rows for pages and REST."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

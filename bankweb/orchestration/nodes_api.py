@@ -1,7 +1,5 @@
 """REST views that list nodes, show a node's data, and fail, kill or restart a node."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from typing import Any, Final
 

@@ -7,8 +7,6 @@ rendered with ``messages`` and ``clusters`` (see :func:`bankweb.orchestration.no
 response has the header ``HX-Trigger: nodes-changed``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from typing import Final
 

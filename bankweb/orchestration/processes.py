@@ -4,8 +4,6 @@ Both go through the supervisor, which is the parent of these processes. The stat
 and :func:`refresh` updates them.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import time

@@ -1,7 +1,5 @@
 """The bodies of REST requests and responses about nodes, clusters, network links and experiments."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from msgspec import UNSET, Meta, UnsetType, defstruct, field
@@ -86,7 +84,7 @@ class Cluster(Body):
     ]
 
 
-ClusterState = Literal["active", "draining", "drained"]
+type ClusterState = Literal["active", "draining", "drained"]
 
 
 class ClusterStanding(Cluster):

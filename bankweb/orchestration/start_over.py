@@ -3,8 +3,6 @@
 A site's topology can only grow, so the supervisor also replaces this process, once it has sent its answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """URLs of the forms that act on nodes and links, or reset the bank."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.identity.roles import changed_by_admins, open_to_operators, open_to_viewers

@@ -3,8 +3,6 @@
 The moves come from the batches of the redistributions that are stored in this site's database.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """REST views of redistributions, the map, the shard map, the traffic and the automatic trigger."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
 

@@ -1,7 +1,5 @@
 """Routes under ``/api/`` for clusters, redistributions, the map, the traffic and partitions."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.identity.roles import changed_by_admins, open_to_operators, open_to_viewers

@@ -5,8 +5,6 @@ are those of the live feed, and those that the nodes have only held (:mod:`conse
 that lacks a round is not kept.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import logging
@@ -58,7 +56,7 @@ _UPHEAVALS: Final = frozenset(
 _OF_SLOTS: Final = ("paxos.accepted", "paxos.chosen", "paxos.applied")
 _UNPLAYED_STATE: Final = ("tx", "series", "heat", "owners", "moves")
 
-Claim = tuple[float, ...]
+type Claim = tuple[float, ...]
 """Of the batches that may have a role, the one with the highest claim gets it."""
 
 

@@ -4,8 +4,6 @@ The benchmark's process sends one load throughout. Each of its reports lets this
 is over. Phases end by count, because in a fixed time a fast machine would empty the accounts.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import Any, Final

@@ -6,8 +6,6 @@ in which ``accounts`` and ``clusters`` name the vertices and the two sides. ``un
 says that a file's vertices had different weights, which a link does not hold.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from functools import lru_cache

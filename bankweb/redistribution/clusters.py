@@ -1,7 +1,5 @@
 """How many accounts each cluster owns, and whether it is active, draining or drained."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """REST views that list the clusters, and add, drain, rejoin or fill one."""
 
-from __future__ import annotations
-
 from django.http import HttpRequest
 
 from bankweb.identity.action_log import actor_of

@@ -1,7 +1,5 @@
 """Predicts the throughput after a redistribution, and explains why the measured one differs."""
 
-from __future__ import annotations
-
 import math
 import os
 from typing import Any, Final

@@ -3,8 +3,6 @@
 The mover's batches give the frozen times. The rest comes from the leaders' exact counts in the live feed.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
@@ -31,7 +29,7 @@ MARKS_MAX: Final = 200
 REMEMBERED_MAX: Final = 100_000
 """A transfer that is turned away again counts once, unless so many others were turned away in between."""
 
-Histogram = dict[int, int]
+type Histogram = dict[int, int]
 
 
 class _Stored(msgspec.Struct):

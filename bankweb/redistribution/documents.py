@@ -1,7 +1,5 @@
 """The REST documents of redistributions and of the shard map."""
 
-from __future__ import annotations
-
 import math
 from typing import Any, Final, cast
 

@@ -4,8 +4,6 @@ A drain is the operator's wish, and the nodes know nothing of it. It is stored w
 incarnation in which it began, so a reset or a restore ends it, even one that the site did not see.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import cache
 
@@ -19,7 +17,7 @@ from bankweb.redistribution.records import ActionLogEntry
 from bankweb.rest.problems import Problem
 from consensus.protocol.types import ClusterId
 
-StoreWith = Callable[[ActionLogEntry], Awaitable[None]]
+type StoreWith = Callable[[ActionLogEntry], Awaitable[None]]
 """Stores something in one transaction with an entry of the action log."""
 
 

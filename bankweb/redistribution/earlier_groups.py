@@ -1,7 +1,5 @@
 """The groups that earlier plans have brought together. A later plan keeps them whole while they are idle."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

@@ -1,7 +1,5 @@
 """A replay in epochs on the map: its page, the file that is dropped on the map, and its REST routes."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final

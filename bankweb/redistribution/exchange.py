@@ -1,7 +1,5 @@
 """Exchanges hMETIS files with other partitioners: the bank's traffic goes out, and a partition comes in."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """Carries out one stored plan, and measures the traffic meanwhile and afterwards."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import Any, Final

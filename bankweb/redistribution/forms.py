@@ -1,7 +1,5 @@
 """Forms of the pages that redistribute accounts between clusters or partition an uploaded hypergraph."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from django import forms

@@ -5,8 +5,6 @@ More than a few newer transfers replace it, when a map is open or a redistributi
 The times at which a load began, flowed and ended are explained in :class:`.traffic.Loads`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import io

@@ -1,12 +1,10 @@
 """Computes the current latency and throughput from the statistics that leaders report periodically."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter, deque
 from collections.abc import Mapping
 from functools import cache
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from bankweb.orchestration.node_connections import IDLE_HZ, Listener, connections
 from consensus.protocol.types import NodeId
@@ -17,10 +15,8 @@ P99_SPAN_S: Final = 2.0
 REPLIES_MIN: Final = 50
 """Minimum number of replies needed to compute a 99th percentile."""
 
-Number = TypeVar("Number", int, float)
 
-
-def quantile(counts: Mapping[Number, int], share: float) -> Number:
+def quantile[Number: (int, float)](counts: Mapping[Number, int], share: float) -> Number:
     """The least value that ``share`` of the counted ones do not exceed."""
     left = share * sum(counts.values())
     for value in sorted(counts):

@@ -4,8 +4,6 @@ Its *subject* is what the headline is counted on: the first that exists of a flo
 traffic, a few transfers by hand, and ambient transfers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import time

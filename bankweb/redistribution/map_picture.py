@@ -1,7 +1,5 @@
 """What the map needs to tell of the past: the redistributions of a recording, and a scenario's transfers."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 from itertools import islice

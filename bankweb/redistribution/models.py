@@ -1,7 +1,5 @@
 """Tables of redistributions and partitioning jobs. Only the nodes store who owns an account now."""
 
-from __future__ import annotations
-
 from django.db import models
 
 from bankweb.runs.records import Run

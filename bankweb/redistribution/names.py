@@ -1,7 +1,5 @@
 """The names that replays gave to the live bank's accounts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from consensus.protocol.types import AccountId

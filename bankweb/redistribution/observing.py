@@ -1,7 +1,5 @@
 """Estimates when there will be enough traffic for a plan, and waits for it."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from typing import TYPE_CHECKING, Final, NamedTuple

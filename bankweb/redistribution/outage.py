@@ -1,7 +1,5 @@
 """Names the clusters that cannot take part in a redistribution."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from bankweb.orchestration.nodes import cluster_rows

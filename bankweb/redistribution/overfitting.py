@@ -4,8 +4,6 @@ A plan, a fill or a drain does better on the transfers that it has seen than on 
 by how much, and that is added to their share across for as long as its moves stand.
 """
 
-from __future__ import annotations
-
 import datetime
 from collections import Counter
 from typing import TYPE_CHECKING, Final

@@ -4,8 +4,6 @@ The site sends them itself, so they start at once and never outlive it. They are
 the rounds of a payment, but change and lock no account.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Iterator

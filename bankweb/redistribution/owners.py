@@ -4,8 +4,6 @@ The site can miss the events ``mig.flip`` and ``map.epoch``, for example while i
 the last move, it reads the shard map and emits ``map.moved`` for the moves that the live state lacks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from functools import cache

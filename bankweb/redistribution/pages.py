@@ -1,7 +1,5 @@
 """The pages of the map and of redistributions. Forms and links work without scripts."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final, NamedTuple
 

@@ -4,8 +4,6 @@ They use the same partitioner that assigns the bank's accounts to clusters. A *p
 job, not a network partition. It divides the vertices into *parts*.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from django.http import HttpRequest, HttpResponse

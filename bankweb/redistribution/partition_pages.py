@@ -1,7 +1,5 @@
 """The pages that partition an uploaded hypergraph. Forms and links work without scripts."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Final
 

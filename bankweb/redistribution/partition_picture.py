@@ -1,7 +1,5 @@
 """Draws the parts of a hypergraph: a small one whole, a large one by a sample."""
 
-from __future__ import annotations
-
 import math
 import random
 from collections import Counter

@@ -3,8 +3,6 @@
 A *partition* here is one such job, not a network partition. It divides the vertices into *parts*.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

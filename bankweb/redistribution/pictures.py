@@ -1,7 +1,5 @@
 """The documents from which the map is drawn. :mod:`.schemas` describes their fields."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from functools import cache

@@ -1,7 +1,5 @@
 """Makes one plan: waits for traffic, draws its picture, and runs the partitioner."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
 
@@ -54,7 +52,7 @@ CAUSES: Final = {
 }
 UNREACHABLE: Final = "the accounts form groups, but within its limits no plan brings more of them together"
 
-Plan = dict[str, Any]
+type Plan = dict[str, Any]
 
 
 def trace(kind: str, row: Redistribution, **fields: Any) -> None:

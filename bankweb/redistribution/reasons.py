@@ -1,7 +1,5 @@
 """Explains why a plan moves an account, or why it does not. A sample numbers the accounts from 0."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from typing import Any, Final

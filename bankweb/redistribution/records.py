@@ -1,7 +1,5 @@
 """Reads and writes the tables of redistributions, through :mod:`bankweb.store`."""
 
-from __future__ import annotations
-
 import datetime
 import zlib
 from typing import Any, Final
@@ -93,7 +91,7 @@ def figures(row: Redistribution) -> StoredFigures:
     return msgspec.convert(row, StoredFigures, from_attributes=True)
 
 
-ActionLogEntry = tuple[store.Handler, Any]
+type ActionLogEntry = tuple[store.Handler, Any]
 """An entry of the action log, from :func:`bankweb.identity.action_log.entry`.
 
 It is stored in the same transaction as the change that it describes.

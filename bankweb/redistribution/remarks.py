@@ -1,7 +1,5 @@
 """Says in words what a plan's figures leave open: how sure they are, when the moves pay, what is unfair."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec import UNSET

@@ -1,7 +1,5 @@
 """REST bodies of redistributions, the map, the shard map, traffic and partitions."""
 
-from __future__ import annotations
-
 from typing import Annotated, Final, Literal
 
 from msgspec import UNSET, Meta, UnsetType, field
@@ -14,14 +12,14 @@ from bankweb.runs.records import Status
 WAIT_MAX_S: Final = 80.0
 """The longest wait for traffic that a REST client may request."""
 
-State = Literal["traffic", "groups", "plan", "move", "result"]
-Step = Literal["observing", "searching", "waiting", "moving", "measuring", "over"]
-Purpose = Literal["plan", "move", "drain", "fill", "undo"]
-Source = Literal["own", "load", "ambient", "other", "none"]
-TrafficOrigin = Literal["trial", "load", "user"]
+type State = Literal["traffic", "groups", "plan", "move", "result"]
+type Step = Literal["observing", "searching", "waiting", "moving", "measuring", "over"]
+type Purpose = Literal["plan", "move", "drain", "fill", "undo"]
+type Source = Literal["own", "load", "ambient", "other", "none"]
+type TrafficOrigin = Literal["trial", "load", "user"]
 Verdict = Literal["too_little", "few", "no_groups", "hubs", "together", "scattered"]
-ClipRole = Literal["first", "slowest", "rolled_back", "fault"]
-Subject = Literal["flowing", "last_traffic", "few", "ambient", "none"]
+type ClipRole = Literal["first", "slowest", "rolled_back", "fault"]
+type Subject = Literal["flowing", "last_traffic", "few", "ambient", "none"]
 
 
 class PlanOptions(RequestBody):

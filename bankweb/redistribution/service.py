@@ -4,8 +4,6 @@ Each decision is stored before the site acts on it. After a restart, running red
 ones stay paused. Aborted ones complete the batches that they had begun. Unfinished plans have failed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets

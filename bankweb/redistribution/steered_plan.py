@@ -1,7 +1,5 @@
 """Makes the plan of a move, a drain or a fill from the traffic that is there. It sends and awaits none."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ such account (400) or cluster (404), if a drain or another experiment forbids it
 it needs is down (503).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import Any, Final

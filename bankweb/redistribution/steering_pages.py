@@ -4,8 +4,6 @@ The map loads them as fragments, and sends them with ``Accept: application/json`
 they are. Without scripts, each is a page that redirects to its result.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import secrets

@@ -3,8 +3,6 @@
 A plan's window leaves out the traffic from before the newest load or reset, and the ambient transfers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime

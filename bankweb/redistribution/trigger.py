@@ -8,8 +8,6 @@ The settings also have a *cooldown*: the minimum time between two plans that mov
 does not move an account that has already moved within that time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import datetime

@@ -1,7 +1,5 @@
 """URL routes of the pages for the shard map, redistributions and partitioning jobs."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.identity.roles import changed_by_admins, open_to_operators, open_to_viewers

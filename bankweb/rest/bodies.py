@@ -4,12 +4,10 @@ Each app has its structs in ``schemas.py``. :func:`read_body` reads and checks a
 A view returns the struct of its response. :func:`bankweb.rest.schema.documented` describes both.
 """
 
-from __future__ import annotations
-
 import datetime
 import re
 from collections.abc import Iterable
-from typing import Annotated, Any, Final, Generic, TypeVar
+from typing import Annotated, Any, Final
 
 import msgspec
 from django.http import HttpRequest
@@ -18,13 +16,12 @@ from msgspec import Meta, Struct, inspect
 from bankweb.rest.parsers import read_json
 from bankweb.rest.problems import Problem, brief, invalid
 
-BodyType = TypeVar("BodyType")
-Document = dict[str, Any]
+type Document = dict[str, Any]
 """A JSON object whose members vary."""
-Time = Annotated[datetime.datetime, Meta(tz=True)]
-IsoTime = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
+type Time = Annotated[datetime.datetime, Meta(tz=True)]
+type IsoTime = Annotated[str, Meta(extra_json_schema={"format": "date-time"})]
 """A time as ``isoformat()`` writes it, with ``+00:00`` where a :data:`Time` has ``Z``."""
-Ballot = Annotated[list[int], Meta(min_length=2, max_length=2, extra_json_schema={"example": [1, 1]})]
+type Ballot = Annotated[list[int], Meta(min_length=2, max_length=2, extra_json_schema={"example": [1, 1]})]
 """A Paxos ballot: ``[round, node]``."""
 
 OPTIONAL_BODY: Final = "x-optional-body"
@@ -60,20 +57,17 @@ class RequestBody(Body, kw_only=True, forbid_unknown_fields=True):
     """A JSON object in a request. Unknown members are refused."""
 
 
-Item_co = TypeVar("Item_co", bound=Body, covariant=True)
-
-
-class Page(Body, Generic[Item_co]):
+class Page[Item: Body](Body):
     """The base of a page of results (see :mod:`bankweb.rest.cursors`)."""
 
-    results: list[Item_co]
+    results: list[Item]
     next: Annotated[str | None, about("Address of the next page; null at the end.")]
 
 
-class Answer(Struct, Generic[Item_co], frozen=True):
+class Answer[Item: Body](Struct, frozen=True):
     """A response that needs a status or headers, or whose ``body`` has already been encoded as JSON."""
 
-    body: Item_co | bytes
+    body: Item | bytes
     status: int = 200
     headers: dict[str, str] = {}
 
@@ -109,7 +103,7 @@ def allowed_values(values: Iterable[str]) -> Meta:
     return Meta(extra_json_schema={"enum": list(values)})
 
 
-def read_body(request: HttpRequest, kind: type[BodyType]) -> BodyType:
+def read_body[BodyType](request: HttpRequest, kind: type[BodyType]) -> BodyType:
     return checked(read_json(request), kind)
 
 
@@ -118,7 +112,7 @@ def members(body: Body) -> dict[str, Any]:
     return by_name
 
 
-def checked(value: Any, kind: type[BodyType], where: str = "") -> BodyType:
+def checked[BodyType](value: Any, kind: type[BodyType], where: str = "") -> BodyType:
     """Validate decoded JSON and convert it to the type ``kind``.
 
     ``where`` is the path of ``value`` in the request, for error messages. It is "" for the whole body.

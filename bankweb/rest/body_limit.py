@@ -5,11 +5,9 @@ that reads the whole body before it calls the application needs a limit in the s
 :mod:`bankweb.server` adds one to Daphne.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from django.conf import settings
 from django.http import HttpRequest, HttpResponse
@@ -18,8 +16,6 @@ from django.shortcuts import render
 from bankweb.internals import Receive, Scope, SendMessage
 from bankweb.rest.parsers import too_large
 from bankweb.rest.problems import to_response
-
-View = TypeVar("View", bound=Callable[..., Any])
 
 ANONYMOUS_BYTES_MAX: Final = 64 << 10
 """The body limit for a client that has not signed in. It fits the sign-in form, but not file uploads."""
@@ -107,7 +103,7 @@ def exceeded_limit(request: HttpRequest) -> int | None:
     return limit
 
 
-def shows_refusal(view: View) -> View:
+def shows_refusal[View: Callable[..., Any]](view: View) -> View:
     """Mark a view that handles refused bodies itself, for example by showing an error in its form.
 
     Such a view calls :func:`exceeded_limit` to detect a refused body.

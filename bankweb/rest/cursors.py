@@ -3,17 +3,13 @@
 The URL of the next page has a *cursor* in its query string, which marks where that page starts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from django.db.models import Model
 from django.http import HttpRequest
 
 from bankweb.rest.fields import Param, read_query
-
-Row = TypeVar("Row", bound=Model)
 
 PAGE_DEFAULT: Final = 100
 PAGE_MAX: Final = 1_000
@@ -33,7 +29,7 @@ def next_url(request: HttpRequest, cursor: int | str | None) -> str | None:
     return f"{request.path}?{query.urlencode()}"
 
 
-async def newest_rows(
+async def newest_rows[Row: Model](
     request: HttpRequest, fetch_newest: Callable[[int, int | None], Awaitable[Sequence[Row]]]
 ) -> tuple[Sequence[Row], str | None]:
     """The rows of the page that ``cursor`` and ``limit`` select, newest first, and the next page's address.

@@ -1,7 +1,5 @@
 """The OpenAPI document and the page to browse it."""
 
-from __future__ import annotations
-
 from functools import cache
 from http import HTTPStatus
 from typing import Any

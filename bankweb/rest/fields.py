@@ -3,8 +3,6 @@
 :mod:`bankweb.rest.bodies` checks bodies. :func:`Param.documented` describes parameters for OpenAPI.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final, NamedTuple
 

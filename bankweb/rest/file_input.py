@@ -1,7 +1,5 @@
 """A file field that shows its size limit. A script in the browser checks the size before the upload."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from django import forms

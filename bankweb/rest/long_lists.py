@@ -1,7 +1,5 @@
 """Answers that end with a list which grows with the bank, and so is not held in memory."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import AsyncIterable, AsyncIterator, Sequence

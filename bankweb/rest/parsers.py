@@ -1,7 +1,5 @@
 """Reads request bodies of bounded size, and decodes strict JSON."""
 
-from __future__ import annotations
-
 import io
 import json
 import math

@@ -5,8 +5,6 @@ the help page. If one input is invalid, the member ``field`` names it. That inpu
 header, or a part of the body such as ``items[3].sender``.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import Annotated, Any, Final, NamedTuple, TypedDict
 
@@ -20,7 +18,7 @@ from rest_framework import exceptions
 from bankweb.database_errors import describe_database_error
 from bankweb.internals import skip_error_log
 from bankweb.rest import retry
-from bankweb.rest.retry import Retry
+from bankweb.rest.retry import RETRY_MEANING, Retry
 from bankweb.store import StoreError, StoreOverloadedError
 
 _log = logging.getLogger(__name__)
@@ -87,7 +85,7 @@ class ProblemDocument(msgspec.Struct):
     detail: Annotated[str, Meta(description="What went wrong in this request, and how to fix it.")]
     field: Annotated[str | UnsetType, Meta(description="The field that has the error.")] = UNSET
     reason: Annotated[str | UnsetType, Meta(description="Why the bank refused.")] = UNSET
-    retry: Annotated[Retry | UnsetType, Meta(description=f"On the routes that pay. {retry.MEANING}")] = UNSET
+    retry: Annotated[Retry | UnsetType, Meta(description=f"On the routes that pay. {RETRY_MEANING}")] = UNSET
     id: Annotated[
         str | UnsetType, Meta(description="The transaction, bulk request or run that it concerns.")
     ] = UNSET
@@ -169,7 +167,7 @@ def brief(value: Any) -> str:
     """Format a value from a request for an error message: shortened, and in ASCII."""
     try:
         text = ascii(value)
-    except (RecursionError, ValueError):
+    except RecursionError, ValueError:
         # Nested too deeply, or an integer that is too long to print.
         text = f"a value of type {type(value).__name__}"
     return text if len(text) <= BRIEF_MAX else f"{text[: BRIEF_MAX - 1]}…"

@@ -1,13 +1,11 @@
 """Arranges the OpenAPI document for ``api_docs.html`` and ``api_route.html``."""
 
-from __future__ import annotations
-
 import json
 import re
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 
-Json = dict[str, Any]
+type Json = dict[str, Any]
 
 JSON_TYPE: Final = "application/json"
 _LIMITS: Final = {

@@ -5,8 +5,6 @@ will. ``no`` is always safe, and does not mean unpaid. No value is stored: each 
 answers, because a restore changes what is true.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from http import HTTPStatus
 from typing import Final, Literal
@@ -26,12 +24,12 @@ from consensus.client.results import (
     WORTH_ANOTHER_TRY,
 )
 
-Retry = Literal["same_key", "new_key", "no"]
+type Retry = Literal["same_key", "new_key", "no"]
 SAME_KEY: Final = "same_key"
 NEW_KEY: Final = "new_key"
 NO: Final = "no"
 RESTORED: Final = "restored"
-MEANING: Final = (
+RETRY_MEANING: Final = (
     "`same_key`: repeat the request unchanged. `new_key`: nothing was paid; send the transaction again under "
     "a new Idempotency-Key. `no`: do not retry automatically, which does not mean unpaid."
 )

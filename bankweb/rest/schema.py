@@ -1,10 +1,8 @@
 """The OpenAPI document: how views describe themselves, and how structs become schemas."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
-from typing import Any, Final, Literal, TypeAlias, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Final, Literal, get_args, get_origin, get_type_hints
 
 import msgspec
 from drf_spectacular.extensions import OpenApiSerializerExtension
@@ -15,8 +13,7 @@ from bankweb.rest.bodies import BY_NAME, OPTIONAL_BODY, Answer, Body, OneOf
 from bankweb.rest.fields import Param
 from bankweb.rest.problems import CONTENT_TYPE, KINDS, ProblemDocument
 
-Direction: TypeAlias = Literal["request", "response"]
-View = TypeVar("View", bound=Callable[..., Any])
+type Direction = Literal["request", "response"]
 
 
 # Statuses that every endpoint can return: a malformed query or header, no token, no permission.
@@ -94,7 +91,7 @@ def _returned_struct(handler: Callable[..., Any]) -> type[Body]:
     return struct
 
 
-def documented(
+def documented[View: Callable[..., Any]](
     summary: str,
     ok: dict[Any, Any] | None = None,
     *,

@@ -1,7 +1,5 @@
 """Code snippets that users can copy from a page to send a REST request with curl or Python."""
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The base class of the REST views: a DRF view that runs on the event loop."""
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable
 from typing import Any

@@ -1,18 +1,15 @@
 """Owns the site's background tasks: keeps them alive, reports their failures, and stops them."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from bankweb.rest.problems import Problem
 
 _log = logging.getLogger(__name__)
 
-T = TypeVar("T")
-OnFailure = Callable[[str], Awaitable[Any]]
+type OnFailure = Callable[[str], Awaitable[Any]]
 CRASHED: Final = "the site's log says why"
 
 
@@ -29,7 +26,7 @@ class Jobs:
     def __contains__(self, key: Hashable) -> bool:
         return bool(self._running(key))
 
-    def start(
+    def start[T](
         self, work: Coroutine[Any, Any, T], *, key: Hashable = None, on_failure: OnFailure | None = None
     ) -> asyncio.Task[T]:
         """Run ``work`` in the background.
@@ -68,7 +65,7 @@ class Jobs:
         return [task for task, its_key in self._keys.items() if its_key == key and not task.done()]
 
 
-async def _report_failure(work: Awaitable[T], name: str, on_failure: OnFailure | None) -> T:
+async def _report_failure[T](work: Awaitable[T], name: str, on_failure: OnFailure | None) -> T:
     try:
         return await work
     except Exception as error:

@@ -3,8 +3,6 @@
 Each job (a *run*) has a database row with its status, progress and result.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -12,17 +10,18 @@ import signal
 import sys
 from collections import deque
 from functools import partial
-from typing import Any, Final, Generic
+from typing import Any, Final
 
 import msgspec
 from django.conf import settings
+from django.db import models
 
 from bankweb.decisions import carry_out_decision, ends_in_time, write_until_stored
 from bankweb.identity import action_log
 from bankweb.orchestration.experiments import Experiment, experiments
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
-from bankweb.runs.records import CANCELLED, DONE, FAILED, QUEUED, RUNNING, Records, Row, now
+from bankweb.runs.records import CANCELLED, DONE, FAILED, QUEUED, RUNNING, Records, now
 from bankweb.tasks import start
 from consensus.supervisor.experiment_lock import LOCK_HELD_VARIABLE
 from consensus.supervisor.process_lifetime import make_die_with_parent_hook
@@ -36,7 +35,7 @@ STOP_S: Final = 15.0
 WITHDRAWN: Final = "the site's database did not store it in time, so it was not run"
 
 
-class Processes(Generic[Row]):
+class Processes[Row: models.Model]:
     """A queue of runs. Subclasses override the hooks below, which define the command of a run.
 
     A command prints one JSON document on stdout. On stderr, lines of JSON report its progress, and

@@ -1,10 +1,8 @@
 """Stores runs (background jobs, such as benchmarks) in the database, through :mod:`bankweb.store`."""
 
-from __future__ import annotations
-
 import datetime
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, Generic, Literal, NamedTuple, TypedDict, TypeVar
+from typing import Any, Final, Literal, NamedTuple, TypedDict
 
 from django.db import models
 from django.http import Http404
@@ -13,7 +11,7 @@ from bankweb import store
 from bankweb.decisions import write_and_confirm
 from bankweb.rest.problems import Problem
 
-Status = Literal["queued", "running", "done", "failed", "cancelled"]
+type Status = Literal["queued", "running", "done", "failed", "cancelled"]
 QUEUED: Final = "queued"
 RUNNING: Final = "running"
 DONE: Final = "done"
@@ -82,9 +80,6 @@ class Run(models.Model):
         }
 
 
-Row = TypeVar("Row", bound=models.Model)
-
-
 class Quota(NamedTuple):
     """Of the ``rows`` that match, the newest ``kept_max`` stay. Other rows never displace them."""
 
@@ -95,7 +90,7 @@ class Quota(NamedTuple):
 FINISHED: Final = models.Q(ended__isnull=False)
 
 
-class Records(Generic[Row]):
+class Records[Row: models.Model]:
     """Stores the runs of one model, which has the fields ``created``, ``ended``, ``actor`` and ``status``.
 
     Args:

@@ -26,8 +26,6 @@
     until a user turns them on.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Parses the URL of the site's database, in the format that ``psql`` accepts."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

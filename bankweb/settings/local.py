@@ -3,8 +3,6 @@
 The site listens on the loopback interface, and keeps its tables in an SQLite file in the data folder.
 """
 
-from __future__ import annotations
-
 from bankweb.settings.base import *  # noqa: F403
 from bankweb.settings.base import BANK_DATA
 

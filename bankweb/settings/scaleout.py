@@ -7,8 +7,6 @@ They read this environment variable, in addition to those of :mod:`bankweb.setti
     The query may contain any parameter of libpq.
 """
 
-from __future__ import annotations
-
 import os
 
 from django.core.exceptions import ImproperlyConfigured

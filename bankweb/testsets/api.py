@@ -1,7 +1,5 @@
 """REST views for running a file of test sets, whole or set by set."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

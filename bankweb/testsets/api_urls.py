@@ -1,7 +1,5 @@
 """URLs of the REST API for test sets, under ``/api/``."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers

@@ -3,8 +3,6 @@
 The live bank is reset before each set, and all its faults are healed afterwards.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 A file is either uploaded or built in. The built-in ("shipped") files are in ``testcases/``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from functools import cache

@@ -1,7 +1,5 @@
 """Forms of the test set pages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import forms

@@ -4,8 +4,6 @@ The pages work without JavaScript. A view that changes a run redirects to the ru
 it returns the updated HTML of the run instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

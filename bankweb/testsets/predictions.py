@@ -3,8 +3,6 @@
 The visitor predicts whether each transfer commits, and each account's final balance on each node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """One run of a file of test sets: its progress, and the result of each set."""
 
-from __future__ import annotations
-
 import datetime
 from typing import Final, NamedTuple
 

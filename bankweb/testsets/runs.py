@@ -8,8 +8,6 @@ PrintReshard moves accounts between clusters.
 Runs are stored in the data folder and restored after a restart (:mod:`bankweb.testsets.stored_runs`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import logging

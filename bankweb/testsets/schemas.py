@@ -1,7 +1,5 @@
 """Request and response bodies of the REST API for test sets."""
 
-from __future__ import annotations
-
 from typing import Annotated, Literal
 
 from msgspec import UNSET, Meta, UnsetType
@@ -9,7 +7,7 @@ from msgspec import UNSET, Meta, UnsetType
 from bankweb.rest.bodies import Body, Document, IsoTime, Page, RequestBody, about, example
 from bankweb.testsets import files
 
-State = Literal["ready", "starting", "running", "resharding", "stopping", "failed"]
+type State = Literal["ready", "starting", "running", "resharding", "stopping", "failed"]
 
 
 class TestsetRun(Body):

@@ -1,7 +1,5 @@
 """What each of the course's test sets is about, and the moment of it that shows this best."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@ Records are small, so that encoding one does not delay the site. If a crash leav
 that result is dropped, and the set has to be run again.
 """
 
-from __future__ import annotations
-
 import datetime
 import logging
 import os

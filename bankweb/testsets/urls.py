@@ -1,7 +1,5 @@
 """URLs of the pages that run test sets. ``/testsets/`` also has the report form, so it is the lab's."""
 
-from __future__ import annotations
-
 from django.urls import path
 
 from bankweb.identity.roles import open_to_operators, open_to_viewers

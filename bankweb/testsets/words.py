@@ -1,7 +1,5 @@
 """A finished set in the words of its page."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple

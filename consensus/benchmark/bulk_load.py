@@ -1,7 +1,5 @@
 """A load of bulk calls: a client's operation is one ``transfer_many`` of drawn or replayed transfers."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque
@@ -20,8 +18,8 @@ from consensus.benchmark.stream import Client, Stream
 from consensus.client.results import STATUS_NAMES
 from consensus.protocol.topology import Topology
 
-Column = NDArray[np.int64]
-Columns = tuple[Column, Column, Column]
+type Column = NDArray[np.int64]
+type Columns = tuple[Column, Column, Column]
 """Senders, receivers and amounts."""
 
 

@@ -15,8 +15,6 @@ the kinds of traffic:
 :meth:`Traffic.drift` lets some accounts change their community, as happens over months.
 """
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict, deque
 from collections.abc import Callable
@@ -55,7 +53,7 @@ SEED_MODULUS: Final = 2**64
 BATCH_SIZE: Final = 4_096
 WAITING_MAX: Final = 2 * BATCH_SIZE
 """If more sampled transfers than this are queued for one cluster, other clusters' clients also send them."""
-OwnerLookup = Callable[[AccountId], ClusterId | None]
+type OwnerLookup = Callable[[AccountId], ClusterId | None]
 
 
 @dataclass(frozen=True, slots=True)

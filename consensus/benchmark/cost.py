@@ -5,8 +5,6 @@ therefore does the same work, so two versions of the code can be compared even o
 costs (threads, sockets, the kernel, waiting) are measured by :mod:`consensus.benchmark.floor`.
 """
 
-from __future__ import annotations
-
 import argparse
 import cProfile
 import pstats

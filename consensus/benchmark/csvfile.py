@@ -1,7 +1,5 @@
 """Writes benchmark results as CSV: one row per metric and one per time interval of the run."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Picks random accounts for a load, with a uniform, Zipf or hotspot distribution."""
 
-from __future__ import annotations
-
 import random
 from bisect import bisect_right
 from collections.abc import Callable
@@ -16,9 +14,9 @@ SKEWNESS: Final = 1.0
 HOT_ACCOUNT_SHARE: Final = 0.1
 HOT_ACCESS_SHARE: Final = 0.8
 
-Draw = Callable[[], float]
+type Draw = Callable[[], float]
 """A function that returns a random number in [0, 1)."""
-Picker = Callable[[Draw], int]
+type Picker = Callable[[Draw], int]
 
 
 def picker(distribution: str, count: int, *, skewness: float = SKEWNESS, seed: str = "") -> Picker:

@@ -1,7 +1,5 @@
 """Defines :class:`Due`, an operation with its scheduled start time."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 COLUMNS: Final = ("time", "from", "to", "amount")

@@ -4,8 +4,6 @@ The first sentence of an explanation compares the requested load with what the b
 name what affected the result.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property

@@ -10,8 +10,6 @@ bank and the floor in turns on the same machine, and report the bank's throughpu
 ``python -m consensus.benchmark.floor --clients N`` keeps N operations in flight and prints one JSON line.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -12,8 +12,6 @@ the transfer, and ``sender`` and ``receiver`` are accounts.
 Messages between processes are tuples whose first element is the message type, one of the ``M_`` constants.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os
@@ -45,8 +43,8 @@ M_ACCEPT, M_ACCEPTED, M_COMMIT, M_BEAT, M_BEAT_ACK = "A", "K", "C", "H", "h"
 # Messages between leaders.
 M_PREPARE, M_VOTE, M_DECISION, M_FINISHED = "P", "V", "D", "F"
 
-Entry = tuple[int, int, int, int, int, int]
-Socket = ServerConnection | ClientConnection
+type Entry = tuple[int, int, int, int, int, int]
+type Socket = ServerConnection | ClientConnection
 
 encoder: Final = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder()

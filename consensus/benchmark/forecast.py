@@ -3,8 +3,6 @@
 It draws the first operations as the load itself will, reads their accounts, and pays them on paper.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Iterable, Sequence

@@ -5,8 +5,6 @@ other, and many short slices would make the range too narrow. Even long slices c
 speed differs from one phase to the next, so that is added as a further, independent error.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from itertools import accumulate, pairwise

@@ -1,7 +1,5 @@
 """Generates random operations for a load: reads, and transfers within and across clusters."""
 
-from __future__ import annotations
-
 import random
 from typing import Final
 

@@ -6,8 +6,6 @@ A further line ends its measurement at once. It exits when standard input is clo
 its parent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

@@ -4,8 +4,6 @@ The file needs no network and no other files. The run's result is embedded as JS
 ``result``.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import math

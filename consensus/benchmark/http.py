@@ -1,7 +1,5 @@
 """A small HTTP client for REST benchmarks: one request at a time on a persistent connection."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final, NamedTuple, Self
 from urllib.parse import parse_qs, urlsplit

@@ -1,7 +1,5 @@
 """Runs one generator process's share of a load: connects the clients, warms up, and measures a *window*."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque
@@ -90,7 +88,7 @@ class Window(msgspec.Struct, frozen=True):
         return self.processor_s / max(self.ended_s - self.began_s, 1e-9)
 
 
-ConnectionFactory = Callable[[str, int], Any]
+type ConnectionFactory = Callable[[str, int], Any]
 """Creates a stream's ``BankClient``, or its like, given a name and the stream's number of clients."""
 
 

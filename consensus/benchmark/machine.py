@@ -1,7 +1,5 @@
 """Describes the machine and the code version that a benchmark runs on."""
 
-from __future__ import annotations
-
 import os
 import platform
 import subprocess
@@ -26,7 +24,7 @@ def commit() -> str:
             check=True,
             timeout=5,
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return ""
     return result.stdout.strip()[:40]
 

@@ -1,7 +1,5 @@
 """Counts the outcomes and latencies of a benchmark's operations, in bounded memory."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections import Counter

@@ -8,8 +8,6 @@ of which stands for the cash of one bank teller. A deposit moves money from a va
 withdrawal moves it back, so no operation changes the bank's total.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, Protocol
 

@@ -1,7 +1,5 @@
 """The options of a benchmark's load, built from the defaults, a preset and the values that the user gave."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Schedules the operations of an open loop: a load that keeps its rate even if the bank falls behind."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable, Iterator
 from typing import Final

@@ -4,8 +4,6 @@ The options of ``manage.py bench``, the site's form, the REST API and its OpenAP
 this table.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 from consensus.benchmark import ycsb

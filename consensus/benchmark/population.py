@@ -1,7 +1,5 @@
 """Creates the clients of a load, and gives each the operation generator that the options select."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import cycle
 from typing import TYPE_CHECKING

@@ -1,14 +1,12 @@
 """Runs a benchmark: puts a load on a running bank, measures it, and audits the bank afterwards."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
 from itertools import product
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from consensus.benchmark.generator_pool import GeneratorPool
 from consensus.benchmark.load import ConnectionFactory, Load, Share, Window
@@ -23,8 +21,7 @@ STATUS_TIMEOUT_S: Final = 3.0
 BOTTLENECK_CPU_SHARE: Final = 0.9
 """A generator that used more than this share of a core may have limited the throughput."""
 
-Result = TypeVar("Result")
-Progress = Callable[[float, RunMetrics, int], None]
+type Progress = Callable[[float, RunMetrics, int], None]
 """Gets the seconds measured so far, the metrics, and the planned operations (0 for a fixed duration)."""
 
 
@@ -174,7 +171,7 @@ def machine_busy(windows: Sequence[Window]) -> float:
     return min(1.0, round(max(utilisations), 3))
 
 
-async def _run_unless_engine_fails(
+async def _run_unless_engine_fails[Result](
     work: Coroutine[Any, Any, Result], engine_failure: asyncio.Future[None] | None
 ) -> Result:
     """Await ``work``; if ``engine_failure`` fails first, cancel ``work`` and raise that exception."""

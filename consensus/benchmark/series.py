@@ -1,7 +1,5 @@
 """A series of runs (``bench --vary``) as one tidy table, and as charts of the medians and their spread."""
 
-from __future__ import annotations
-
 import textwrap
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -35,7 +33,7 @@ HUES: Final = ("#0072b2", "#d55e00", "#009e73", "#b8578f", "#56b4e9", "#b87d00")
 DASHES: Final = ("solid", "dash", "dashdot", "dot", "longdash")
 _PLOTLY: Final = {"displaylogo": False, "showSendToCloud": False}
 _NAMES: Final = {parameter.field: parameter.name for parameter in PARAMETERS if parameter.field}
-Row = dict[str, Any]
+type Row = dict[str, Any]
 
 
 def rows_of(result: Mapping[str, Any], round_number: int, varied: dict[str, Any]) -> list[Row]:

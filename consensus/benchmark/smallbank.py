@@ -10,8 +10,6 @@ Isolation" (ICDE 2008), with the operation shares of the H-Store version. Two ru
   it.
 """
 
-from __future__ import annotations
-
 import random
 from bisect import bisect_right
 from collections.abc import Sequence

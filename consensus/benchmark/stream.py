@@ -10,8 +10,6 @@ transfer is counted once, under the outcome of its last attempt. Its latency is 
 start. An open loop counts only the operations that were due in the measured window.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

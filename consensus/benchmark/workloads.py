@@ -3,8 +3,6 @@
 To add one, implement :class:`~consensus.benchmark.operations.Operations` and add an entry to ``WORKLOADS``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple

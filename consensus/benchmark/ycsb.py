@@ -8,8 +8,6 @@ that holds the bank's own cash. A read-modify-write reads the customer's account
 account, on the condition that the account's version has not changed.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Final

@@ -3,8 +3,6 @@
 YCSB defines each of its workloads in such a file, for example ``workloada``.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Mapping

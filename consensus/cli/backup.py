@@ -4,8 +4,6 @@ The bank keeps serving transfers. A backup does not hold the history of transfer
 exports.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A shell on a private bank, or with --site on the bank behind a running site."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 from typing import Any, Final

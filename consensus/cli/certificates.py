@@ -3,8 +3,6 @@
 Each host gets a folder to copy there. Run the command again with the same --output to renew the certificates.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

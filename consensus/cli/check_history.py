@@ -1,7 +1,5 @@
 """Check a recorded history of the bank: strict serializability, conservation, acknowledgements."""
 
-from __future__ import annotations
-
 import argparse
 import gc
 import sys

@@ -3,8 +3,6 @@
 The command runs at a low priority, and the bank keeps serving transfers.
 """
 
-from __future__ import annotations
-
 import argparse
 import bz2
 import gzip
@@ -203,7 +201,7 @@ async def _status(options: dict[str, Any]) -> int:
         try:
             await check_files(admin)
             is_checked = True
-        except (TimeoutError, ConnectionError):
+        except TimeoutError, ConnectionError:
             command.print_error(NAME, "a node has not finished checking its files; ask again")
             is_checked = False
         statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)

@@ -3,8 +3,6 @@
 Run it once, when every node is running and has no data.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import sys

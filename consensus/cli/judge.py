@@ -1,7 +1,5 @@
 """Grade a bank implementation, written in any language, on test sets."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

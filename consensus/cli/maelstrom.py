@@ -1,7 +1,5 @@
 """Run nodes that were written for Maelstrom, and judge them."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -3,8 +3,6 @@
 Without answers, check the exercise.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterator

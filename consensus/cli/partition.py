@@ -1,7 +1,5 @@
 """Partition a hypergraph (hMETIS format) with the partitioner that places accounts."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -1,7 +1,5 @@
 """Plan and carry out a redistribution of the bank behind a site."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 from pathlib import Path

@@ -5,8 +5,6 @@ The bank stays available.
 
 # A replacement has the lost node's id, but the next life. The other nodes ignore messages from earlier lives.
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Run the fifteen cases of the course's report form on private banks, and check the results."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import time

@@ -4,8 +4,6 @@ All changes since the backup are lost, and so is the whole history of transfers,
 has exported it.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 The bank stays available.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from typing import Any, Final

@@ -3,8 +3,6 @@
 Without a name, list the scenarios.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

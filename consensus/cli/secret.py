@@ -6,8 +6,6 @@ Each run renews the certificates.
 # The Secret holds ``hosts.tgz``, an archive of the folder that :mod:`consensus.supervisor.certificates`
 # writes, without the authority. ``config/kubernetes/pod.sh`` unpacks it.
 
-from __future__ import annotations
-
 import argparse
 import base64
 import io
@@ -40,7 +38,7 @@ SITE: Final = "site"
 DESTINATION_FILE: Final = "destination"
 """In the authority's folder: a line for each namespace and API server that has got the credentials."""
 
-Count = Annotated[int, msgspec.Meta(ge=1, le=1000)]
+type Count = Annotated[int, msgspec.Meta(ge=1, le=1000)]
 
 
 class SiteValues(msgspec.Struct):

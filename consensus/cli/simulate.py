@@ -4,8 +4,6 @@
 # For a violated invariant, it prints a link to a page of the site that shows the state one step earlier. The
 # scopes of the abstract log print only their steps.
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -43,9 +41,9 @@ SCOPE_GROUPS = {
         [*LOG_SCOPES, *seal_search.SCOPES, *exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE], key="ballots".__eq__
     ),
 }
-LinkToMoves = Callable[[dict[str, str], list[str], str], str]
+type LinkToMoves = Callable[[dict[str, str], list[str], str], str]
 """The URL of a board after some moves, which offers the next one."""
-LinkToRun = Callable[[FailedRun], str]
+type LinkToRun = Callable[[FailedRun], str]
 """Stores a failed run, and returns the URL that shows it one step before the violation. May raise OSError."""
 
 

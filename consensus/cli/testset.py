@@ -1,7 +1,5 @@
 """Run the test sets of a course CSV file on a private bank and print outcomes, balances and views."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from contextlib import AsyncExitStack

@@ -1,7 +1,5 @@
 """Write a topology as YAML with a comment per key, for runbank --config and for the nodes."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Print the folder with the systemd units for the nodes and the site."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from typing import Any

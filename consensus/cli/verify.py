@@ -4,8 +4,6 @@
 # others make payments through the site's REST API. Their requests and answers form the *history*, which is
 # checked for anomalies such as a lost update.
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

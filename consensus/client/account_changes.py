@@ -1,7 +1,5 @@
 """Finds an account's changes by their versions. Any cluster may have paid it, so all are asked. Internal."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

@@ -4,8 +4,6 @@ It sends *operator commands*, such as ``status`` (see docs/protocol/operator-com
 :class:`Operator` is the connection that carries these commands to one node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
@@ -34,7 +32,7 @@ CLAIM_TIMEOUT_S: Final = 2.0
 
 Status = dict[str, Any]
 """A node's reply to the ``status`` command."""
-Ask = Callable[..., Coroutine[Any, Any, Any]]
+type Ask = Callable[..., Coroutine[Any, Any, Any]]
 """The type of a function like :meth:`AdminClient.ask_one`: ``await ask(node, command, **arguments)``.
 
 It returns the body of the reply, or None if no reply came.
@@ -98,7 +96,7 @@ class AdminClient:
     async def _call_or_none(self, node: NodeId, name: str, timeout_s: float, args: dict[str, Any]) -> Any:
         try:
             return await self.call(node, name, timeout_s=timeout_s, **args)
-        except (TimeoutError, ConnectionError, SecretError):
+        except TimeoutError, ConnectionError, SecretError:
             return None
 
     async def ask_one(self, node: NodeId, name: str, *, timeout_s: float = ASK_TIMEOUT_S, **args: Any) -> Any:

@@ -3,8 +3,6 @@
 A node closes the connection on a malformed message, which would also hit the other requests in flight.
 """
 
-from __future__ import annotations
-
 import inspect
 import itertools
 import math

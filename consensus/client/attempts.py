@@ -1,7 +1,5 @@
 """Retries a transaction that aborted for a transient reason, such as a lock conflict."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Final
 

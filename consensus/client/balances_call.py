@@ -1,7 +1,5 @@
 """Reads the balances of any number of accounts, in portions, and cluster by cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from functools import partial

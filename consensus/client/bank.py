@@ -1,7 +1,5 @@
 """The calls that a program makes on a bank. :mod:`.dispatcher` carries them out, without a task for each."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence

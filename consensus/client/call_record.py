@@ -3,8 +3,6 @@
 The progress and the runs of its result follow from these. Few callers read them, so they are made on demand.
 """
 
-from __future__ import annotations
-
 import zlib
 from array import array
 from collections.abc import Sequence

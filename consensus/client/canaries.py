@@ -4,8 +4,6 @@ A *canary* is a session that is opened and never used. A cluster evicts its leas
 first, so while it has a canary, it has evicted no session that was opened later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Collection

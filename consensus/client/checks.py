@@ -1,7 +1,5 @@
 """Turns unsuccessful results into exceptions whose messages say what happened and what to do."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from consensus.client.errors import (

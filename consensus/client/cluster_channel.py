@@ -7,8 +7,6 @@ Before the channel sends the first transaction of a session, it asks the cluster
 the leader is unknown or silent, the channel *probes*: it asks every node of the cluster who leads.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable
 from typing import Final, Protocol

@@ -1,7 +1,5 @@
 """``connect()``: finds a bank by its data folder, or by the URL of its site, and waits until it answers."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Coroutine, Generator
@@ -135,7 +133,7 @@ class _FolderClient(BankClient):
         try:
             if (modified_ns := path.stat().st_mtime_ns) != self._topology_in_folder[0]:
                 self._topology_in_folder = modified_ns, topology_file.load(path)
-        except (topology_file.TopologyError, OSError):
+        except topology_file.TopologyError, OSError:
             return False
         node = self._topology_in_folder[1].nodes.get(link.node.id)
         replacement = self.dispatcher.links.new_addresses.get(link.node.id)

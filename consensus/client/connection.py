@@ -1,7 +1,5 @@
 """A client's or operator's connection to one node, reconnected in the background when it breaks."""
 
-from __future__ import annotations
-
 import logging
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ It owns the sessions and a channel to each cluster, and starts over when the ban
 :class:`~consensus.client.bank.BankClient` checks the arguments, and offers the calls to programs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

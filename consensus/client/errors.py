@@ -4,15 +4,11 @@ A client from :func:`~consensus.client.connect` raises :class:`TransactionError`
 that did not commit. A directly constructed ``BankClient`` returns a result in that case instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from consensus.client.results import BulkResult, ReadValues, TxResult
 from consensus.protocol.types import AccountId, ClusterId
-
-if TYPE_CHECKING:
-    from consensus.client.results import BulkResult, ReadValues, TxResult
 
 
 class ClientError(Exception):

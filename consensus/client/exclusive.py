@@ -4,8 +4,6 @@ A command *claims* every node that it can reach. Two commands that reach a commo
 A node drops a claim with the connection that made it, so a killed command leaves none behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable

@@ -5,8 +5,6 @@ a new node, the cluster could forget a chosen value. So it waits until :mod:`~co
 found every member of its cluster empty. Formation can be interrupted at any point and repeated.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from consensus import project

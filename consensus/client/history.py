@@ -1,13 +1,11 @@
 """Asks the replicas of a cluster for its history, with the operator commands ``history_…``. Internal."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, Self
 
 import msgspec
 
@@ -34,7 +32,6 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot
 if TYPE_CHECKING:
     from consensus.client.admin_client import AdminClient
 
-T = TypeVar("T")
 
 ASK_TIMEOUT_S = 5.0
 CHECK_TIMEOUT_S: Final = 30.0
@@ -108,7 +105,7 @@ class Replicas:
         nodes = (node for node in self.nodes if node not in self.silent)
         return sorted(nodes, key=lambda node: node not in self.holdings)
 
-    async def _ask(self, node: NodeId, name: str, reply_type: type[T], **args: int) -> T | None:
+    async def _ask[T](self, node: NodeId, name: str, reply_type: type[T], **args: int) -> T | None:
         if node not in self._operators:
             self._operators[node] = self._dial(node)
         arguments: dict[str, Any] = self.source._asdict() | args

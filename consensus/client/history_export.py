@@ -1,7 +1,5 @@
 """Reads the transfers of a bank as CSV, with the clusters merged by time. Internal."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import time
@@ -29,7 +27,7 @@ LINES_MAX: Final = 200
 """A bulk is written in pieces, so that the writer can rest between them."""
 BEGAN_ANEW: Final = "the bank was reset or restored, and its history has begun anew"
 
-Rows = tuple[int, bytes]
+type Rows = tuple[int, bytes]
 """A time in milliseconds, and some of one cluster's lines of that time."""
 
 

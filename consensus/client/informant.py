@@ -4,11 +4,9 @@ The former owner of an account names the new one, but only while it runs. The ne
 the account and its epoch are in its replicated state. Internal; docs/protocol/migration.md has the rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 import msgspec
 
@@ -16,8 +14,6 @@ from consensus.client.errors import OperatorError
 from consensus.client.operator import Operator
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import AccountId, NodeId
-
-T = TypeVar("T")
 
 ACCOUNTS_PER_QUESTION: Final = 1_000
 ASK_TIMEOUT_S: Final = 0.5
@@ -65,7 +61,7 @@ class Informant:
         moves = await self._ask(nodes, "batches", _Moves)
         return None if moves is None else moves.epoch
 
-    async def _ask(
+    async def _ask[T](
         self, nodes: Iterable[NodeId], name: str, reply_type: type[T], **args: Sequence[int]
     ) -> T | None:
         for node in nodes:
@@ -77,6 +73,6 @@ class Informant:
                     reply = await operator.call(name, timeout_s=ASK_TIMEOUT_S, **args)
                     if self._is_current(operator):
                         return msgspec.convert(reply, reply_type)
-            except (TimeoutError, ConnectionError, OperatorError):
+            except TimeoutError, ConnectionError, OperatorError:
                 continue
         return None

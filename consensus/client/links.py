@@ -1,7 +1,5 @@
 """A client's connections to the nodes, and the addresses at which the nodes are now."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import Protocol

@@ -7,8 +7,6 @@ So of two loads that have read the same, only one pays.
 Any other request can only be compared: a row that equals one of its transfers may be that payment, or not.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
@@ -21,7 +19,7 @@ from consensus.files.transfer_table import TableError
 from consensus.protocol.types import AccountId, TransferError
 
 NOT_RUN: Final = "not_run"
-Columns = tuple[list[AccountId], list[AccountId], list[int]]
+type Columns = tuple[list[AccountId], list[AccountId], list[int]]
 """Senders, receivers and amounts."""
 
 

@@ -1,7 +1,5 @@
 """An operator's connection to one node: commands, their replies and telemetry."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ While a cluster is silent, the client sends ``WhoLeads`` to all its nodes. A nod
 says so in its answer. Such an answer is called a *report* here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ The module serves two kinds of connection: one that this process opens to the no
 (:mod:`consensus.client.operator`), and one that the node opens to the site's ``/ws/worker/`` endpoint.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -9,8 +9,6 @@ Reads at the weaker consistency levels are spread over the followers. If a follo
 Reads have no effect, so they are retried freely and their result is never ``unknown``.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection
 from typing import Final
@@ -39,7 +37,7 @@ VERSION_LOST_MESSAGE: Final = (
     " older backup, so what was seen may be lost. Read again without a version"
 )
 
-OnRead = Callable[[ReadValues], None]
+type OnRead = Callable[[ReadValues], None]
 
 
 class PendingRead(msgspec.Struct, gc=False, eq=False):

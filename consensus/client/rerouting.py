@@ -7,8 +7,6 @@ A bulk has no payer, and its outcome stays where it ran. So a bulk that may have
 cluster, and neither does a resolve without a payer. ``transfer_many`` looks for the owners before it sends.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress

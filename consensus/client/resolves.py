@@ -1,7 +1,5 @@
 """The client's pending requests to *resolve* transactions whose outcome is unknown."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable
 from typing import Final
@@ -35,7 +33,7 @@ CATCH_UP_S: Final = 0.02
 """Time for a cluster to log a ``settled_below``, before the resolve that needs it is repeated."""
 _FINAL_REFUSALS: Final = (Refusal.SESSION_EXPIRED, Refusal.UNSUPPORTED)
 
-OnResolved = Callable[[TxResult], None]
+type OnResolved = Callable[[TxResult], None]
 
 
 class PendingResolve(msgspec.Struct, eq=False):

@@ -1,7 +1,5 @@
 """Sends requests to the REST API of a bank's web site, using the standard library's HTTP client."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import json
@@ -40,7 +38,7 @@ class Answer(NamedTuple):
     body: dict[str, Any]
 
 
-Reply = Answer | UnreachableError
+type Reply = Answer | UnreachableError
 
 
 def ends_payment(answer: Answer) -> bool:

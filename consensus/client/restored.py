@@ -4,8 +4,6 @@ The progress stays as the call left it. The statuses are worked out from it anew
 right after the next restore, which may bring transfers back.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 

@@ -5,8 +5,6 @@ is stopped only when the previous one votes again and its cluster has a leader, 
 majority. Leaders are restarted last, so each cluster changes its leader only once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Collection

@@ -1,7 +1,5 @@
 """The routing of requests: the cluster of each account and the leader of each cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@
 3. *Begin*. A node that misses this follows the first peer that has begun.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
@@ -25,7 +23,7 @@ from consensus.wording import numbered
 ASK_TIMEOUT_S: Final = 5.0
 WRITE_TIMEOUT_S: Final = 15.0
 
-Call = Callable[..., Awaitable[Any]]
+type Call = Callable[..., Awaitable[Any]]
 """Like ``AdminClient.call``. It raises OSError or ClientError if there is no reply, or a refusal."""
 
 
@@ -53,7 +51,7 @@ class Answer(Standing, frozen=True, kw_only=True):
     destinations: list[ClusterId]
 
 
-Answers = Mapping[NodeId, Answer]
+type Answers = Mapping[NodeId, Answer]
 
 
 class Sealing:

@@ -4,8 +4,6 @@ An account's version counts its committed changes. A read-your-writes read sends
 and its answer is at least as new as they are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 

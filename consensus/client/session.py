@@ -5,12 +5,10 @@ until the client has resolved it. If the number were settled earlier, nodes coul
 of the transaction from a new one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Callable, Collection
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -29,9 +27,8 @@ Nodes allow a distance of ``OPEN_NUMBERS_MAX``. The client stays below that limi
 ``settled_below`` lags behind the client's.
 """
 
-T = TypeVar("T")
-OnDone = Callable[[TxResult], None]
-Tries = tuple[tuple[NodeId, int], ...]
+type OnDone = Callable[[TxResult], None]
+type Tries = tuple[tuple[NodeId, int], ...]
 """Requests about a transaction, each as the node that it was sent to and its serial."""
 
 
@@ -279,7 +276,7 @@ class Sessions:
         self._by_prefix.clear()
 
 
-def complete_future(future: asyncio.Future[T], result: T) -> None:
+def complete_future[T](future: asyncio.Future[T], result: T) -> None:
     """Set the future's result, unless the task that awaited it was cancelled."""
     if not future.done():
         future.set_result(result)

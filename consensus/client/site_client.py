@@ -1,7 +1,5 @@
 """The client for programs that can reach a bank's web site but not its nodes. Each call is a REST request."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math
@@ -11,7 +9,7 @@ import time
 import zlib
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Sequence
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qs, urlencode, urlsplit
 
 import msgspec
@@ -70,8 +68,6 @@ from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Cluster, Node, Timings, Topology
 from consensus.protocol.types import SCOPED_PREFIX, AccountId, ClusterId, TxId
-
-T = TypeVar("T")
 
 DEADLINE_MS: Final = 6_000
 """Default deadline of a call. It is longer than the 3 s for which the site itself waits for the bank."""
@@ -546,7 +542,7 @@ class SiteClient(BankClient):
     def _absolute_deadline(self, deadline_s: float | None) -> float:
         return self.now() + self._timeout_s(deadline_s)
 
-    def _spawn(self, coroutine: Coroutine[Any, Any, T], on_done: Callable[[T], None], fallback: T) -> None:
+    def _spawn[T](self, coroutine: Coroutine[Any, Any, T], on_done: Callable[[T], None], fallback: T) -> None:
         """Run ``coroutine`` in a task, and call ``on_done`` with its result.
 
         If the task is cancelled or fails, ``on_done`` gets ``fallback`` instead.
@@ -571,7 +567,7 @@ def _start_progress(checksum: int, resume: bytes | None, scope: str) -> _BulkPro
         return _BulkProgress(SCOPED_PREFIX.hex() + scope + secrets.token_hex(8), 0.0, checksum, 0)
     try:
         progress = msgspec.msgpack.decode(resume, type=_BulkProgress)
-    except (msgspec.DecodeError, TypeError):
+    except msgspec.DecodeError, TypeError:
         raise ValueError("resume: not the progress of a transfer_many through a site") from None
     if progress.checksum != checksum:
         raise ValueError("resume: this is the progress of other transfers")

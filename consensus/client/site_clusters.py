@@ -1,13 +1,11 @@
 """Moves accounts, and adds, fills, drains and rejoins clusters, through a bank's site. Every call blocks."""
 
-from __future__ import annotations
-
 import json
 import operator
 import secrets
 import time
 from collections.abc import Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -15,8 +13,6 @@ from consensus.client.errors import ClientError, SecretError, UnreachableError
 from consensus.client.rest import NoResponseError, RestApi
 from consensus.client.site_client import TOKEN_REFUSED
 from consensus.protocol.types import AccountId, ClusterId
-
-T = TypeVar("T")
 
 TIMEOUT_S: Final = 600.0
 """Adding a cluster restarts every node in turn."""
@@ -122,7 +118,7 @@ class Clusters:
             redistribution = self.now(redistribution)
         return redistribution
 
-    def _ask(
+    def _ask[T](
         self, kind: type[T], method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
     ) -> T:
         address = self._api.address

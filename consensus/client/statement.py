@@ -1,7 +1,5 @@
 """An account's statement, and the request for one. docs/protocol/history.md says how it proves itself."""
 
-from __future__ import annotations
-
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Final, NamedTuple
 
@@ -103,7 +101,7 @@ class Cursor(NamedTuple):
     def parse(cls, text: object, account: AccountId) -> Cursor:
         try:
             cursor = cls(*map(int, str(text).split("_")))
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             cursor = None
         if cursor is None or cursor.account != account or not cursor._is_possible():
             raise ValueError(f"cursor: must be the `next` of a statement of account {account}")

@@ -1,7 +1,5 @@
 """One call of ``statement``: reads the account's version, and walks down from there. Internal."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 from typing import Final
@@ -18,7 +16,7 @@ from consensus.client.statement_period import Period, Start
 from consensus.history.blocks import Change
 from consensus.protocol.types import AccountId
 
-Read = Callable[[], Awaitable[ReadValues]]
+type Read = Callable[[], Awaitable[ReadValues]]
 
 WHOLE_BULKS_LINES: Final = 10_000
 """A page of whole bulks takes no further one once it has so many lines."""

@@ -1,7 +1,5 @@
 """The versions of an account in a period, and whether the balances at its ends are known. Internal."""
 
-from __future__ import annotations
-
 import math
 import time
 from datetime import datetime

@@ -1,7 +1,5 @@
 """What a statement says beside its lines, in sentences for the shell and for CSV. Internal."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from consensus.client.statement import Gap, Statement

@@ -1,7 +1,5 @@
 """A blocking client for programs without an event loop. It runs its own loop in a background thread."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import os
@@ -9,7 +7,7 @@ import threading
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
 from datetime import date
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 from consensus.client.bank import BankClient
 from consensus.client.bulks import Save
@@ -20,8 +18,6 @@ from consensus.client.statement import Statement
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, TxId
-
-T = TypeVar("T")
 
 _NEVER_AWAITED: Final = "save: must be a plain function, because this client would never await it"
 
@@ -71,7 +67,7 @@ class SyncBankClient:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _call(self, call: Callable[[BankClient], Coroutine[Any, Any, T]]) -> T:
+    def _call[T](self, call: Callable[[BankClient], Coroutine[Any, Any, T]]) -> T:
         background = self._background()
         return background.run(call(background.client))
 
@@ -316,10 +312,10 @@ class _Background:
             self._stop_thread()
             raise
 
-    def start(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
+    def start[T](self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop)
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         future = self.start(coroutine)
         try:
             return future.result()

@@ -1,7 +1,5 @@
 """What all parts of a replica share during a step: who it is, the time, and the outputs so far."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from consensus.core.step_io import Append, Event, Outputs, Send

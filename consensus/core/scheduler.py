@@ -53,8 +53,6 @@ changes and no earlier watcher still has to wait there. One in a moving line *re
 it only every half of ``patience_us``.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, KeysView, Mapping, Sequence
 from heapq import merge
@@ -132,7 +130,7 @@ class TurnRequest(Request):
     pass
 
 
-Party = Request | Prepared
+type Party = Request | Prepared
 
 
 class Waiter(Struct, eq=False):

@@ -11,8 +11,6 @@ carries out the :class:`Outputs` that the step returns. The caller:
 Times are in microseconds, on a monotonic clock.
 """
 
-from __future__ import annotations
-
 from typing import Any, Protocol
 
 import msgspec
@@ -142,7 +140,7 @@ class InputGroup(msgspec.Struct, frozen=True, gc=False):
     inputs: list[Input]
 
 
-Input = (
+type Input = (
     Receive
     | Requests
     | Disconnected

@@ -17,11 +17,9 @@ The node sets the level and the size of the sample, and limits the rate of what 
 (``node/sampling.py``). In an event, ``s`` is the slot and ``b`` the ballot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 from zlib import crc32
 
 from consensus.core.bank.convoy import decided_by, members_of
@@ -87,8 +85,7 @@ class Holder(Protocol):
     def applied(self, slot: Slot, value: bytes, batches: Mapping[str, str]) -> None: ...
 
 
-RowT = TypeVar("RowT", bound=TxReference)
-_TxEvent = tuple[str, dict[str, Any]]
+type _TxEvent = tuple[str, dict[str, Any]]
 
 
 def in_sample(session: SessionId, number: int, every: int) -> bool:
@@ -177,7 +174,7 @@ class Tracer:
             return []
         return [index for index, number in enumerate(numbers) if not (session_offset + number) & mask]
 
-    def included_rows(self, rows: Iterable[RowT]) -> list[RowT]:
+    def included_rows[RowT: TxReference](self, rows: Iterable[RowT]) -> list[RowT]:
         """:meth:`includes` for many rows."""
         is_sampling = self._is_sampling
         mask = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN  # as in in_sample()

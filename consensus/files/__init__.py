@@ -8,8 +8,6 @@
    paying, :mod:`consensus.benchmark.replay`, :mod:`consensus.course.testset`, :mod:`consensus.course.mark`.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

@@ -1,7 +1,5 @@
 """Reads accounts as people type them, on the map and in the shell: ``21, 30-40`` or ``21,30..40``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ Parsing one takes seconds of pure Python. In a thread, it would hold the interpr
 time, and so slow down every other request of the site.
 """
 
-from __future__ import annotations
-
 import gc
 import pickle
 import sys
@@ -13,11 +11,10 @@ import threading
 import zipfile
 from collections.abc import Callable
 from pathlib import Path
-from typing import IO, Final, TypeVar
+from typing import IO, Final
 
 from consensus.files import NoTextError
 
-Result = TypeVar("Result")
 SMALL_BYTES: Final = 1 << 20
 """So much XML is parsed in about the time that a process needs to start."""
 
@@ -32,7 +29,7 @@ def is_due(workbook: IO[bytes]) -> bool:
     return size > SMALL_BYTES
 
 
-def call(work: Callable[[], Result]) -> Result:
+def call[Result](work: Callable[[], Result]) -> Result:
     """Return what ``work`` returns in another process, or raise the ``ValueError`` that it raises there."""
     import subprocess
 

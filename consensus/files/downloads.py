@@ -1,7 +1,5 @@
 """Writes CSV for spreadsheets. Text stays text in it, even if it looks like a formula."""
 
-from __future__ import annotations
-
 import csv
 import re
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ A spreadsheet stores every cell that has a format, so a coloured column may add 
 simply go: a row or cell without its own number (``r``) is the one after the previous.
 """
 
-from __future__ import annotations
-
 import re
 from functools import partial
 from typing import Final

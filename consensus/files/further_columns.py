@@ -3,8 +3,6 @@
 A replay only remarks on them. :mod:`.payable` decides what they mean for a payment.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Knows formats of graphs that the bank does not read by their beginning, so that a refusal can name them."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What the columns of a table of transfers are usually called."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from typing import Final

@@ -4,8 +4,6 @@ The package ``filetype`` (1.2) misses Parquet, LZMA and old tar files, and takes
 or "GIFT" for pictures.
 """
 
-from __future__ import annotations
-
 import base64
 import bz2
 import gzip

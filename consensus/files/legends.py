@@ -5,8 +5,6 @@ can be misunderstood. But one that says otherwise refuses the file. So this modu
 header may have, and must tell ``to from amount`` from prose such as ``amount to pay from March``.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterator
@@ -16,7 +14,7 @@ from typing import Final, Literal
 
 from consensus.files.headers import CURRENCY, RARER_HEADINGS, USUAL_HEADINGS, normalise
 
-Role = Literal["sender", "receiver", "amount", "other", "unknown"]
+type Role = Literal["sender", "receiver", "amount", "other", "unknown"]
 """What a heading stands for. ``other`` is a column that is known to be none of the three."""
 
 PLAIN_ORDER: Final[tuple[Role, ...]] = ("sender", "receiver", "amount")

@@ -3,8 +3,6 @@
 The title decides whether a column has statuses, so a memo "cancelled" or the name "Paid" marks nothing.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from typing import Final

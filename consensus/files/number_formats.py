@@ -1,7 +1,5 @@
 """Judges the number formats of a workbook, such as ``#,##0.00`` or ``[h]:mm``, by what they show."""
 
-from __future__ import annotations
-
 import operator
 import re
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Parses numbers in the notations of spreadsheets and banks: 1,234.50, 1.234,50, $12, (3), 1.2E+01."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """What a site keeps of a file that it pays, and that file again with a status for each row."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

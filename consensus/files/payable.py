@@ -4,8 +4,6 @@ Rows that the download of a bulk marks as committed or unknown are never paid. W
 doubt on the rest, nothing is paid until the user has made a :class:`Choice`.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from typing import Final, NamedTuple
 

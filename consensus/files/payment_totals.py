@@ -1,7 +1,5 @@
 """What a list of transfers would pay, without the rows that are sure to fail."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple

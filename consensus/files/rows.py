@@ -1,7 +1,5 @@
 """The exception for a bad row in a file of transfers, and the formatting of cells in error messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -1,7 +1,5 @@
 """How a workbook's sheet presents its cells: their formats, and what it keeps from sight."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 

@@ -6,8 +6,6 @@ Small letters, other dashes and the weight as the page prints it, ``B–C–D (5
 Without ``sides``, the first half of the vertices starts on side 0.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from typing import Final

@@ -1,7 +1,5 @@
 """Refuses JSON that decoders accept, but that loses a value or exhausts the stack of later code."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from typing import Any, Final

@@ -6,8 +6,6 @@ nor aliases can make a small file expensive.
 The library stays PyYAML, since ruamel.yaml (0.19) reads the ``yes`` and ``off`` of existing files as text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable
 from typing import Any, Final

@@ -6,20 +6,17 @@ CleverCSV (0.8) finds the same separators in tables of transfers, but takes six 
 wheel for Python 3.15 or for the playground.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import islice, takewhile
-from typing import Final, TypeVar
+from typing import Final
 
 from consensus.files import NoTextError
 from consensus.files.kinds import check_is_table
 
-Row = TypeVar("Row")
-Rank = tuple[int, ...]
+type Rank = tuple[int, ...]
 """The higher, the more a row looks like a header. It is empty for a row that cannot be one."""
 
 SEPARATORS: Final = (",", ";", "\t", "|")
@@ -53,7 +50,7 @@ class QuoteError(ValueError):
         self.line, self.is_open = line, is_open
 
 
-def find_header(
+def find_header[Row](
     rows: Iterable[Row],
     rank: Callable[[Row], Rank],
     is_data: Callable[[Row], bool] = lambda row: False,

@@ -1,7 +1,5 @@
 """Fills the Jinja templates of files that must open without the site, such as reports."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Turns the bytes of a file into text. All readers do so through :func:`decode`."""
 
-from __future__ import annotations
-
 import io
 import logging
 import math

@@ -5,8 +5,6 @@ looks unlike them. An optional column often makes a row look unlike the others, 
 needs sums that chance rarely gives.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import unicodedata
@@ -26,7 +24,7 @@ _LABEL: Final = re.compile(
 _NUMBER: Final = re.compile(r"[+-]?\d[\d\s']*(?:[.,]\d{3})*(?:[.,]\d+)?")
 ODDS_MIN: Final = 100_000
 """Without a label, the odds against a row's sums being chance must be at least this to one."""
-_Kind = Literal["empty", "words", "code", "number", "date"]
+type _Kind = Literal["empty", "words", "code", "number", "date"]
 
 
 def row_of_totals(

@@ -5,8 +5,6 @@ renumbers, skips or reorders: every row below the header is one transfer, or the
 A typed list may also have three values on each line, with spaces between them, and comments at its top.
 """
 
-from __future__ import annotations
-
 import bisect
 import io
 import itertools

@@ -1,7 +1,5 @@
 """What the readers of transfers all know about lists that people type: comments, letters and brackets."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import Final

@@ -1,7 +1,5 @@
 """Chooses the rows of a table by the value of a column, for a replay or a payment: ``COLUMN=VALUE``."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

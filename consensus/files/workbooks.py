@@ -1,7 +1,5 @@
 """Reads the table in an Excel workbook (.xlsx), row by row or as CSV."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re
@@ -67,7 +65,7 @@ def is_workbook(file: IO[bytes]) -> bool:
             return False
         with zipfile.ZipFile(file) as archive:
             return _WORKBOOK in archive.namelist()
-    except (zipfile.BadZipFile, NotImplementedError, ValueError):
+    except zipfile.BadZipFile, NotImplementedError, ValueError:
         return False
     finally:
         file.seek(0)

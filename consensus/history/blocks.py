@@ -1,7 +1,5 @@
 """A *block*: all commits that one cluster decided in some consecutive slots, as packed columns."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator
 from operator import attrgetter

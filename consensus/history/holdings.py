@@ -1,7 +1,5 @@
 """Which slots of its cluster's log a node's history covers, and why it lacks the others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import product
 from typing import Final, Literal, NamedTuple
@@ -11,8 +9,8 @@ import msgspec
 from consensus.history.times import Times
 from consensus.protocol.types import Slot
 
-Cause = Literal["restore", "upgrade", "retention", "lost", "unreachable"]
-Excuses = dict[Cause, Slot]
+type Cause = Literal["restore", "upgrade", "retention", "lost", "unreachable"]
+type Excuses = dict[Cause, Slot]
 """For each cause, the last slot whose absence it explains."""
 CAUSES: Final[dict[Cause, str]] = {
     "restore": "the bank was restored from a backup, and backups hold no history",

@@ -1,7 +1,5 @@
 """When the slots of a cluster's log were decided, as far as the ends of its history's gaps need it."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterable
 
@@ -9,7 +7,7 @@ import msgspec
 
 from consensus.protocol.types import Slot
 
-Stamp = tuple[Slot, int]
+type Stamp = tuple[Slot, int]
 """A slot, and a time in milliseconds between the commits up to that slot and the later ones."""
 
 

@@ -5,8 +5,6 @@ node sends a ``Hello`` message, and then executes the site's commands. Nodes do 
 work while it is down.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, Protocol
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """The limit on file descriptors. Each connection and each open file needs one descriptor."""
 
-from __future__ import annotations
-
 import resource
 from typing import Final
 
@@ -20,7 +18,7 @@ def raise_limit() -> int:
         if new_limit != resource.RLIM_INFINITY and new_limit > limit():
             try:
                 resource.setrlimit(resource.RLIMIT_NOFILE, (new_limit, hard_limit))
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 continue  # the kernel's maximum is lower: try the next value, or keep the present limit
     return limit()
 

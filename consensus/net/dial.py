@@ -1,7 +1,5 @@
 """Opens a websocket connection to a node or to the Django site."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl

@@ -1,7 +1,5 @@
 """Decides for the connections in both directions whether a peer is of this node's bank."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from consensus.protocol.messages.control import Affiliation, Hello, Welcome

@@ -5,8 +5,6 @@ frame, which is most of the cost of a message. So this module parses and builds 
 library handles the rest: handshakes, control frames, fragments and errors.
 """
 
-from __future__ import annotations
-
 import os
 from typing import Final
 
@@ -25,7 +23,7 @@ _MASK_BIT: Final = 0x80
 _MASK_KEYS_PER_BATCH: Final = 1_024
 
 
-FrameBounds = tuple[int, int, int]
+type FrameBounds = tuple[int, int, int]
 """The value of a frame's first byte, and the start and end offsets of its payload.
 
 In a masked frame, the four bytes before the payload are the mask key. A negative first value marks the two

@@ -6,8 +6,6 @@ retransmit. Each connection is a :class:`Wire`. This node first sends a ``Hello`
 with a ``Welcome``.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """A persistent connection, which is opened in the background and reopened with back-off when it breaks."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import random

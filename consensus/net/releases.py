@@ -1,7 +1,5 @@
 """Says why two processes of different protocol versions refuse each other, by the names of their releases."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Final
 
@@ -19,7 +17,7 @@ def refusal_of(frame: bytes, receiver: str) -> str:
     """Empty unless ``frame`` begins with a hello of another version, whose further fields may be any."""
     try:
         _incarnation, [[tag, version, _role, node, *_], *_] = msgspec.msgpack.decode(frame)
-    except (msgspec.DecodeError, ValueError, TypeError, RecursionError, OverflowError):
+    except msgspec.DecodeError, ValueError, TypeError, RecursionError, OverflowError:
         return ""
     if tag != Hello.__struct_config__.tag or type(version) is not int or version == PROTOCOL_VERSION:
         return ""

@@ -1,7 +1,5 @@
 """Finds the cluster secret, the password that a bank's nodes, clients and Django site share."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Final

@@ -5,8 +5,6 @@ so web pages cannot reach a node. The first frame is a ``Hello`` message, which 
 role. The node answers with a ``Welcome``, and from then on accepts only the message types of that role.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import http

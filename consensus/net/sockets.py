@@ -6,8 +6,6 @@ delayed too. To avoid these delays, :func:`connect` makes parallel attempts, and
 stuck connections.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket
@@ -24,7 +22,7 @@ LOOKUP_TIMEOUT_S: Final = 0.25
 UNANSWERED_MS: Final = 1_000
 """Time without a TCP acknowledgement after which a retransmitting connection counts as stuck."""
 
-Addresses = list[tuple[Any, ...]]
+type Addresses = list[tuple[Any, ...]]
 
 _cached_addresses: dict[tuple[str, int], Addresses] = {}
 """The last successful lookup of each (host, port). Lookups often fail while the network is down."""

@@ -5,8 +5,6 @@ shared secret, so the secret travels only inside TLS, and only to hosts of this 
 ``paxos-bank certificates`` creates the certificates and keys.
 """
 
-from __future__ import annotations
-
 import errno
 import ssl
 from functools import lru_cache

@@ -9,8 +9,6 @@ After the handshake, unfragmented binary frames take the *fast path*: framing.py
 websocket pongs, and the receiver buffers them to process several together (:meth:`Wire.process_idle`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -60,11 +58,11 @@ _TLS_HELLO: Final = b"\x16\x03"
 _IDLE_MESSAGES_MAX: Final = 64
 """Maximum number of buffered idle messages; further ones are dropped."""
 
-OnFrame = Callable[[int, list[Any]], None]
+type OnFrame = Callable[[int, list[Any]], None]
 """Called with a frame's incarnation and messages."""
-OnLost = Callable[[str], None]
+type OnLost = Callable[[str], None]
 """Called once when the connection ends, with the reason."""
-OnRequest = Callable[["Wire", Request], Response]
+type OnRequest = Callable[["Wire", Request], Response]
 """Called on the listening side to answer the HTTP request that opens the websocket handshake."""
 
 _log = logging.getLogger(__name__)

@@ -7,8 +7,6 @@ Exit status: 0 stopped on request, 2 wrong configuration, 3 disk failure or dele
 error. The node logs JSON lines to stderr. If it cannot start, it prints the reason as one line of plain text.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import socket

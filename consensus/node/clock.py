@@ -8,8 +8,6 @@ The event loop's timers do use ``time.monotonic``, so they fire late after a sus
 does not infer the time from its timers, but reads this clock whenever it processes an input.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

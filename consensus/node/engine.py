@@ -8,8 +8,6 @@ peers, and sends replies to clients. A message that depends on an unsynced recor
 until the journal is synced. Every message passes through this code, so the engine does no other work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -48,7 +46,7 @@ _REARM_WITHIN_US: Final = 80_000
 A leader's messages arrive at shorter intervals, so a follower normally re-arms its timer before it fires.
 """
 _URGENT_TYPES: Final = frozenset((Heartbeat, HeartbeatAck))
-HeldMessage = tuple[Position, tuple[NodeId, ...], bytes]
+type HeldMessage = tuple[Position, tuple[NodeId, ...], bytes]
 """A waiting message: the journal position that it waits for, its destinations, and its encoded bytes."""
 _awaited_position: Final = itemgetter(0)
 

@@ -4,8 +4,6 @@ The faults are injected between the replica and the network. Link faults affect 
 and a disconnection also affects clients. Neither affects operators.
 """
 
-from __future__ import annotations
-
 import random
 
 from consensus.protocol.faults import LinkFault

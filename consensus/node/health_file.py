@@ -3,8 +3,6 @@
 The file has one line: the Unix time at which it was written, then ``ready`` or why the node is not.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time

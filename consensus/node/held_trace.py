@@ -5,8 +5,6 @@ that a node does for this delays the batch. So it only takes *notes*, and makes 
 batches that the site asks for.
 """
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -31,7 +29,7 @@ SLOTS_MAX: Final = 2_000
 PAGE_EVENTS: Final = 200
 """So many fit a frame."""
 
-Fields = Mapping[str, Any]
+type Fields = Mapping[str, Any]
 
 
 class Note(Struct, gc=False):

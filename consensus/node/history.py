@@ -4,8 +4,6 @@ The files are durable before the checkpoint is. So whatever a crash takes from m
 and is noted again when that is applied.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import threading
@@ -16,7 +14,7 @@ from concurrent.futures import Future
 from functools import partial
 from operator import attrgetter
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from consensus.core.bank.twophase_state import Prepared
 from consensus.core.replica.replica import Replica
@@ -28,8 +26,6 @@ from consensus.protocol.types import AccountId, Slot
 from consensus.storage.files import Files, run_in_thread
 from consensus.storage.history import HistoryFiles, Unreadable
 from consensus.storage.history_file import File
-
-T = TypeVar("T")
 
 QUERIES_AT_ONCE: Final = 2
 QUERIES_MAX = 32
@@ -43,7 +39,7 @@ class Refused(Exception):
     """The node cannot answer a query now; the text says why."""
 
 
-async def on_a_thread(job: Callable[[], T]) -> T:
+async def on_a_thread[T](job: Callable[[], T]) -> T:
     """Unlike with ``asyncio.to_thread``, a job on a stalled disk does not keep the process from ending."""
     future: Future[T] = Future()
 
@@ -222,7 +218,7 @@ class History:
 
         return await self._query(ask)
 
-    async def _query(self, ask: Callable[[], Awaitable[T]]) -> T:
+    async def _query[T](self, ask: Callable[[], Awaitable[T]]) -> T:
         if self._queries >= QUERIES_MAX:
             raise Refused(BUSY)
         self._queries += 1

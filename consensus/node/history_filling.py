@@ -3,8 +3,6 @@
 It asks with operator commands. Nothing waits for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Measures a leader's latency from request to reply for a sample of transactions, as a histogram."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from typing import Any

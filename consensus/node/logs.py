@@ -5,8 +5,6 @@ optional libraries such as ``rich``, if they are installed. These account for th
 time and for 15 MB of memory. A node does not need them, so this module hides them during the import.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 from typing import Any, Final

@@ -5,8 +5,6 @@ the ``Welcome`` messages from the addresses in its own topology. One of those ca
 a majority of answers, or an answer from a process that also dials this node.
 """
 
-from __future__ import annotations
-
 import logging
 import secrets
 from collections import deque

@@ -4,8 +4,6 @@ Outgoing messages are already encoded when they get here. Their type is identifi
 the second byte of the encoding. Incoming messages are already decoded, so their class identifies them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final, get_args

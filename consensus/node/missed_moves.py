@@ -5,8 +5,6 @@ If the former owner is down, the transaction aborts instead. The map is not stor
 lacks after its start, and again while any cluster is silent (docs/protocol/migration.md).
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections.abc import Callable, Collection

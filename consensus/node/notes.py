@@ -4,8 +4,6 @@ Only the cluster that decides a transaction notes it, with the legs of all clust
 neither the payer, nor a convoy's members, nor a bulk's transfers.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from itertools import count

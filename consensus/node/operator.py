@@ -4,8 +4,6 @@ A node executes commands even while it simulates a failure, except queries of it
 docs/protocol/operator-commands.md describes every command and its reply.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import secrets
@@ -53,7 +51,7 @@ CLAIMED_COMMANDS: Final = frozenset(("snapshot", "snapshot_rows", "restore", "se
 """While the node is claimed, only the claim's connection may send these."""
 _log = logging.getLogger(__name__)
 
-Count = Annotated[int, msgspec.Meta(ge=0)]
+type Count = Annotated[int, msgspec.Meta(ge=0)]
 CommandId = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{16}\Z")]
 
 

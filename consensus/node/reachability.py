@@ -1,7 +1,5 @@
 """Warns if other machines cannot reach a node, or can reach it without TLS."""
 
-from __future__ import annotations
-
 import ipaddress
 import logging
 from collections.abc import Iterable

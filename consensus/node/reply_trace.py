@@ -1,7 +1,5 @@
 """Records a node's replies to traced transactions, and its slowest replies to the others."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter, deque
 from collections.abc import Callable, Mapping

@@ -4,8 +4,6 @@ Everything runs on one event loop. A turn of the loop costs one step of the repl
 and one disk sync (:meth:`Node.end_turn`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

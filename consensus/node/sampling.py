@@ -5,8 +5,6 @@ follows the traffic (:class:`Sampler`). It also limits the rate of the events th
 kept transactions (:class:`KeptLimit`), and of aborts, slow replies and the like (:class:`ClassLimits`).
 """
 
-from __future__ import annotations
-
 import math
 import time
 import zlib

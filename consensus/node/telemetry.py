@@ -6,8 +6,6 @@ nothing. With watchers, the cost is bounded: each watcher has a buffer of limite
 fit are only counted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

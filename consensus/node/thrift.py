@@ -4,8 +4,6 @@ That saves them most of their wake-ups and syncs, and the leader as many message
 delay on the network. docs/protocol/paxos.md has the rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Final
@@ -15,7 +13,7 @@ from consensus.node.clock import read_us
 from consensus.protocol.messages.paxos import Accept
 from consensus.protocol.types import NodeId
 
-Nodes = tuple[NodeId, ...]
+type Nodes = tuple[NodeId, ...]
 HEARTBEATS_MAX: Final = 0.6
 """A spare follower must hear from the leader well before it would miss a heartbeat."""
 

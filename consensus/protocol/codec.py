@@ -7,8 +7,6 @@ Each message is encoded only once, even if it is sent to several peers or has to
 are built by concatenating the encoded messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec
@@ -29,7 +27,7 @@ LAMPORT_MAX = 1 << 53
 """Upper limit of Lamport clocks. Larger integers are inexact in JavaScript. No node gets this far."""
 MESSAGES_MAX = 16_384
 
-AnyMessage = PaxosMessage | TxnMessage | MigrationMessage | ClientRequest | ClientReply | ControlMessage
+type AnyMessage = PaxosMessage | TxnMessage | MigrationMessage | ClientRequest | ClientReply | ControlMessage
 
 _encoder = msgspec.msgpack.Encoder()
 

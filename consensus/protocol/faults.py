@@ -8,8 +8,6 @@ To add a link fault, add a field to :class:`LinkFault` and implement its effect 
 ``consensus/node/faults.py``. docs/howto/extend.md has patches for that and for a fault of a node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Annotated, Any, Final, Literal, NamedTuple, get_type_hints
 

@@ -1,7 +1,5 @@
 """How many members of a cluster each phase of Paxos needs. The core and its checkers both ask here."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from consensus.protocol.types import majority

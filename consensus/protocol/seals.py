@@ -4,8 +4,6 @@ Nodes (``node/runtime.py``), commands (``client/sealing.py``) and the exhaustive
 (``simulation/seal_search.py``) all decide by these functions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from typing import Literal
 

@@ -3,8 +3,6 @@
 A cluster that has evicted a session has forgotten what it ran (docs/protocol/sessions.md).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Protocol
 

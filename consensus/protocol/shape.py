@@ -1,7 +1,5 @@
 """The *shape* of a topology, on which a node's data, its peers and a command that seals it must agree."""
 
-from __future__ import annotations
-
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
 

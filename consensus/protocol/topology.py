@@ -1,7 +1,5 @@
 """The topology that every process starts with: clusters, nodes, account ranges, timings, limits."""
 
-from __future__ import annotations
-
 from functools import cached_property
 
 import msgspec

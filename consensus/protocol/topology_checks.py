@@ -1,11 +1,9 @@
 """Checks of a topology as a whole: unique ids and addresses, account ranges, and consistent timeouts."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Hashable
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 from consensus.protocol import topology_keys
@@ -100,10 +98,7 @@ def _check_sites(topology: Topology) -> None:
             raise TopologyError(f"{path}: {host}:{port} is the address of node {node_by_address[host, port]}")
 
 
-_Value = TypeVar("_Value", bound=Hashable)
-
-
-def _check_unique(path_by_value: dict[_Value, str], value: _Value, path: str) -> None:
+def _check_unique[Value: Hashable](path_by_value: dict[Value, str], value: Value, path: str) -> None:
     if value in path_by_value:
         # A tuple is a (host, port) address.
         text = f"{value[0]}:{value[1]}" if isinstance(value, tuple) else value

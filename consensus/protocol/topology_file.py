@@ -4,12 +4,10 @@ Every error message is one line that starts with the *key path*: the position of
 An example is ``clusters[1].nodes[0].port: must be 1–65535, not 'x'``.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import yaml
@@ -133,12 +131,9 @@ def _parse_node(value: Any, key_path: str) -> Node:
     )
 
 
-_Settings = TypeVar("_Settings", Timings, Limits)
-
-
-def _parse_settings(
-    settings_type: type[_Settings], specs: dict[str, Key], value: Any, key_path: str
-) -> _Settings:
+def _parse_settings[Settings: (Timings, Limits)](
+    settings_type: type[Settings], specs: dict[str, Key], value: Any, key_path: str
+) -> Settings:
     """Read the section ``timings`` or ``limits``. Missing keys get their defaults."""
     if value is None:
         return settings_type()

@@ -1,7 +1,5 @@
 """Generates and inspects multi-host topologies, in which the nodes of a cluster run on different hosts."""
 
-from __future__ import annotations
-
 import hashlib
 import ipaddress
 import math

@@ -1,7 +1,5 @@
 """The keys of a topology file, with their bounds and the comments that explain them in generated files."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from consensus.protocol.codec import FRAME_BYTES_MAX

@@ -1,21 +1,19 @@
 """Basic types and limits: ids, ballots, slots, amounts of money."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-NodeId = int
-ClusterId = int
-AccountId = int
-Slot = int
-Position = int
+type NodeId = int
+type ClusterId = int
+type AccountId = int
+type Slot = int
+type Position = int
 """A position in the journal: the number of records that this process has appended.
 
 A message that depends on a record is sent only after the journal has been synced up to that position.
 """
-SessionId = bytes
+type SessionId = bytes
 """16 random bytes from the client. They may start with :data:`KEPT_PREFIX` or :data:`AMBIENT_PREFIX`."""
 
 AMOUNT_MAX: Final = 10**15

@@ -7,8 +7,6 @@ The words of Paxos begin with a capital. Those of two-phase commit and of a migr
 message reads "can commit?", and its entry is the "prepare record", so neither looks like Paxos's Prepare.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from consensus.protocol.messages import entries, migration, paxos, txn

@@ -3,8 +3,6 @@
 Names are counted from 0, in the order of their first transfer. A large file has more names than dots.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final, TypedDict

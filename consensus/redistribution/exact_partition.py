@@ -10,8 +10,6 @@ Run it as ``python -m consensus.redistribution.exact_partition``. It reads one
 JSON to stdout.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import numpy as np

@@ -5,8 +5,6 @@ would cut fewer transactions, but only by moving accounts between the other bloc
 :mod:`.partitioner`, accounts and blocks are numbered from 0. ``is_open`` flags the blocks of active clusters.
 """
 
-from __future__ import annotations
-
 import math
 from heapq import heapify, heappop, heappush
 from typing import Final
@@ -17,7 +15,7 @@ import numpy.typing as npt
 from consensus.redistribution.partitioner.groups import Ties, ties_of
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
-Mask = npt.NDArray[np.bool_]
+type Mask = npt.NDArray[np.bool_]
 
 EPSILON: Final = 0.03
 """A block may exceed the mean of the accounts, and of the load, by this fraction, as in any plan."""

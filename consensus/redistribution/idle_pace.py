@@ -1,7 +1,5 @@
 """Finds out whether a bank is idle, and how many accounts a batch of moves may then have."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time
@@ -18,7 +16,7 @@ ANSWER_S: Final = 0.25
 """A bank whose leaders take longer to answer is not idle."""
 REGROWTH: Final = 1.25
 
-Load = Literal["unknown", "ended", "expected"]
+type Load = Literal["unknown", "ended", "expected"]
 """What a caller knows that the nodes cannot: its own load has just ended, or may begin at any moment."""
 
 

@@ -4,8 +4,6 @@ The window is cut into *periods* of equally many transactions, which take the pl
 this module reads and writes what :mod:`.partitioner.planning` does.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any, Final
 

@@ -3,8 +3,6 @@
 A large bank has more accounts than dots. Each dot is then one real account, which stands for several.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -27,7 +25,7 @@ GROUPED_MAX: Final = 3_000_000
 HUB_FACTOR: Final = 10
 """Traffic has hubs if the busiest hundredth of its accounts is this many times as busy as the mean."""
 
-Verdict = Literal["too_little", "few", "no_groups", "hubs", "together", "scattered"]
+type Verdict = Literal["too_little", "few", "no_groups", "hubs", "together", "scattered"]
 """What the traffic of a window is like."""
 TOO_LITTLE: Final = "too_little"
 FEW: Final = "few"

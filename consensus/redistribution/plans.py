@@ -4,8 +4,6 @@ The partitioner numbers accounts and clusters from 0; this module converts to an
 Numba compiles the partitioner once per installation, which is called *warming*.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import os
@@ -352,7 +350,7 @@ async def _write_and_close(stdin: Any, data: bytes) -> None:
         stdin.write(data)
         await stdin.drain()
         stdin.close()
-    except (BrokenPipeError, ConnectionResetError):
+    except BrokenPipeError, ConnectionResetError:
         # The process exited before it had read everything; its status and stderr say why.
         return
 

@@ -1,7 +1,5 @@
 """What a window's newest transactions say about the future: whether it is steady, and how sure a plan is."""
 
-from __future__ import annotations
-
 import math
 from typing import Any, Final
 

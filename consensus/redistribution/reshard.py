@@ -4,8 +4,6 @@
 it. Unlike a redistribution started on the site, it stores no progress and cannot be resumed.
 """
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Callable, Iterable, Sequence

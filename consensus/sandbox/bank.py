@@ -5,8 +5,6 @@ instant between a message that has left too early and its write. All clocks run 
 one node's clock forward, which is how its timer is made to fire.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterable

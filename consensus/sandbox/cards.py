@@ -1,7 +1,5 @@
 """The cards of a beat's scene: accounts, with their locks and what hangs below them, and requests."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from consensus.core.migration.source import FLIP_WITHIN_US

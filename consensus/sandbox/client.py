@@ -1,7 +1,5 @@
 """The visitor's requests. Like the real client, it asks again until it has an answer, under the same id."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

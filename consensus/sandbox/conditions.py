@@ -4,8 +4,6 @@ A condition is one or more claims, joined by "and" or "while". A claim is a row 
 negation. It is about a state, such as "n2 is down", or about an event, such as "n2 crashes".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
@@ -31,7 +29,7 @@ class BankAtBeat(NamedTuple):
     end: str
 
 
-State = World | BankAtBeat | Pass | SmallMap
+type State = World | BankAtBeat | Pass | SmallMap
 
 
 class _Kind(NamedTuple):

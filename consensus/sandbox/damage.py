@@ -3,8 +3,6 @@
 The simulator's own checks would stop at the broken rule itself, before there is anything to see.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from itertools import product
 from typing import NamedTuple

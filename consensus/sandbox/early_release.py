@@ -3,8 +3,6 @@
 No log entry does that, so only the node's memory changes, and the node cannot redo its log afterwards.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from consensus.core.bank.twophase_state import Prepared

@@ -1,7 +1,5 @@
 """Whether a sandbox has come to rest, and what to say when nothing more happens in it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -17,7 +15,7 @@ from consensus.sandbox.scene import letter_of
 from consensus.sandbox.variants import COOPERATIVE, PeerRow
 from consensus.wording import listed
 
-_Doubts = dict[PeerRow, dict[ClusterId, Prepared]]
+type _Doubts = dict[PeerRow, dict[ClusterId, Prepared]]
 """For each attempt, the participants that are in doubt about it."""
 
 

@@ -5,8 +5,6 @@ A sentence says nothing but its :class:`Fact`, so that a test can hold each one 
 What a node has heard of that, it *knows*.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sized
 from typing import Any, Final, NamedTuple

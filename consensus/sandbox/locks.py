@@ -1,7 +1,5 @@
 """Who waits for whose lock. Only a leader knows that: its queues are not replicated."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from consensus.core.replica.replica import Replica

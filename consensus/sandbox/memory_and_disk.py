@@ -1,7 +1,5 @@
 """What a node holds in its memory, and what on its disk: the picture of a bank of one or two single nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """How far the move of an account has come, and who serves the account meanwhile."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Literal, NamedTuple
 
@@ -13,8 +11,8 @@ from consensus.protocol.messages.migration import MovedAccount, Step
 from consensus.protocol.types import AccountId, ClusterId
 from consensus.simulation.chosen import Acceptances
 
-States = Mapping[ClusterId, BankState]
-Stage = Literal["", "undecided", "flipped", "finished", "rolled back"]
+type States = Mapping[ClusterId, BankState]
+type Stage = Literal["", "undecided", "flipped", "finished", "rolled back"]
 
 
 def is_frozen(states: States, account: AccountId) -> bool:

@@ -1,7 +1,5 @@
 """One happening in a sandbox, such as the arrival of a message: what the replicas did in it."""
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 from consensus.core.step_io import Receive
@@ -15,7 +13,7 @@ from consensus.sandbox.network import Trip
 from consensus.sandbox.scene import SESSION, role_of
 from consensus.simulation.manual_cluster import Flight, Note
 
-Fields = dict[str, Any]
+type Fields = dict[str, Any]
 _HEARTBEATS: Final = (paxos.Heartbeat, paxos.HeartbeatAck)
 
 

@@ -3,8 +3,6 @@
 Each move changes the bank, and returns the facts that say so.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, Final

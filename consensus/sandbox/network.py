@@ -3,8 +3,6 @@
 A message's fate is settled when it is due, so a cut or a kill also takes those that have already left.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from typing import Final
@@ -22,7 +20,7 @@ SLOW_US: Final = 40_000
 """Less than half of the shortest election timeout, so a slow link deposes nobody."""
 _ANSWERS: Final = (paxos.Accepted, paxos.Promise, paxos.HeartbeatAck, paxos.PreVoteReply, paxos.LearnerReply)
 
-Link = frozenset[NodeId]
+type Link = frozenset[NodeId]
 
 
 @dataclass(eq=False, slots=True)

@@ -1,7 +1,5 @@
 """The scene of a beat: the sandbox's replicas, messages, accounts and requests at this instant."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -5,8 +5,6 @@ Besides the visitor's moves (``moves.py``), the list may hold a number, which le
 beats pass until nothing more happens.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing
 from functools import lru_cache
@@ -17,7 +15,7 @@ import msgspec
 
 from consensus.protocol.messages.txn import TxDecision, TxPrepare
 from consensus.protocol.vocabulary import MESSAGES
-from consensus.sandbox import moves, scene
+from consensus.sandbox import moves
 from consensus.sandbox.bank import Bank
 from consensus.sandbox.boards import rules
 from consensus.sandbox.conditions import (
@@ -36,6 +34,7 @@ from consensus.sandbox.news import news_of, rounds, transactions
 from consensus.sandbox.one_value import play as one_value
 from consensus.sandbox.picture import scene_of
 from consensus.sandbox.referee import PASS, Referee
+from consensus.sandbox.scene import Mark
 from consensus.sandbox.shape import RefusedError, Shape, one_cluster, shape_of
 from consensus.sandbox.sharding import play as sharding
 from consensus.simulation.invariants import Violation
@@ -51,7 +50,7 @@ FULL_CAPTION_MAX: Final = 260
 """The same for a sentence on an ignored message, which never takes the place of news."""
 _UNDRAWN: Final = 10**6
 """As the ``first`` beat, this spares the work of every scene."""
-_Count = Annotated[int, msgspec.Meta(ge=0, le=10**6)]
+type _Count = Annotated[int, msgspec.Meta(ge=0, le=10**6)]
 
 
 class Request(msgspec.Struct, frozen=True):
@@ -102,7 +101,7 @@ class Beat(msgspec.Struct, omit_defaults=True):
 
     caption: str
     ms: float
-    scene: scene.Mark
+    scene: Mark
     move: str = ""
     steps: list[str] = []
     end: str = ""

@@ -8,8 +8,6 @@ child reads a line of JSON (``play.Request``) and writes a line, again and again
 by side, and none waits for Python to start.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import select

@@ -1,7 +1,5 @@
 """The log records of two-phase commit and of migrations, by the names that a database course gives them."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Final, NamedTuple
 

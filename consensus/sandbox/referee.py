@@ -1,7 +1,5 @@
 """Follows an attempt at an exercise beat by beat, for the page and for marking alike."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

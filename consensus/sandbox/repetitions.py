@@ -3,8 +3,6 @@
 They change nothing, so they have no beat. Their sentence stands in the caption of the next one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

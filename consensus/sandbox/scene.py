@@ -4,8 +4,6 @@ A scene holds facts in the trace's words, such as a message's type, ballot and s
 things is up to static/js/stage/notation.js, as it is for a real bank.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
@@ -22,7 +20,7 @@ from consensus.protocol.types import AccountId, NodeId, SessionId, Slot
 from consensus.protocol.vocabulary import ENTRIES, MESSAGES, NO_OP, word_of_decision
 from consensus.simulation.chosen import Choice
 
-Mark = dict[str, Any]
+type Mark = dict[str, Any]
 
 SESSION: Final = b"client".ljust(16, b".")
 """The session of the visitor's requests. Its number 1 is called A, 2 is B, and so on."""

@@ -4,8 +4,6 @@
 ``id:nodes:accounts`` with the leader first, such as ``1:2.1.3:21-100_3:7.8.9:7000-100``.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """The stories of Learn, and its chapters. A story is moves, captions and questions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from pathlib import Path

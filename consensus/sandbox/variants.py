@@ -3,8 +3,6 @@
 Each wraps a few methods of a sandbox's own replicas, so all else is the bank's code.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 from typing import Final

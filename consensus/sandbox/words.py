@@ -1,7 +1,5 @@
 """How the sandbox's sentences name nodes, slots, ballots and values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Final
 

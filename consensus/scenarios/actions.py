@@ -4,8 +4,6 @@ Each action in :mod:`consensus.scenarios.steps` has a method of the same name wi
 That method returns a description of the result, or raises :class:`UnexpectedError`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 import uuid

@@ -4,8 +4,6 @@ Users can upload their own scenarios. The limits on transfers, waits and text le
 overloading the machine or the web pages. Each check yields the mistakes that it finds.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final
@@ -45,7 +43,7 @@ THIS_TRANSFER: Final = "it"
 _ROLES: Final = ("leader", "follower", "followers")
 _NODE_SPEC: Final = re.compile(r"n(?P<node>\d{1,4})|victims?|(?P<role>\w+) of (?P<cluster>\d{1,4})")
 
-Mistake = tuple[tuple[str | int, ...], str]
+type Mistake = tuple[tuple[str | int, ...], str]
 
 
 def top_level_mistakes(scenario: Scenario) -> Iterator[Mistake]:

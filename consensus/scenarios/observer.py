@@ -3,8 +3,6 @@
 :mod:`consensus.scenarios.questions` uses the events about elections, votes and decisions to explain answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -21,7 +19,7 @@ LEVEL: Final = 0
 EVENTS_MAX: Final = 5_000
 POLL_S: Final = 0.02
 
-Event = dict[str, Any]
+type Event = dict[str, Any]
 
 
 class ScenarioObserver(Watcher):

@@ -1,7 +1,5 @@
 """Parses scenario files (YAML). Error messages give the line of each mistake and how to correct it."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Iterator
@@ -35,7 +33,7 @@ _STRUCT_BY_KEY: Final[dict[str, type[msgspec.Struct]]] = {
     "move": steps.Move, "owner": steps.AccountArgument,
 }  # fmt: skip
 
-KeyPath = tuple[str | int, ...]
+type KeyPath = tuple[str | int, ...]
 
 
 def parse(data: bytes, name: str) -> Scenario:

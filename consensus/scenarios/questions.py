@@ -5,8 +5,6 @@ events supply the explanation. An account's *home* is the cluster that owns it, 
 accounts that it has traded with.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

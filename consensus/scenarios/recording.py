@@ -4,8 +4,6 @@ The recorder subscribes to the telemetry of every node and writes the events to 
 The site plays that file, also while it grows.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import zlib

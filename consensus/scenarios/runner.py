@@ -1,7 +1,5 @@
 """Runs a scenario on a bank."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time
@@ -127,8 +125,8 @@ class Guide(Protocol):
         """Show the true answer to the most recent question."""
 
 
-OnDone = Callable[[Done], None]
-OnBegin = Callable[[Step, int], None]
+type OnDone = Callable[[Done], None]
+type OnBegin = Callable[[Step, int], None]
 """Called with a step and its start time (microseconds since 1970)."""
 
 

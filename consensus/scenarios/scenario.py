@@ -1,7 +1,5 @@
 """Loads the built-in scenarios from ``files/``, and re-exports the structs that describe a scenario."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from typing import Final

@@ -1,7 +1,5 @@
 """The interface between a scenario and its bank, with an implementation for temporary banks."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any, Protocol

@@ -1,12 +1,10 @@
 """Visits every state of a small system breadth first, so that it finds a shortest path to a violation."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from array import array
 from collections import deque
 from collections.abc import Callable, Hashable, Iterator
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -14,7 +12,6 @@ from consensus.protocol.messages.base import Message
 from consensus.protocol.types import NodeId
 
 PROGRESS_EVERY: Final = 10_000
-State = TypeVar("State", bound=Hashable)
 
 
 class Found(msgspec.Struct):
@@ -59,7 +56,7 @@ class Event(NamedTuple):
         return f"node {self.node}: {text}{', then crashes before syncing its disk' if self.crash else ''}"
 
 
-class BreadthFirstSearch(ABC, Generic[State]):
+class BreadthFirstSearch[State: Hashable](ABC):
     """One search. ``on_progress`` is called with the result so far, every :data:`PROGRESS_EVERY` states."""
 
     _violation: type[Exception]

@@ -4,8 +4,6 @@ No node can tell this from its own state, since it learns of a choice later or n
 which sees every disk, knows it at once.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection
 from typing import NamedTuple

@@ -11,8 +11,6 @@ The client *resends* a transaction with the same number when it has no outcome y
 transaction with a new number when a lock conflict has aborted it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Final
 
@@ -63,7 +61,7 @@ OTHER_LEVELS: Final = (Level.EVENTUAL, Level.RYW, Level.BOUNDED, Level.BOUNDED, 
 """Reads that are not linearizable get one of these levels. BOUNDED is listed twice to double its share."""
 BOUNDS_MS: Final = (20, 120, 600)
 """Staleness bounds for bounded reads: too short, sometimes sufficient, and sufficient without faults."""
-Frame = tuple[NodeId, list[Message]]
+type Frame = tuple[NodeId, list[Message]]
 
 
 class Place:

@@ -1,7 +1,5 @@
 """Generates random transactions for simulated clients: transfers, cross-cluster transactions, edge cases."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

@@ -4,8 +4,6 @@ Each run enables only some kinds of faults, and uses a different mixture of sett
 (Groce et al., 2012), which finds more bugs than enabling all faults in every run.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

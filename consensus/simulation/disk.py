@@ -8,8 +8,6 @@ A crash may tear the write in flight: any subset of its 512-byte sectors reaches
 production code (``consensus.storage.segments``) on files in memory.
 """
 
-from __future__ import annotations
-
 import errno
 from bisect import bisect_right
 from collections import deque

@@ -20,8 +20,6 @@ Invariants of every state:
 * promises never decrease, not even across restarts, and no node votes in a ballot below its promise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
@@ -191,7 +189,7 @@ class Search(BreadthFirstSearch[State]):
             _, target, _ = self._messages[message_id]
             try:
                 has_effect = self._move(local_ids[target - 1], message_id, crash=False) is not None
-            except (ViolationError, AssertionError):
+            except ViolationError, AssertionError:
                 has_effect = True  # keep it, so that its delivery reports the violation with a path
             if has_effect:
                 unneeded_mask ^= 1 << message_id

@@ -8,8 +8,6 @@ applies the same fault to the cluster's current leader.
 this count with its value at the start of the fault. That way, the event leaves a newer process alone.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final, Protocol

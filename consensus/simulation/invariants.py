@@ -8,8 +8,6 @@ chosen slots, applied state, and replies.
 A node is *rebuilt* once it has caught up and is no longer a learner.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Mapping
 from operator import attrgetter

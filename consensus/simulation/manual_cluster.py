@@ -6,8 +6,6 @@ it to play one exact scenario. Messages wait in the order in which they were sen
 drops its messages; a link that is *held* keeps them for later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NamedTuple
 

@@ -7,8 +7,6 @@ transaction locks accounts, but changes no balance before its decision.
 ``Outcome.legs`` and ``DecideRow.legs`` hold the accounts' states, (version, balance, version, ...), not legs.
 """
 
-from __future__ import annotations
-
 from consensus.protocol.messages.bulk import NOT_RUN, Bulk, BulkEntry, PackedBulk
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import (

@@ -6,8 +6,6 @@ destination *activates* it. If the source rolls the batch back instead, the dest
 cases, the source finally *finishes* the batch, which means that it forgets it.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from consensus.core.bank.sessions import unpack
@@ -31,7 +29,7 @@ from consensus.simulation.whole_bank import AccountContents
 MoveEntry = (
     MovePrepare | MoveReserve | MoveInstall | MoveFlip | MoveActivate | MoveRollback | MoveDrop | MoveFinish
 )
-BatchId = tuple[ClusterId, int]
+type BatchId = tuple[ClusterId, int]
 """(source cluster, batch number)."""
 UNKNOWN_BALANCE = -1
 """Placeholder balance for a version that was created in another cluster."""

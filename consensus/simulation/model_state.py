@@ -4,8 +4,6 @@
 replicas that lag behind.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Generates the random configuration of a simulated run from its seed. Most runs have several clusters."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

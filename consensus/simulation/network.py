@@ -5,8 +5,6 @@ and may arrive after their receiver has restarted. So protocol code that is corr
 correct on the real one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
@@ -15,7 +13,7 @@ import msgspec
 from consensus.protocol.codec import decode_frame, frame
 from consensus.simulation.seeded_random import stream
 
-End = int
+type End = int
 """An endpoint of a link. A node is identified by its id, and client n by -n."""
 
 

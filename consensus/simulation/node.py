@@ -7,8 +7,6 @@ It handles the replica's outputs by the same rules as a real node:
 * It writes checkpoints in pieces, and a checkpoint takes effect only when it is complete.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final, NamedTuple
 
 from consensus.core.replica.recovery import Rebuilt, rebuild

@@ -4,8 +4,6 @@ That is just after the receiver has forgotten something or changed its role. Thi
 the bank's state and which of their keys a message names, but no rule of any protocol.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable
 from typing import Any, Final, NamedTuple
@@ -25,7 +23,7 @@ LOST_SHARE: Final = 0.6
 """The chance that a message about a forgotten key comes again, if its first copy was lost."""
 SHAPE_SHARES: Final = (0.0, 0.1, 0.4)
 """For each change of a role, one of these is the share of the shapes that come again."""
-Push = Callable[[int, Callable[[Any], None], Any], None]
+type Push = Callable[[int, Callable[[Any], None], Any], None]
 
 
 class Copy(NamedTuple):

@@ -1,7 +1,5 @@
 """Runs the simulator for one or many seeds, optionally in several processes, and reports the results."""
 
-from __future__ import annotations
-
 import gc
 import multiprocessing
 import time
@@ -29,7 +27,7 @@ from consensus.simulation.tracing import Tracer, tracing
 from consensus.simulation.whole_bank import WholeBankError
 from consensus.simulation.world import World
 
-ContextFactory = Callable[[], AbstractContextManager[None]]
+type ContextFactory = Callable[[], AbstractContextManager[None]]
 STEPS: Final = 5_000
 """Number of replica steps during which faults are injected. Recovery afterwards takes additional steps."""
 COMMITS: Final = 100

@@ -3,8 +3,6 @@
 An ordinary run mixes all sorts of faults. A scenario concentrates on one sort.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import msgspec

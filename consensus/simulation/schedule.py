@@ -5,8 +5,6 @@ and counted. Examples are a crash of a node that is down, and disk damage that w
 majority. Because such faults are skipped, any subset of a schedule is also a valid schedule.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final

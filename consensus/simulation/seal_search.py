@@ -13,12 +13,10 @@ Invariants of every state:
 * a command that may have begun a node is not withdrawn.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterator
 from enum import IntEnum, auto
 from itertools import combinations
-from typing import Final, Literal, NamedTuple, TypeVar
+from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -33,7 +31,6 @@ STEPS: Final = ("ask", "seal", "confirm", "begin")
 """What a search can leave out, to show that it is needed."""
 _NO_ANSWER: Final = Standing(-1, votes=False)
 _NOBODY: Final = -1
-Item = TypeVar("Item")
 
 
 class Scope(NamedTuple):
@@ -322,5 +319,5 @@ class SealSearch(BreadthFirstSearch[State]):
             raise ViolationError("a command that may have begun a node is withdrawn")
 
 
-def _put(items: tuple[Item, ...], index: int, item: Item) -> tuple[Item, ...]:
+def _put[Item](items: tuple[Item, ...], index: int, item: Item) -> tuple[Item, ...]:
     return (*items[:index], item, *items[index + 1 :])

@@ -8,16 +8,13 @@ All numbers come from ``Random.random()``, because no other method of that class
 same numbers in every Python version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from hashlib import blake2b
 from random import Random
-from typing import Final, TypeVar
+from typing import Final
 
 _CHUNK_BYTES: Final = 6
 """Number of bytes that :meth:`SeededRandom.raw` takes from each 53-bit random number."""
-T = TypeVar("T")
 
 
 def key_of(seed: int, *name: object) -> int:
@@ -46,10 +43,10 @@ class SeededRandom:
     def chance(self, probability: float) -> bool:
         return self._next() < probability
 
-    def pick(self, choices: Sequence[T]) -> T:
+    def pick[T](self, choices: Sequence[T]) -> T:
         return choices[int(self._next() * len(choices))]
 
-    def subset(self, choices: Sequence[T], probability: float) -> list[T]:
+    def subset[T](self, choices: Sequence[T], probability: float) -> list[T]:
         return [choice for choice in choices if self._next() < probability]
 
     def raw(self, size: int) -> bytes:

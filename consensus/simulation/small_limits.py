@@ -1,7 +1,5 @@
 """Patches the limits in ``consensus.core`` to small values, so that simulated runs often hit them."""
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Iterator
 from contextlib import contextmanager

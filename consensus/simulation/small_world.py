@@ -8,8 +8,6 @@ Clocks are not part of it. Snapshots with equal keys count as one state, so the 
 an event on that state only once.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple, Protocol

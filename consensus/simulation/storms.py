@@ -14,8 +14,6 @@ tender. And in a bank that is never calm, nothing is ever forgotten. So:
 Nothing here knows a rule of the protocols.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Hashable
 from typing import Any, Final, Protocol

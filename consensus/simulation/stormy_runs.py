@@ -4,8 +4,6 @@ Cluster 1 has the storms. The others have one node each, which makes a run cheap
 that terms are short in slots, and what a sleeper has proposed reaches beyond its successor's log.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from msgspec.structs import replace

@@ -8,8 +8,6 @@ The trace format has short keys: ``k`` is the kind of event, ``n`` the node, ``s
 ``m`` the type of a message and ``mid`` its id.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager

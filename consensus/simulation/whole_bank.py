@@ -8,8 +8,6 @@ Commit*, 2006, section 2):
 * A transaction commits only if every cluster in it is prepared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 

@@ -4,8 +4,6 @@ A run is fully determined by its :class:`Config`. An event is a callback with on
 time. A node's events carry its count of starts (``SimNode.life``), so that a new process ignores old ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from hashlib import blake2b
 from heapq import heappop, heappush

@@ -1,7 +1,5 @@
 """A file system that can simulate disk faults. ``manage.py verify`` uses it in the bank that it tests."""
 
-from __future__ import annotations
-
 import errno
 import threading
 import time

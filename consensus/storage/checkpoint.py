@@ -7,8 +7,6 @@ checkpoint is written. Closing it merges SQLite's write-ahead log into the file.
 The event loop reads a capture's rows in pieces, and a thread writes each piece to the file.
 """
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 import threading

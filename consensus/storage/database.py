@@ -7,8 +7,6 @@ to read the primary file. When it has finished, the node moves the checkpoint ba
 So whenever a standby file exists, it holds the newest checkpoint.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sqlite3

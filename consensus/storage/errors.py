@@ -1,7 +1,5 @@
 """Fatal errors of the disk, with advice for the operator."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 from typing import Final

@@ -8,8 +8,6 @@ such call has a slower but equally durable fallback here. Once the system has re
 fallback is used.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import logging

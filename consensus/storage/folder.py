@@ -17,8 +17,6 @@ Layout::
       restored-<id>/checkpoint.sqlite3      a state from a backup, with which that command will begin
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re

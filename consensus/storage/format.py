@@ -28,8 +28,6 @@ A record is *marked* if all bytes before it were synced before it was written: i
 So a marked record behind a hole proves that the hole is damage too. Format 1 has no marks.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from struct import Struct as Packing
 from typing import Final, NamedTuple

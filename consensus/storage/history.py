@@ -11,8 +11,6 @@ A failing disk stops nothing here: ``trouble`` says what has happened, and the s
 Only ``__init__`` and ``begin`` are for the event loop; the other methods are for threads.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import threading

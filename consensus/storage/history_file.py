@@ -1,7 +1,5 @@
 """One file of a node's history: the length of its head, the head, and the blocks of consecutive slots."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Callable, Iterator, Sequence

@@ -8,8 +8,6 @@ The floor must outlast the restarts of a node whose disk is full. So it is the n
 ``history.floor-<bytes>``, which needs no room.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from itertools import accumulate

@@ -8,8 +8,6 @@ is called on the event loop, and all records up to that position are durable. A 
 ``on_failure`` gets the reason, and no further record is reported as synced.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 It outlasts resets and restores. Releases up to 0.5 do not read it, so :func:`bar_old_releases` stops them.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

@@ -17,8 +17,6 @@ A segment gets its final name only when the previous one is closed and synced. S
 torn. Every segment from ``first`` to ``*.last`` must exist, so the loss of any of them shows.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Mapping
@@ -284,7 +282,7 @@ def _read_first_file(files: Files, folder: Path) -> tuple[int, Slot, bool, str]:
             return number, slot, "has_last" in content, ""
     except FileNotFoundError:
         return 1, 0, False, ""
-    except (msgspec.DecodeError, UnicodeDecodeError, KeyError):
+    except msgspec.DecodeError, UnicodeDecodeError, KeyError:
         pass
     return 1, 0, False, "the journal's file 'first' is damaged"
 

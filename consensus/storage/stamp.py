@@ -7,8 +7,6 @@ The stamp is an empty file, which is renamed at each start, and before each chec
 copy brings its own under another name. A journal's ``*.last`` does the same for its segments.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from pathlib import Path

@@ -7,8 +7,6 @@ If the event loop is allowed to block and the disk is fast, the loop writes a jo
 the thread and the result back would cost more CPU time than the write.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

@@ -7,8 +7,6 @@ When the bank starts over, the keys move to ``former-keys.json``, so that a repe
 the new bank.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 import msgspec

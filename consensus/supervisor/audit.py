@@ -1,7 +1,5 @@
 """Checks after a benchmark or a scenario that the bank's money is unchanged and that its replicas agree."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Collection
 from typing import Any, Final

@@ -7,8 +7,6 @@ A restore uploads to each node the state of its cluster, and then begins an inca
 a reset does (``client/sealing.py``). A cluster that the backup lacks gets an empty state.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable
@@ -40,7 +38,7 @@ and write it to disk."""
 CUTS_AHEAD: Final = 100
 """The cut numbers that a backup leaves to audits, so that none takes its cut before the nodes expect it."""
 
-Report = Callable[[str], None]
+type Report = Callable[[str], None]
 
 
 class TornError(BackupError):
@@ -109,7 +107,7 @@ async def _request_snapshots(fleet: AdminClient, nodes: list[NodeId], cut_number
     async def request(node: NodeId) -> None:
         try:
             await fleet.call(node, "snapshot", number=cut_number)
-        except (TimeoutError, ConnectionError):
+        except TimeoutError, ConnectionError:
             nodes.remove(node)
             if not nodes:
                 raise

@@ -5,8 +5,6 @@ encoding that nodes use for state transfers. ``cut.json``, which release 0.2 did
 which the states were taken.
 """
 
-from __future__ import annotations
-
 import io
 import lzma
 import zlib

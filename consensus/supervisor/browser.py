@@ -1,7 +1,5 @@
 """Opens a secret URL in the browser without putting it on a command line, where other users could read it."""
 
-from __future__ import annotations
-
 import html
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Warnings for banks that are too large for this machine."""
 
-from __future__ import annotations
-
 import os
 from typing import Final, NamedTuple
 

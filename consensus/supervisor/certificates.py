@@ -7,8 +7,6 @@ Layout of the output folder::
     client/           like a host's folder, but without host.crt and host.key, since clients never listen
 """
 
-from __future__ import annotations
-
 import datetime
 import ipaddress
 import secrets

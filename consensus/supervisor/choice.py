@@ -8,8 +8,6 @@ The first of these sources that exists is used:
 4. the default topology.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple

@@ -11,8 +11,6 @@ A cut is new only if its number is. A member that lags, or a deposed leader, wou
 an old cut would pass for the new one. So the number comes from leaders that a majority still follows.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time

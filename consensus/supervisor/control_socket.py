@@ -11,8 +11,6 @@ Each request and each response is one line of JSON:
 The socket has mode 0600, so only the owner of the bank's data folder can use it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect
@@ -28,7 +26,7 @@ LINE_BYTES_MAX: Final = 1 << 16
 _PATH_BYTES_MAX: Final = 100
 """Longer socket paths are reached through a symlink: sockaddr_un holds only 104 bytes on macOS."""
 
-Handler = Callable[[dict[str, Any]], Any]
+type Handler = Callable[[dict[str, Any]], Any]
 """Executes a request, and returns the response body or an awaitable of it.
 
 LookupError and ValueError become error responses.

@@ -7,8 +7,6 @@ Both the Django site and the commands that are run with ``--bank`` take these lo
 bank's data folder. A lock is released at the latest when the process that holds it exits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

@@ -4,8 +4,6 @@ While a bank runs, its process holds a lock on the file ``supervisor.pid``. The 
 the process exits for any reason. So if the file is not locked, the pid in it is stale.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os

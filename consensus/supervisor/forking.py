@@ -3,8 +3,6 @@
 This is the client side, used by the supervisor. The server is :mod:`consensus.supervisor.forkserver`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -13,8 +13,6 @@ kernel then reparents the orphaned node to the supervisor, which has registered 
 it is the supervisor that receives the node's exit status.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import os

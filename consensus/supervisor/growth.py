@@ -10,8 +10,6 @@ Steps 2 and 3 ask the nodes what is left to do. So after an interruption, the ne
 simply repeats the steps from 2 on. The way back is :mod:`~consensus.supervisor.start_over`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

@@ -5,8 +5,6 @@ The guardian is a helper process for systems whose kernel cannot do that, such a
 input, one per line. The parent holds the other end of that pipe, so EOF means that the parent has exited.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Iterable

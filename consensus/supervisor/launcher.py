@@ -1,7 +1,5 @@
 """Runs a bank's nodes as processes on this machine, for the ``runbank`` command, benchmarks and tests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -31,10 +29,10 @@ STOP_TIMEOUT_S: Final = 5.0
 _PROBE_EVERY_S: Final = 0.1
 _PROBE_TIMEOUT_S: Final = 2.0
 
-Status = dict[str, Any]
-Probe = Callable[[Node, str], Awaitable[Status]]
+type Status = dict[str, Any]
+type Probe = Callable[[Node, str], Awaitable[Status]]
 """Requests a node's status; raises OSError or TimeoutError while the node does not respond."""
-Command = Callable[[Node, Path, Path, bool], Sequence[str]]
+type Command = Callable[[Node, Path, Path, bool], Sequence[str]]
 """Builds a node's command line from the node, the topology file, the data folder and the bootstrap flag.
 
 With the bootstrap flag, a node that has no data starts as a new voting member. Without it, such a node

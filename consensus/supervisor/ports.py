@@ -1,7 +1,5 @@
 """Finds free TCP ports on this machine, and checks whether a particular port is free."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import random
@@ -132,7 +130,7 @@ def _first_ephemeral_port() -> int:
     try:
         range_text = Path("/proc/sys/net/ipv4/ip_local_port_range").read_text(encoding="ascii")
         first_port = int(range_text.split()[0])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return _EPHEMERAL_START_DEFAULT
     return first_port if first_port > _LOWEST_PORT + _CANDIDATE_PORTS_MIN else _EPHEMERAL_START_DEFAULT
 

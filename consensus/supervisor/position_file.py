@@ -9,8 +9,6 @@ which is durable before the next:
 4. It advances the position, and deletes the hidden name.
 """
 
-from __future__ import annotations
-
 import fcntl
 import filecmp
 import os

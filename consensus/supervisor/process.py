@@ -1,7 +1,5 @@
 """A child process that logs to a file and is killed when its parent exits."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -134,7 +132,7 @@ class Child:
             except OSError as error:
                 _log.warning("%s cannot be rotated: %s", self.log_path, error)
 
-    def signal(self, number: signal.Signals) -> None:
+    def signal(self, number: int) -> None:
         if self._process is not None:
             self._process.send_signal(number)
 
@@ -169,7 +167,7 @@ class Child:
         assert process is not None, f"{self.name} was never started"
         try:
             pidfd = os.pidfd_open(process.pid)
-        except (AttributeError, OSError):  # the system lacks pidfd_open, or the process has exited
+        except AttributeError, OSError:  # the system lacks pidfd_open, or the process has exited
             while (status := process.poll()) is None:  # noqa: ASYNC110  (there is no event to wait for)
                 await asyncio.sleep(_POLL_S)
             return status
@@ -248,7 +246,7 @@ class Child:
         return f"stopped with status {status}"
 
 
-Starter = Callable[[Child, BinaryIO], Process]
+type Starter = Callable[[Child, BinaryIO], Process]
 
 
 def start_program(child: Child, log: BinaryIO, stdin: int = subprocess.DEVNULL) -> Process:
@@ -316,7 +314,7 @@ def _read_cpu_time_s(child: Child) -> float:
     return 0.0 if times is None else float(times.user + times.system)
 
 
-Report = Callable[[str], None]
+type Report = Callable[[str], None]
 
 
 def never_raising(report: Report | None) -> Report:

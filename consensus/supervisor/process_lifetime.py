@@ -4,8 +4,6 @@ On Linux, the kernel does both (prctl(2)). On other systems, such as macOS, orph
 helper process kills the children. That process is the *guardian* (:mod:`consensus.supervisor.guardian`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

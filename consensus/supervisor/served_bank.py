@@ -1,7 +1,5 @@
 """Runs a bank together with its site, as ``manage.py runbank`` does for a user."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -12,8 +12,6 @@ changes last, and at once from the old identity to the new. So as long as the da
 some label says so, and any other bank that was put there meanwhile is left alone.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 import secrets

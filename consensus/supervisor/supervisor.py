@@ -4,8 +4,6 @@
 through the Unix socket ``supervisor.sock`` (:mod:`~consensus.supervisor.control_socket`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -3,8 +3,6 @@
 Its nodes listen on free ports and keep their data in a temporary folder.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from collections.abc import AsyncIterator, Iterator, Mapping

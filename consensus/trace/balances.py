@@ -3,8 +3,6 @@
 The explanation is derived from the transfers that changed the account, and from the nodes that missed them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 

@@ -16,8 +16,6 @@ The most recently used indexes stay in memory. An index is also stored in a file
 it contains decompressor states, which cannot be serialized.
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 import zlib

@@ -8,8 +8,6 @@ An event for a received message needs no ``by``. Its cause is the send event wit
 (``mid``), provided that the send event was reported first.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 REMEMBERED_MIN: Final = 4_000

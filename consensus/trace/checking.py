@@ -1,7 +1,5 @@
 """Validates an uploaded trace recording line by line, before any other code reads it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import IO, Any, Final
 

@@ -1,7 +1,5 @@
 """The clock for event timestamps and rate limits: either the system clock or a simulated one."""
 
-from __future__ import annotations
-
 import time
 from typing import Protocol
 

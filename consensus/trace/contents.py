@@ -1,7 +1,5 @@
 """Summarizes a trace recording, and chooses the time at which its playback starts."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from itertools import islice

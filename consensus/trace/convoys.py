@@ -5,8 +5,6 @@ each member's ``tx.lock`` and ``tx.apply``, with the field ``convoy``. A member'
 the convoy's: the vote, the decision, and the lock and the outcome at the participants' nodes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

@@ -4,11 +4,9 @@ An existing state is never modified. A value is *writable* if it is a copy that 
 so the caller may change it. A *part* is a top-level map or list of the state.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
-State = dict[str, Any]
+type State = dict[str, Any]
 """A JSON object whose values are maps of maps and lists of maps."""
 
 

@@ -4,8 +4,6 @@ Elections are rare, so they are not sampled. A node numbers its events, and an e
 the number of the event that caused it. :mod:`consensus.trace.events` explains the other fields.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 

@@ -21,8 +21,6 @@ These fields are common to all kinds:
 * ``by``: the ``ns`` of that event. Nodes do not know ``q``, so the site replaces ``by`` with ``cause``.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
@@ -36,7 +34,7 @@ JUDGED: Final = "judged"
 SOURCES: Final = ("live", "replay", "sim", JUDGED)
 """The possible sources of a recording, for the field ``src`` of its header."""
 
-TraceEvent = dict[str, Any]
+type TraceEvent = dict[str, Any]
 
 
 class TraceError(ValueError):

@@ -4,8 +4,6 @@ Each export is a function of the recording's header, the state before the sectio
 The function yields the exported text in pieces.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
@@ -13,7 +11,7 @@ from consensus.trace import export_chrome, export_script, export_shiviz
 from consensus.trace.copy_on_write import State
 from consensus.trace.events import TraceEvent
 
-Export = Callable[[dict[str, Any], State, Iterable[TraceEvent]], Iterator[str]]
+type Export = Callable[[dict[str, Any], State, Iterable[TraceEvent]], Iterator[str]]
 
 
 class ExportFormat(NamedTuple):

@@ -14,8 +14,6 @@ Times are in microseconds since the start of the recording. :mod:`consensus.trac
 of events.
 """
 
-from __future__ import annotations
-
 import json
 import zlib
 from collections.abc import Callable, Iterable, Iterator
@@ -38,7 +36,7 @@ _INSTANT_KINDS: Final = frozenset(
     )
 )
 """The kinds of events that are drawn as a marker at one point in time."""
-Row = dict[str, Any]
+type Row = dict[str, Any]
 """One entry of ``traceEvents`` in the exported file."""
 
 

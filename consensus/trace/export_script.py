@@ -12,8 +12,6 @@ It omits reads and conditions, which are not traced. It also omits the transfers
 and background traffic. :mod:`consensus.trace.events` explains the fields of events.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterable, Iterator

@@ -7,8 +7,6 @@ The vector clocks are derived from the recorded messages, not from the nodes' cl
 messages, the events of different hosts are concurrent.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator

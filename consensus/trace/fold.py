@@ -12,8 +12,6 @@ A state is never modified. Handlers change a ``draft`` (:class:`~consensus.trace
 which copies each part before its first change. :mod:`consensus.trace.events` explains the fields of events.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 

@@ -6,8 +6,6 @@ the accesses to each of the busiest accounts (``top``).
 ``static/js/feed/fold/heat.js`` does the same in the browser.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from consensus.trace.copy_on_write import CopyOnWrite

@@ -6,8 +6,6 @@ The partitioner computes a migration *plan*, which moves accounts between cluste
 *epoch* counts its moves. If two reports disagree about the cluster that owns it, the higher epoch wins.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from consensus.trace.copy_on_write import CopyOnWrite

@@ -15,8 +15,6 @@ Events and the state use the same short keys: ``k`` is the kind of event, ``n`` 
 * ``pace``: the last chosen and the last applied slot of each node, for each quarter of a second.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from consensus.trace.copy_on_write import CopyOnWrite

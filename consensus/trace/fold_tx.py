@@ -6,8 +6,6 @@ state. :mod:`consensus.trace.events` explains the short field names of events.
 *Ambient* transactions are background transfers that the Django site sends, so that the bank is never idle.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from consensus.protocol.types import AMBIENT_PREFIX

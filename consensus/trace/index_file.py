@@ -6,21 +6,18 @@ missing, damaged or out of date, the index is built again. A failure to write it
 In these functions, ``file`` is the recording's file, not the index file.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import threading
 import zlib
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
 from consensus.atomic import replacing
 
 _log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 SUFFIX: Final = ".index"
 CHECKSUM_BYTES: Final = 4
@@ -35,7 +32,7 @@ def path_of(file: Path) -> Path:
     return file.with_name(file.name + SUFFIX)
 
 
-def load(file: Path, stamp: tuple[int, int], kind: type[T]) -> T | None:
+def load[T](file: Path, stamp: tuple[int, int], kind: type[T]) -> T | None:
     """Load the index of ``file`` as a value of the type ``kind``. Returns None if there is no usable index.
 
     ``stamp`` is the current size and modification time (in nanoseconds) of ``file``. An index that was saved
@@ -52,7 +49,7 @@ def load(file: Path, stamp: tuple[int, int], kind: type[T]) -> T | None:
         if (version, size, mtime_ns) != (VERSION, *stamp):
             return None
         return msgspec.msgpack.decode(raw_index, type=kind)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None
 
 

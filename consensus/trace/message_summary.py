@@ -4,8 +4,6 @@ The sending node has the message as encoded bytes, and reads the fields from the
 value. The receiving node reads the fields from the decoded message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
@@ -23,7 +21,7 @@ AGAIN_MAX: Final = 32
 The field lists the slots that the sender has accepted but does not know to be chosen.
 """
 _NO_MORE: Final[Mapping[str, Any]] = MappingProxyType({})
-_Summary = tuple[Ballot, Slot, Slot, Mapping[str, Any]]
+type _Summary = tuple[Ballot, Slot, Slot, Mapping[str, Any]]
 """A :class:`Head` without its name."""
 
 

@@ -13,8 +13,6 @@ The conditions are under two keys: ``if`` lists field values that the event must
 fields that must not be empty.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping

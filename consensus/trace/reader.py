@@ -12,8 +12,6 @@ A recording may still be in progress, or a crash may have interrupted it. An inc
 gzip data is therefore treated as the end of the file, not as an error.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ A read has no log slot and no session, so nothing marks it for the other nodes. 
 the first confirming messages of each second, which are all of them while reads are few.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Any, Final

@@ -9,8 +9,6 @@ ones before it. Computing the state from events is called *folding* (:mod:`conse
 The methods block on disk I/O. The Django site calls them from a thread, one call at a time.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 The limits are what pages and exports rely on, for example that a name is one line.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated, Any, Final
 

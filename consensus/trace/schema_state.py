@@ -4,15 +4,13 @@ If the oldest events of a recording were deleted, its first keyframe cannot be r
 keyframe must therefore be validated before pages show it.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec import UNSET, Struct, UnsetType, field
 
 from consensus.trace.schema import Ballot, Bins, Counts, Digits, Int, Number, Path, Text, Time, Word
 
-Ints = list[Int]
+type Ints = list[Int]
 
 
 class Election(Struct):

@@ -1,7 +1,5 @@
 """Says in a word what a log slot holds, for the cell that shows the slot."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from itertools import islice

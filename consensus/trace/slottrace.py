@@ -14,8 +14,6 @@ these conditions holds:
 Each recorded event gets a number. A later event names its cause by that number, in the field ``by``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 

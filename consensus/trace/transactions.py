@@ -1,7 +1,5 @@
 """Builds a table of the transactions in a trace recording, with one row per transaction."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 

@@ -5,8 +5,6 @@ The codes occur in the outcomes of transactions, in refusals of requests and in 
 ``static/js/base/words.js`` uses the same texts in the browser.
 """
 
-from __future__ import annotations
-
 from consensus.trace.narrate import SENTENCES
 
 

@@ -1,7 +1,5 @@
 """Stands in for the package ``crc32c``, which has no wheel for WebAssembly."""
 
-from __future__ import annotations
-
 from functools import reduce
 
 _POLYNOMIAL = 0x82F63B78  # Castagnoli's, with its bits reversed

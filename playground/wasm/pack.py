@@ -4,8 +4,6 @@ A browser would otherwise download the whole standard library, and compile all t
 ``/out`` is the engine's folder.
 """
 
-from __future__ import annotations
-
 import codecs
 import marshal
 import sys

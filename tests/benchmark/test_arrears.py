@@ -3,8 +3,6 @@
 The event loop's clock jumps to the next timer, so the seconds of these runs take no time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import selectors
 from types import SimpleNamespace

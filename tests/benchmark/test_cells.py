@@ -1,7 +1,5 @@
 """``Block`` parses many CSV rows at once with NumPy. Its results must match those of the standard library."""
 
-from __future__ import annotations
-
 import csv
 import random
 from decimal import ROUND_DOWN, Context, Decimal

@@ -4,8 +4,6 @@ The *floor* imitates the bank's messages and disk writes without any protocol lo
 which the bank's performance is compared.
 """
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import socket

@@ -3,8 +3,6 @@
 In ``planted`` traffic all communities have the same size. In ``lfr`` traffic their sizes follow a power law.
 """
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """The benchmark that measures CPU time on an in-process bank counts the same work in every run."""
 
-from __future__ import annotations
-
 from consensus.benchmark.cost import Bench
 from consensus.protocol.topology_file import generate
 

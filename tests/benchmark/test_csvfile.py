@@ -1,7 +1,5 @@
 """The CSV export of a benchmark result is safe to open in a spreadsheet."""
 
-from __future__ import annotations
-
 import csv
 import io
 from typing import Any

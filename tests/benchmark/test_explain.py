@@ -1,7 +1,5 @@
 """The sentences that explain a benchmark result. Each must appear only when the figures call for it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

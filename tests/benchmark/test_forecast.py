@@ -1,7 +1,5 @@
 """What ``bench`` says before a run: the aborts that it foresees, and the options that have no effect."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The range of the ratio that a run with a redistribution gives."""
 
-from __future__ import annotations
-
 import random
 
 import msgspec

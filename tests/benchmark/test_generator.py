@@ -3,8 +3,6 @@
 A transfer is represented by its *legs*: (sender, -amount, receiver, amount).
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections import Counter

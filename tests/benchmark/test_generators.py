@@ -1,7 +1,5 @@
 """Benchmarks with several load generator processes, run against fake nodes with scripted replies."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -4,8 +4,6 @@ The harness repeats a group of measurements for several rounds, and derives *fig
 figure becomes a row of the report, which shows the median and whether it meets the figure's target.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

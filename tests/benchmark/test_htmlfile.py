@@ -1,7 +1,5 @@
 """The HTML report of a benchmark is complete and self-contained, and it escapes all text."""
 
-from __future__ import annotations
-
 import json
 import re
 from html.parser import HTMLParser

@@ -1,7 +1,5 @@
 """The report of ``make bench-laptop``, and the tools that measure its figures."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A command with ``--bank`` waits until no other experiment is using that bank."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 from pathlib import Path

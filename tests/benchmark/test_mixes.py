@@ -5,8 +5,6 @@ conditions are (account, kind of condition, value) triples. A *vault* is an acco
 own cash.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The benchmark command, the web form, the REST API and its schema all follow one table of parameters."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -3,8 +3,6 @@
 The argument ``people`` is the seed that decides which accounts form a community.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 

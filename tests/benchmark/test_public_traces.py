@@ -1,7 +1,5 @@
 """Reading transfer traces in the formats of public data sets and bank statements. The rows are made up."""
 
-from __future__ import annotations
-
 import bz2
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The rows of a replay file must follow the same rules as any other transfer."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The REST benchmark: the transfers that it generates, and its minimal HTTP client."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -3,8 +3,6 @@
 The fake bank has two clusters. Node 1 leads nodes 1 to 3, and node 4 leads nodes 4 to 6.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

@@ -1,7 +1,5 @@
 """``bench --vary``, the delays between nodes, and ``--bulk``."""
 
-from __future__ import annotations
-
 import argparse
 import csv
 import json

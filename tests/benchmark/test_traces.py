@@ -8,8 +8,6 @@ The tests mostly check these fields of the resulting ``Trace``:
 * ``times``: the format of the time column.
 """
 
-from __future__ import annotations
-
 import gzip
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A replay takes no transfer for its header, and loses no time zone."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """``make bench-wide`` judges a feature by its job, and all its rows still run."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

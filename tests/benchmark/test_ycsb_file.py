@@ -1,7 +1,5 @@
 """Reading a workload file of YCSB (the Yahoo! Cloud Serving Benchmark) as options for a benchmark."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

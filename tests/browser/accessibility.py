@@ -1,7 +1,5 @@
 """Checks an open page with axe-core, the accessibility engine."""
 
-from __future__ import annotations
-
 from playwright.sync_api import Page
 
 WIDE_VIEWPORT = {"width": 1280, "height": 900}

@@ -1,7 +1,5 @@
 """Starts a real bank with its Django site, and Chromium, for browser tests and screenshots."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A test that uses ``visit`` also fails if its page has a script error, logs an er
 console, or sends a request to another origin.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Generator, Iterator

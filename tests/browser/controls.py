@@ -5,8 +5,6 @@ and each process writes one report file. ``scripts/check_controls.py`` merges th
 that no test used.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads the map as a viewer sees it."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

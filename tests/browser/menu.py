@@ -1,7 +1,5 @@
 """The menu in the bar of every page."""
 
-from __future__ import annotations
-
 from playwright.sync_api import Page
 
 

@@ -1,7 +1,5 @@
 """What a visitor does on the stage."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

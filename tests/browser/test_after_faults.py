@@ -1,7 +1,5 @@
 """What the pages say after a fault, and once it is over."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -11,7 +9,7 @@ from tests.browser.conftest import Visitor
 from tests.browser.stage import back_to_live, beats, send_transfer, start_transfer
 from tests.browser.test_consensus import api_post
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def roles_in(page: Page, cluster: int) -> tuple[str, list[str]]:

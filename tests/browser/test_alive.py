@@ -3,8 +3,6 @@
 Ambient traffic is a stream of background transfers.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -16,7 +14,7 @@ from tests.browser.menu import choose_level
 from tests.browser.stage import open_view
 from tests.browser.test_consensus import api_post
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def test_ambient_traffic_is_labelled_and_has_a_switch(visit: Visit) -> None:

@@ -1,7 +1,5 @@
 """The benchmark pages: the form that starts a run, and the buttons and links on a run's page."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable
@@ -21,7 +19,7 @@ from tests.browser.test_consensus import api_get
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, check_legend_toggles, read_clipboard
 
 pytestmark = pytest.mark.controls
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 RUN_TIMEOUT_MS = 90_000
 # The next two dicts map the label of a form field to (name of the run's parameter, value to enter).
 TYPED_FIELDS = {

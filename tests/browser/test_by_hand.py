@@ -1,7 +1,5 @@
 """The partitioner by hand: what the picture shows is recounted from the example's nets."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -20,7 +18,7 @@ from tests.browser.test_exercise_page import copied_answer
 from tests.course.mark.test_marking import marks_of
 from tests.sandbox.test_fm_practice import exercise_with
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 PATH = "/shards/by-hand/"
 NETS = [
     ([LETTERS[int(pin) - 1] for pin in word.partition("x")[0].split("-")], int(word.partition("x")[2] or 1))

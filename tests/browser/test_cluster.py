@@ -1,7 +1,5 @@
 """The home page: link faults, node drawers, the event feed, charts, locks and unknown outcomes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -15,7 +13,7 @@ from tests.browser.test_consensus import api_post, auth_headers, force_election
 from tests.browser.test_frame import check_legend_toggles
 
 pytestmark = pytest.mark.controls
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 PAUSE_NODES_JS = """([nodes, headers]) => Promise.all(nodes.map((node) =>
     fetch(`/api/nodes/${node}/pause/`, { method: "POST", headers }).then((answer) => answer.status)))"""
 

@@ -1,7 +1,5 @@
 """The stage's views of consensus: the space-time diagram and the long log."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any
@@ -19,7 +17,7 @@ from tests.browser.stage import (
     step_to,
 )
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def auth_headers(visitor: Visitor) -> dict[str, str]:

@@ -1,7 +1,5 @@
 """A form's error goes when the visitor corrects what it is about."""
 
-from __future__ import annotations
-
 from playwright.sync_api import expect
 
 from tests.browser.stage import start_transfer

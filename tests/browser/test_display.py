@@ -1,7 +1,5 @@
 """The pages with forced colours, at 200 % zoom, with another keyboard layout, and at first sight."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """A file that is dropped on the map sorts itself, epoch by epoch, on a bank of its own."""
 
-from __future__ import annotations
-
 import csv
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A student solves exercises, gets stuck, takes hints, and copies an answer that is then marked."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import expect
 

@@ -1,7 +1,5 @@
 """Where a page says more than it draws: cells without words, balances that were not recorded, the course."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

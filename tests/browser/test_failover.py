@@ -1,7 +1,5 @@
 """Failing, killing and pausing nodes from the home page, and watching the bank recover."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -11,7 +9,7 @@ from tests.browser.conftest import Visitor
 from tests.browser.stage import back_to_live, open_view, send_transfer
 from tests.browser.test_consensus import api_get
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 KNOWS_SLOT_JS = """([node, slot]) => {
   const shown = document.querySelector(`[data-node-row='${node}'] [data-f=watermark]`).textContent;
   return Number(shown.replaceAll(",", "")) >= slot;

@@ -1,7 +1,5 @@
 """A newcomer's first visit: send a transfer, kill a leader, run a benchmark, replay the election."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -11,7 +9,7 @@ from tests.browser.conftest import Visitor
 from tests.browser.menu import choose
 from tests.browser.stage import back_to_live, open_view, read_position, send_transfer
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def test_first_visit_covers_transfer_failover_benchmark_and_replay(visit: Visit) -> None:

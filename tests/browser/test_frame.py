@@ -1,7 +1,5 @@
 """The frame around every page: navigation, buttons, shortcuts, toasts, sign-out and the "Why" dialog."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -13,7 +11,7 @@ from tests.browser.menu import choose
 from tests.browser.stage import send_transfer
 
 pytestmark = pytest.mark.controls
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 CLIPBOARD_PERMISSIONS = ["clipboard-read", "clipboard-write"]
 PAGES_BY_SECTION = {
     "Bank": ("Stage", "Transactions", "Accounts", "Recordings"),

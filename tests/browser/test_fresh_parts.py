@@ -1,7 +1,5 @@
 """An open page follows what others do to the bank, and says what it is waiting for."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The test opens the report from disk, as a student would.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import subprocess

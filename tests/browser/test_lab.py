@@ -1,7 +1,5 @@
 """The Lab page: simulated runs, and fault injection on a real bank."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest
@@ -10,7 +8,7 @@ from playwright.sync_api import expect
 from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def test_simulated_run_gets_a_verdict_and_can_be_replayed(visit: Visit, axe: str) -> None:

@@ -1,7 +1,5 @@
 """Balances above 2^53, which a JavaScript number would round."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from playwright.sync_api import Browser, expect

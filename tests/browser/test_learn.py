@@ -1,7 +1,5 @@
 """A student finds the way through Learn, and loses neither a hint nor a branch without being told."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import parse_qs, urlsplit
 

@@ -1,7 +1,5 @@
 """Network links on the stage: selecting them by pointer or keyboard, and injecting faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from playwright.sync_api import expect
@@ -10,7 +8,7 @@ from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.stage import beats, open_view, send_transfer
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def test_link_is_cut_by_pointer_delayed_by_keyboard_and_healed(visit: Visit, axe: str) -> None:

@@ -1,7 +1,5 @@
 """A link that is opened while signed out shows the same as one that is opened while signed in."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -16,7 +14,7 @@ from tests.browser.test_consensus import api_post
 from tests.browser.test_exercise_page import copied_answer
 from tests.course.mark.test_marking import ALONE
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def sign_in(visitor: Visitor, token: str = "") -> None:

@@ -1,7 +1,5 @@
 """What the map shows after a redistribution, beside ambient traffic."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A student finds a story by a question, crashes a node around a write, and solves a puzzle twice."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import expect
 

@@ -1,7 +1,5 @@
 """The HTML report of a Maelstrom run, opened from disk. It draws messages as a space-time diagram."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

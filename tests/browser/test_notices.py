@@ -1,7 +1,5 @@
 """Notices that a page shows when the visitor is signed out, or when the bank has lost history."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable
@@ -15,7 +13,7 @@ from tests.browser.menu import choose
 from tests.browser.stage import fill_transfer_form
 from tests.browser.test_consensus import api_post
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def test_sign_out_in_another_tab_shows_a_notice_and_keeps_the_input(visit: Visit, axe: str) -> None:

@@ -1,7 +1,5 @@
 """The sandbox's mode One value: lectures by clicks and by keys, its links, its rules and its slides."""
 
-from __future__ import annotations
-
 import re
 from itertools import product
 from pathlib import Path

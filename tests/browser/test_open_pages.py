@@ -1,7 +1,5 @@
 """What stays open shows the present: the stage's traffic, a paid file after a reset, and the menu."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

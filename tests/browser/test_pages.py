@@ -3,8 +3,6 @@
 A page must be accessible, log no error, request nothing from another origin, and cut off no content.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest
@@ -14,7 +12,7 @@ from tests.browser.accessibility import problems_by_layout, serious_violations
 from tests.browser.conftest import Visitor
 from tests.sweeps import sweep
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 PATH_BY_PAGE = {
     "cluster": "/",
     "figures": "/?view=figures",

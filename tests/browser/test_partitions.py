@@ -1,7 +1,5 @@
 """The Partitions page: uploading a graph, partitioning it, and downloading the result."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A double click, a lost answer and a reload do nothing twice, and a second wish still does."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import urllib.request
@@ -14,7 +12,7 @@ from tests.browser.conftest import Visitor
 from tests.browser.stage import back_to_live, fill_transfer_form
 from tests.browser.test_after_faults import forget_problems
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 PAUSE_MS = 600
 """Longer than a double click."""
 _accounts = itertools.count(2_701)

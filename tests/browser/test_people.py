@@ -1,7 +1,5 @@
 """Users with individual logins: signing in, what the viewer role may do, and personal API tokens."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from urllib.parse import urlencode
@@ -15,7 +13,7 @@ from tests.browser.menu import choose
 from tests.browser.test_consensus import api_post
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 pytestmark = pytest.mark.controls
 PASSWORD = "abc-9-abc"
 

@@ -1,7 +1,5 @@
 """The playground, built once and served below a path by the standard library's web server."""
 
-from __future__ import annotations
-
 import fcntl
 import gzip
 import json

@@ -1,7 +1,5 @@
 """A story's questions: their verdicts, the focus, the tick on Learn, slides, and the editor."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """An upload form shows a progress notice when the response takes longer than a second."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 
@@ -9,7 +7,7 @@ from playwright.sync_api import Route, expect
 
 from tests.browser.conftest import Visitor
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 CSV = b'Set Number,Transactions,Live Nodes\n1,"(1, 2, 1)",[n1]\n'
 
 

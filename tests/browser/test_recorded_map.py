@@ -3,8 +3,6 @@
 This holds both for a recording and for a live page whose view is paused.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable
@@ -18,7 +16,7 @@ from tests.browser.map import expect_dots
 from tests.browser.stage import open_view
 from tests.browser.test_recordings import wait_for_replay
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 START_US = 1_790_000_000_000_000
 # Keys of trace events: "k" is the kind, "n" the node, "cl" the cluster, "inc" the bank's incarnation (it
 # changes with each reset), "q" the sequence number, and "ts" the time in microseconds.

@@ -1,7 +1,5 @@
 """Transactions in a recording: the list, each transaction's waterfall chart, and the URL that reopens it."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable
@@ -17,7 +15,7 @@ from tests.browser.conftest import Visitor
 from tests.browser.stage import moment_url, open_view, send_transfer, step_to
 from tests.browser.test_recordings import wait_for_replay
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 START_US = 1_790_000_000_000_000
 
 

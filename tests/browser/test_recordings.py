@@ -1,7 +1,5 @@
 """Recordings in the browser: finding, playing, stepping, seeking, linking to and exporting them."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable
@@ -18,7 +16,7 @@ from tests.browser.stage import moment_url, open_about, open_view, read_position
 from tests.browser.test_consensus import api_post, force_election
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def test_live_transfer_appears_in_the_recording_and_can_be_replayed(visit: Visit, axe: str) -> None:

@@ -1,7 +1,5 @@
 """Redistribution on the map. These tests move accounts, so each has a bank of its own."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """A refresh takes nothing from the visitor: no click, focus, selection, scroll position or open section."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Callable, Iterator
@@ -15,7 +13,7 @@ from tests.browser.stage import open_view, send_transfer
 from tests.browser.test_consensus import api_get, api_post, auth_headers
 from tests.waiting import until_blocking
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 WATCH_JS = """
 const later = setTimeout;

@@ -1,7 +1,5 @@
 """Buttons and links of the simpler pages: help, the home page, accounts, reset, the shard map."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex
@@ -16,7 +14,7 @@ from tests.browser.test_consensus import api_get, api_post
 from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 
 pytestmark = pytest.mark.controls
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def test_links_on_the_help_page_work(visit: Visit) -> None:

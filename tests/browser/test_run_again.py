@@ -1,7 +1,5 @@
 """The "Run it again" button repeats a run that has finished or was cancelled."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -17,7 +15,7 @@ from tests.browser.test_benchmarks import (
 )
 
 pytestmark = pytest.mark.controls
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def test_cancelled_benchmark_runs_again_with_the_same_parameters(visit: Visit) -> None:

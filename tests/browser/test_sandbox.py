@@ -1,7 +1,5 @@
 """The sandbox and Learn: a visitor interferes, solves a puzzle, and takes beats into a lecture."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -24,7 +22,7 @@ from tests.browser.stage import choose, draw_every_card, play_to_the_end, settle
 from tests.browser.test_verdicts import insert_verdict
 
 ROOT = Path(__file__).parents[2]
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def opened(visit: Visit, link: str = "", **options: object) -> Page:

@@ -1,7 +1,5 @@
 """The sandbox's picture of five nodes, its Messages view, and a whole run as one slide."""
 
-from __future__ import annotations
-
 import re
 from itertools import combinations
 

@@ -1,7 +1,5 @@
 """A recording saved as one HTML file opens from the disk, without a site or a network."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -14,7 +12,7 @@ from tests.browser.menu import choose
 from tests.browser.stage import open_about, open_view, send_transfer, step_to
 from tests.browser.test_recordings import wait_for_replay
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 PAGE_BYTES_MAX = 2_000_000
 
 

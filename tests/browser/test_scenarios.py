@@ -1,7 +1,5 @@
 """Scenarios play on the stage, step by step, on a private bank and on the live one."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -14,7 +12,7 @@ from tests.browser.conftest import Visitor
 from tests.browser.stage import beats, open_view, save
 from tests.waiting import until_blocking
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 RUN_MS = 90_000
 
 

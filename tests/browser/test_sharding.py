@@ -1,7 +1,5 @@
 """Learn's chapter on sharding: by mouse, by keys, and as slides."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Page, expect
 

@@ -1,7 +1,5 @@
 """Features that all pages share: pausing and stepping, shortcuts, themes, node drawers, reconnecting."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -12,7 +10,7 @@ from tests.browser.menu import choose
 from tests.browser.stage import back_to_live, read_position, send_transfer
 from tests.browser.test_consensus import api_post
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def test_view_is_paused_stepped_and_resumed_by_buttons_and_keys(visit: Visit) -> None:

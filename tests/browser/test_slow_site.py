@@ -1,7 +1,5 @@
 """When the site responds slowly, the page shows a notice, and its layout does not shift."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Callable
@@ -14,7 +12,7 @@ from tests.browser.menu import choose
 from tests.browser.stage import fill_transfer_form, start_transfer, step_to
 from tests.waiting import until_blocking
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 PENDING_TEXT = "The site is working on it…"
 PANEL_TOPS_JS = """[...document.querySelectorAll("main, main .panel")].slice(0, 6).map(
   (one) => Math.round(one.getBoundingClientRect().y))"""

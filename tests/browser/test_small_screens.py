@@ -1,7 +1,5 @@
 """On a phone and on a low laptop, a finger drags, and what matters is in view and can be read."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Page, expect
 

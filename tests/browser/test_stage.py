@@ -1,7 +1,5 @@
 """The stage on the home page: its first screen, and following a transfer, a kill and a return."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from itertools import groupby
@@ -27,7 +25,7 @@ from tests.browser.stage import (
 from tests.browser.test_consensus import api_get, api_post, current_leader, force_election
 from tests.browser.test_recordings import wait_for_replay
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 FIRST_SCREEN_JS = """() => {
   const picture = document.querySelector("[data-picture]");
   const isOnScreen = (element) => {

@@ -1,7 +1,5 @@
 """The stage's controls work on every page that has a stage, not only at home."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -22,7 +20,7 @@ from tests.browser.test_frame import check_legend_toggles
 from tests.browser.test_recordings import wait_for_replay
 from tests.browser.test_scenarios import run_step, start
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 pytestmark = pytest.mark.controls
 
 

@@ -1,7 +1,5 @@
 """Starting over from the dialog of a reset, while another page is open."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import expect
 

@@ -1,7 +1,5 @@
 """The controls of the statement on an account's page."""
 
-from __future__ import annotations
-
 import csv
 import re
 from datetime import UTC, datetime, timedelta

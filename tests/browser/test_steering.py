@@ -1,7 +1,5 @@
 """Moving accounts, and adding, filling, draining and rejoining a cluster, on the map."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``make bench-live`` measures readers that ask of the site exactly what the pages do."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """What a lecturer and a student must be able to see: Learn's index, a presented diagram, and FM's nets."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,14 +1,12 @@
 """The tooltip that defines a term."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from playwright.sync_api import Page, expect
 
 from tests.browser.conftest import Visitor
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 SCROLL_BY = """(pixels) => new Promise((resolve) => {
   addEventListener("scroll", resolve, { once: true, capture: true });

@@ -3,8 +3,6 @@
 A set is a numbered group of transactions and commands, with the nodes that are up while it runs.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -17,7 +15,7 @@ from tests.browser.conftest import Visitor
 from tests.browser.stage import beats
 from tests.browser.test_scenarios import use_stage_controls
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 CSV = """Set Number,Transactions,Live Nodes
 1,"(1, 31, 3)","[n1, n2]"
 ,"(31, 2, 20)",

@@ -1,7 +1,5 @@
 """In the sandbox, two-phase commit with two participants is reached by clicks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from playwright.sync_api import expect

@@ -1,7 +1,5 @@
 """The time bar, on every page that has one: its buttons, sliders, election marks and shareable link."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -15,7 +13,7 @@ from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 from tests.browser.test_recordings import wait_for_replay
 
 pytestmark = pytest.mark.controls
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 MARK_CENTER_JS = """() => {
   const box = document.querySelector(".time-mark.mark-of-election").getBoundingClientRect();
   const [x, y] = [box.x + box.width / 2, box.y + box.height / 2];

@@ -1,7 +1,5 @@
 """The transaction list with its filter and pagination, and the pages of one transaction and one account."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -18,7 +16,7 @@ from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 from tests.waiting import until_blocking
 
 pytestmark = pytest.mark.controls
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 PAGE_SIZE = 50
 MORE_THAN_A_PAGE = PAGE_SIZE + 1
 

@@ -1,7 +1,5 @@
 """The transfer form: its validation errors and outcomes, with and without JavaScript."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 
@@ -10,7 +8,7 @@ from playwright.sync_api import expect
 from tests.browser.conftest import Visitor
 from tests.browser.stage import back_to_live, fill_transfer_form, start_transfer
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 
 
 def test_form_shows_a_validation_error_a_commit_and_an_abort(visit: Visit) -> None:

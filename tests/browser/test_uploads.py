@@ -1,7 +1,5 @@
 """Uploads, and the browser's Back button after a page has fetched an HTML fragment."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from collections.abc import Callable
@@ -14,7 +12,7 @@ from playwright.sync_api import Page, expect
 from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 OVERSIZED_BYTES = 50 * 1024 * 1024
 
 

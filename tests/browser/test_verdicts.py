@@ -3,8 +3,6 @@
 A verdict is the stored record of one run in the lab, such as a simulation or a verification.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import re
@@ -26,7 +24,7 @@ from tests.browser.test_frame import CLIPBOARD_PERMISSIONS, read_clipboard
 from tests.simulation.find_regression import FOLDER, MUTATIONS
 
 pytestmark = pytest.mark.controls
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 RUN_TIMEOUT_MS = 60_000
 TEST_SETS_CSV = b"Set Number,Transactions,Live Nodes\n1,(21),[n1]\n"
 SCHEDULE = [{"at_us": 20_000, "kind": "crash", "node": 2, "for_us": 300_000}]

@@ -1,7 +1,5 @@
 """Whatever a page shows as the present is true, also after actions in an order that nobody has rehearsed."""
 
-from __future__ import annotations
-
 import secrets
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The page of a benchmark while it runs, and the way from its form to its charts."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable
@@ -14,7 +12,7 @@ from tests.browser.accessibility import serious_violations
 from tests.browser.conftest import Visitor
 from tests.browser.test_consensus import api_get, api_post, current_leader
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 RUN_TIMEOUT_MS = 60_000
 NOTE_DRAWN_TEXTS = """{
   window.drawnTexts = new Set();

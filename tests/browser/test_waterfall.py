@@ -1,7 +1,5 @@
 """The waterfall chart and the stage on the page of a transfer across clusters."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path
@@ -13,7 +11,7 @@ from tests.browser.accessibility import problems_by_layout
 from tests.browser.conftest import Visitor
 from tests.browser.stage import beats, pills, save, start_transfer
 
-Visit = Callable[..., Visitor]
+type Visit = Callable[..., Visitor]
 NO_EVENTS = {"events": [], "next": None}
 
 

@@ -1,7 +1,5 @@
 """Fixtures for the client tests: a fake bank, clients that connect to it, and a fake site."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 
 import pytest

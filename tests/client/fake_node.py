@@ -1,7 +1,5 @@
 """Fake nodes: real WebSocket servers with the real codec, whose replies a test can script."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -34,7 +32,7 @@ from consensus.protocol.types import Ballot
 FIRST_BALLOT = Ballot(1, 1)
 SECRET = "test-secret"
 ACCOUNTS_PER_CLUSTER = 100
-Script = Callable[["FakeNode", Any], list[Any] | None]
+type Script = Callable[["FakeNode", Any], list[Any] | None]
 """Maps a node and a received message to the replies. If it returns None, the node answers normally."""
 
 

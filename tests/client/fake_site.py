@@ -1,7 +1,5 @@
 """A stand-in for the Django site in client tests."""
 
-from __future__ import annotations
-
 import json
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

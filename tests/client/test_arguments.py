@@ -1,7 +1,5 @@
 """What a program may pass to the client, and what it may do with the client and its errors."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import multiprocessing

@@ -3,8 +3,6 @@
 Every retry keeps the first attempt's ``age_us``, the timestamp that sets its priority in lock conflicts.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """``connect()`` as programs use it: how it finds a bank, and which errors and advice it gives."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

@@ -1,7 +1,5 @@
 """A cluster that has evicted a session has forgotten what it ran, so the client must not open it again."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -4,8 +4,6 @@ A transfer commits in cluster 1, but its answer is lost. The payer moves to clus
 both clusters evict the session. Only then does the client come to cluster 2, where it has opened nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import AsyncIterator

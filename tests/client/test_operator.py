@@ -1,7 +1,5 @@
 """Operator connections, which send admin commands to one node, and the blocking client for threads."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from typing import Any

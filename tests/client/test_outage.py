@@ -1,7 +1,5 @@
 """What the client reports when a cluster has no majority, or when the bank refuses the secret."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An outcome that has moved with its payer keeps the position that it has in its own cluster's log."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

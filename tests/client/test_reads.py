@@ -3,8 +3,6 @@
 A result maps each account to (version, balance). By default, a fake node answers (0, 10).
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -4,8 +4,6 @@ A transaction id is a session and a number. The client settles a number once it 
 number limits how far its session can advance, so these tests also cover sessions that fill up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -4,8 +4,6 @@ The second argument of ``from_outcome`` lists the clusters that the client expec
 outcome's ``parts`` has a log position for each actual participant other than the coordinator.
 """
 
-from __future__ import annotations
-
 from consensus.client.results import ABORTED, COMMITTED, from_outcome
 from consensus.protocol.messages.client import Outcome, Status
 from consensus.protocol.types import Ballot, TxId

@@ -1,7 +1,5 @@
 """The account versions that a client remembers for read-your-writes reads."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.client import seen_versions as seen_module

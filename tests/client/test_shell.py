@@ -1,7 +1,5 @@
 """The bank shell: its commands, its output, and its backends for a local bank and for a site's REST API."""
 
-from __future__ import annotations
-
 import io
 import socket
 import subprocess

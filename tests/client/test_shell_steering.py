@@ -1,7 +1,5 @@
 """The shell's commands that move accounts and steer clusters, and the client beneath them."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The client that ``connect(URL)`` returns, which reaches a bank through the REST API of its site."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

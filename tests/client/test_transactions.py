@@ -3,8 +3,6 @@
 Node 1 leads at first. A fake node's ``script`` returns its replies: ``[]`` for none, None for the usual ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -13,8 +13,6 @@ Beside the folder lies a ``start-over.json``, with which the bank would start ov
 has the keys, references and unfinished payments of ``released_payments.py``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import csv
 import json

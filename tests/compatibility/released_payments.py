@@ -1,7 +1,5 @@
 """References, keys and unfinished payments: how a release stores them, and what must become of them."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections import Counter

@@ -4,8 +4,6 @@
 :data:`PARTS`. An addition needs no renewal. Renew it for a release, and for a break that the changelog names.
 """
 
-from __future__ import annotations
-
 import argparse
 import enum
 import inspect
@@ -49,7 +47,7 @@ def parameter_tokens(obj: Any) -> list[str] | None:
         return None
     try:
         parameters = inspect.signature(obj).parameters.values()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     prefixes = {"KEYWORD_ONLY": "*", "VAR_POSITIONAL": "*args:", "VAR_KEYWORD": "**", "POSITIONAL_ONLY": "/"}
     return [
@@ -85,7 +83,7 @@ def python_breaks(released: Iterable[str]) -> Iterator[str]:
         path, *old_tokens = line.split(" ")
         try:
             new_tokens = parameter_tokens(pkgutil.resolve_name(path))
-        except (ImportError, AttributeError):
+        except ImportError, AttributeError:
             yield f"{path}: gone"
             continue
         if not old_tokens or new_tokens is None:

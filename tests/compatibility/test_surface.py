@@ -1,7 +1,5 @@
 """What the last release documents still works, and so do users' files of every release."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The guides in the core's ``__init__.py`` files name functions and files that exist."""
 
-from __future__ import annotations
-
 import ast
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The scheduler of cluster 2, which owns the accounts 11 to 20. A smaller age is older."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core import scheduler as scheduler_module

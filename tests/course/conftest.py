@@ -1,7 +1,5 @@
 """Fixtures for testing the university course's tools, such as the judge that grades students' banks."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

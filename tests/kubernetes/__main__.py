@@ -4,8 +4,6 @@ The cluster runs in namespaces that have no route out. It needs root, Debian, mi
 later, and 12 GB of memory. The programs and the image of release 0.4 stay in the cache for later runs.
 """
 
-from __future__ import annotations
-
 import argparse
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """A bank in one namespace of the cluster, as its operator sees it: by the guide, kubectl and REST."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

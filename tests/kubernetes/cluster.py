@@ -1,7 +1,5 @@
 """Starts the Kubernetes of ``cluster.sh``, runs commands inside it, and watches the memory of its pods."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

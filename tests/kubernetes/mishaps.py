@@ -1,7 +1,5 @@
 """Things that go wrong, and the guide's remedies. They happen to a small bank of one cluster."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """What an operator does to a bank on Kubernetes, mostly with the commands of docs/howto/kubernetes.md."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

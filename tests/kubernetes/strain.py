@@ -4,8 +4,6 @@
 ``enough`` exists.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

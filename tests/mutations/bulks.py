@@ -1,7 +1,5 @@
 """Mutations of bulks. Each breaks one rule of docs/protocol/bulks.md."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ Each mutation patches the code to break one rule that an implementer might forge
 the simulation notices. Defect numbers refer to the table of defects in ``tests/defects.md``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 
@@ -49,7 +47,7 @@ from consensus.sandbox.boards.unsafe import (
 )
 
 Patch = pytest.MonkeyPatch
-Mutation = Callable[[Patch], None]
+type Mutation = Callable[[Patch], None]
 
 HUGE_SLOT = 1 << 60
 FAR_FUTURE_US = 1 << 60

@@ -1,7 +1,5 @@
 """Mutations of convoys. Each breaks one rule of docs/protocol/convoys.md."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from consensus.core.bank import convoy

@@ -4,8 +4,6 @@ Each mutation patches the code to break one rule, so that a test can check that 
 Defect numbers refer to the table in tests/defects.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

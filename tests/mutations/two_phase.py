@@ -7,8 +7,6 @@ Defect 22 has no mutation. In that defect, an undo record stores the old balance
 But accounts stay locked until the decision, so both kinds of record have the same effect.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from consensus.core.bank import audit, machine, twophase

@@ -1,7 +1,5 @@
 """Helpers to test a node's network layer without the rest of the node."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable

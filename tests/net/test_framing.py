@@ -1,7 +1,5 @@
 """Our websocket framing agrees with the ``websockets`` library, however the byte stream is split up."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -6,8 +6,6 @@ the resets of the bank, and is 3 here. ``node.server.peers`` maps a peer's id to
 connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections import Counter

@@ -10,8 +10,6 @@ The close codes from 4400 up are defined in ``consensus.net.wire``: 4400 is MALF
 UNKNOWN_VERSION, 4402 SETTINGS_DIFFER and 4408 OVERLOADED. The lower codes are standard websocket codes.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -4,8 +4,6 @@ The server must answer or close each connection. It must never raise an exceptio
 a connection that is gone.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, get_args
 

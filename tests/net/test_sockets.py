@@ -1,7 +1,5 @@
 """How sockets cope with lost packets, a name server that does not answer, and peers that do not read."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select

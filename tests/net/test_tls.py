@@ -1,7 +1,5 @@
 """TLS connections to nodes: the bank's certificates are accepted, and each failure has a helpful message."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -5,8 +5,6 @@ messages). The incarnation counts the resets of the bank, and is 3 here. ``node.
 id to the name and the wire of its connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Runs a bank of real nodes inside the test process, with real sockets and data folders."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fixtures for tests that run real nodes inside the test process."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

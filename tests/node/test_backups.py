@@ -1,7 +1,5 @@
 """A backup is one cut and proves it; a restore checks everything before it touches the bank."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import zipfile

@@ -4,8 +4,6 @@ The special ones fall into classes, such as aborts and slow replies. The node tr
 each class per second, and counts the rest as dropped.
 """
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import Mock
 

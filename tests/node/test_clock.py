@@ -1,7 +1,5 @@
 """A node's clock must count the time for which its machine was suspended. The monotonic clock does not."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """A node refuses connections for which it has no file descriptors, and keeps working."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

@@ -4,8 +4,6 @@ This happens only once, so a node that loses its disk later never votes as if it
 incarnation is 0 before it has joined the formed bank, and 1 afterwards.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@ For each time window, the node reports two fields. ``heat`` has the number of us
 account ids). ``topk`` lists the most used accounts as [account, uses].
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from consensus.node.access_stats import (

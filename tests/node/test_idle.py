@@ -1,7 +1,5 @@
 """In an idle cluster, a follower buffers its leader's heartbeats and processes them later."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any

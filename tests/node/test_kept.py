@@ -4,8 +4,6 @@ These events reach even a watcher (an operator that receives telemetry) at the l
 Events have short keys: ``k`` is the kind, ``n`` the node, ``m`` the message type and ``mid`` the message id.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -4,8 +4,6 @@ It times a reply from the arrival of its *frame*, the ``Submit`` message that ca
 Times are in microseconds. ``replied`` returns (index in the message, latency) for each slow reply.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.node.reply_trace import FRAMES_MAX, SAMPLES_MIN, SESSIONS_MAX, SlowReplies

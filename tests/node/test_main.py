@@ -3,8 +3,6 @@
 The exit status is 0 after a clean stop, 2 for a configuration error, 3 for a disk error, and 1 otherwise.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -3,8 +3,6 @@
 Each cluster has three nodes and 30 accounts, and each account starts with a balance of 100.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

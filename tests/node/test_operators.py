@@ -5,8 +5,6 @@ stopped before a step, so the order is forced. Afterwards a command that succeed
 one that was refused has changed nothing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -144,7 +142,7 @@ class World:
             await getattr(self, command)(admin)
         except backup.UnconfirmedError:
             raise
-        except (BackupError, CutError, OperatorError, RolloutError):
+        except BackupError, CutError, OperatorError, RolloutError:
             return REFUSED
         except ExceptionGroup as group:
             if group.split(BankResetError)[1] is not None:

@@ -1,7 +1,5 @@
 """What a client reports when a cluster of real nodes has no majority, or when its own secret is wrong."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

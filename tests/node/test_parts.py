@@ -3,8 +3,6 @@
 The *gate* holds back outgoing messages until the journal is synced up to the position that they depend on.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 A node warns if other hosts cannot reach it, or if they can reach it without TLS.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

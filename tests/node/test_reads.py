@@ -1,7 +1,5 @@
 """Tests of reads on real nodes: which node answers at each consistency level, and when a lease expires."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A new client asks for a transaction's outcome after the payer's account has moved to another cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 ``form`` initialises the clusters that are new, and returns whether there were any.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@ Every account starts with a balance of 100. The command ``fail`` makes a node ac
 ``recover``. The command ``reset`` returns the bank to its initial state, and starts a new *incarnation*.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from pathlib import Path

@@ -11,8 +11,6 @@ Events have short keys, which docs/trace.md describes. The most common ones here
 * ``s`` and ``b``: the slot, and the ballot as [round, node].
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from functools import partial

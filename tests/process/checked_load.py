@@ -6,8 +6,6 @@ One client sends the load until SIGTERM, and never reloads the topology file. Th
 account. Finally, it writes the checker's verdict and the gaps between commits to the JSON file RESULT.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import signal

@@ -3,8 +3,6 @@
 Only one such bank runs at a time, and consecutive tests reuse it.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from pathlib import Path
@@ -15,7 +13,7 @@ from consensus.client.admin_client import AdminClient
 from consensus.supervisor.launcher import LocalBank
 from tests.process.small_bank import small_topology
 
-NewBank = Callable[[int, int, int, int], Awaitable[LocalBank]]
+type NewBank = Callable[[int, int, int, int], Awaitable[LocalBank]]
 """Takes (clusters, nodes per cluster, accounts, balance), and returns a running bank in its initial state."""
 _NEXT_NEEDS_BANK = pytest.StashKey[bool]()
 

@@ -1,7 +1,5 @@
 """A bank of ``runbank`` that gains a cluster, and a load on it whose history is checked."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

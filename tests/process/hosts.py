@@ -3,8 +3,6 @@
 The addresses exist only inside the namespaces. A bridge in one more namespace connects the hosts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Sends transfers in the background, then checks that each acknowledged one happened exactly once."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

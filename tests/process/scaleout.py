@@ -1,7 +1,5 @@
 """Runs PostgreSQL and nginx on the loopback interface, for tests of the Django settings ``scaleout``."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

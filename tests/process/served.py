@@ -1,7 +1,5 @@
 """Starts a bank and its site with ``manage.py runbank``, as a user would, and sends REST requests to it."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -10,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 
 from websockets.asyncio.client import connect
@@ -22,7 +20,6 @@ from tests.children import children_running
 
 ROOT = Path(__file__).parents[2]
 WAIT_S = 60.0
-Result = TypeVar("Result")
 
 
 class RunningBank:
@@ -80,7 +77,7 @@ def first_live_message(base_url: str, token: str, tls_context: ssl.SSLContext) -
     return asyncio.run(receive())
 
 
-def until(condition: Callable[[], Result], what: str) -> Result:
+def until[Result](condition: Callable[[], Result], what: str) -> Result:
     """Poll ``condition`` until it returns a true value, and return that value.
 
     ``what`` describes the condition in the message of a timeout.

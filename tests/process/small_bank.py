@@ -1,7 +1,5 @@
 """Topologies of banks that are cheap to start and to reset."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from consensus.protocol import topology_file

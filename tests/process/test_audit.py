@@ -1,7 +1,5 @@
 """Every audit finds the exact total of money, even while cross-cluster transfers run at full speed."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

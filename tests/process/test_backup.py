@@ -1,7 +1,5 @@
 """Backing up a running bank, and restoring it from the backup."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The site's own traffic on a real bank: it changes no account, and aborts no user's transfer."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Benchmarks on a real bank with its site: every surface gives the same figures, and Ctrl-C ends a run."""
 
-from __future__ import annotations
-
 import csv
 import html
 import io

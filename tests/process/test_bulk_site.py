@@ -1,7 +1,5 @@
 """Bulk requests to a real site and bank: each transfer runs once, through a kill and a restore."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections import Counter

@@ -1,7 +1,5 @@
 """``transfer_many`` on real nodes: statuses, order, moves and killed nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from array import array
@@ -16,7 +14,7 @@ from tests.process.conftest import NewBank
 from tests.process.load import SETTLE_S, check_replicas_agree, leader_of
 from tests.process.test_migration import move_accounts
 
-Columns = tuple[list[int], list[int], list[int]]
+type Columns = tuple[list[int], list[int], list[int]]
 
 
 class Books:

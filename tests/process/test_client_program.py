@@ -1,7 +1,5 @@
 """The client library and the programs of docs/howto/client.md, on a real bank that fails and restarts."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """The site on a PostgreSQL server that was set up in the C locale, whose databases are in SQL_ASCII."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

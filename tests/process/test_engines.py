@@ -1,7 +1,5 @@
 """Runs the benchmark on other database systems (engines), then checks the total money and the replicas."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

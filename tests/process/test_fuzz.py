@@ -1,7 +1,5 @@
 """Fuzzes the REST API of a real bank with valid and invalid requests, built from its OpenAPI document."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

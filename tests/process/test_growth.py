@@ -1,7 +1,5 @@
 """``POST /api/clusters/`` on a bank of ``runbank``: under load, beside other commands, and killed halfway."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ The hosts are network namespaces. With ``pytest -s``, the tests print the longes
 during each step.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Runs the code of docs/howto/integration.md as it is printed."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import random

@@ -4,8 +4,6 @@ Each test ends with ``verify``. It checks that every acknowledged transfer happe
 total money is unchanged, and that the replicas are equal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

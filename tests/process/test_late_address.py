@@ -1,7 +1,5 @@
 """``paxos-bank site`` serves on loopback until the machine has the address of its URL."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

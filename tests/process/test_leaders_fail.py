@@ -1,7 +1,5 @@
 """When a leader fails during a cross-cluster transfer, both clusters reach the same outcome."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

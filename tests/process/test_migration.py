@@ -3,8 +3,6 @@
 A plan consists of numbered *parts*. Each part moves one batch of accounts from one cluster to another.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from typing import Any
@@ -36,7 +34,7 @@ async def run_part(
             try:
                 async with Operator(address.host, address.port, bank.secret) as operator:
                     reply = await operator.call("move", plan=PLAN_ID, part=part, to=target, accounts=accounts)
-            except (TimeoutError, ConnectionError):
+            except TimeoutError, ConnectionError:
                 continue
             if reply["leads"] and reply["over"]:
                 return reply  # type: ignore[no-any-return]

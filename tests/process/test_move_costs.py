@@ -1,7 +1,5 @@
 """What a redistribution says of its costs, on a real bank, against a client's own measurement."""
 
-from __future__ import annotations
-
 import gzip
 import itertools
 import json

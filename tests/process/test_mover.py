@@ -1,7 +1,5 @@
 """Tests the mover, which carries out a plan of account moves, on real processes under load."""
 
-from __future__ import annotations
-
 import asyncio
 from copy import deepcopy
 

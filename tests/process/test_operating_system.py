@@ -1,7 +1,5 @@
 """The bank's programs meet a closed terminal, ignored signals, and a data folder that is moved or deleted."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import pty

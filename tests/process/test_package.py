@@ -1,7 +1,5 @@
 """Installs the package into a new virtual environment, starts a bank from it, and commits a transfer."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import os

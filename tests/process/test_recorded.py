@@ -1,7 +1,5 @@
 """The history that clients record while the leaders of a real bank are killed is strictly serializable."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from random import Random

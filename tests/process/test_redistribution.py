@@ -4,8 +4,6 @@ The site observes the traffic, plans moves and starts them. The site is then kil
 it resumes the moves and finally rolls them back.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The current code opens a data folder from each earlier release, and none of the stored data is lost."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -3,8 +3,6 @@
 A node's *life* is its generation number: it starts at 0, and each replacement adds 1.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

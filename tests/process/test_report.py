@@ -4,8 +4,6 @@ The form consists of numbered cases. Cases 1 to 10 run the test set with the sam
 cases run benchmarks.
 """
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Tests the client library, benchmarks and fault injection over REST. All tests share one running bank."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

@@ -1,7 +1,5 @@
 """After a restore the site answers for the bank as it is, and no command reaches a bank through a copy."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

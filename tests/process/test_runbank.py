@@ -1,7 +1,5 @@
 """``manage.py runbank`` with unusual settings and in an unusual process environment."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

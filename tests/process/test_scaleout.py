@@ -1,7 +1,5 @@
 """Deploys the site as docs/howto/deploy.md describes, then restarts the database, the proxy and the site."""
 
-from __future__ import annotations
-
 import http.client
 import http.cookiejar
 import json
@@ -88,7 +86,7 @@ class Customer(threading.Thread):
                 # 409 means that an earlier request with this idempotency key is still in progress.
                 if error.code not in (409, 502, 503, 504):
                     raise AssertionError(f"{error.code}: {error.read()!r}") from error
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 pass
             self.retry_count += 1
             assert time.monotonic() < deadline, f"{method} {path} gets no answer"

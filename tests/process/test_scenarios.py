@@ -1,7 +1,5 @@
 """Plays the scenarios on real processes. Each gives its expected results, and a wrong result is reported."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

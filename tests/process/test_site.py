@@ -3,8 +3,6 @@
 The test makes transfers over REST, kills the bank with SIGKILL, restarts it, and checks that nothing is lost.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The whole way on a bank of ``runbank``: add, fill, drain, start over, and judge the course's test sets."""
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import json

@@ -1,7 +1,5 @@
 """Moving accounts, and adding, filling, draining and rejoining clusters, on a bank of ``runbank``."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

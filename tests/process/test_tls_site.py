@@ -3,8 +3,6 @@
 With TLS, the site uses a different transport from the plain one that the other tests cover.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

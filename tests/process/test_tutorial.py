@@ -1,7 +1,5 @@
 """Types the commands of docs/tutorial.md in a checkout. Only the port and the benchmark's length differ."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import signal

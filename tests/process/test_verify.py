@@ -3,8 +3,6 @@
 The bank must pass the check, and a tampered history must fail it.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

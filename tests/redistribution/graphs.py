@@ -4,8 +4,6 @@ A *net* is a hyperedge, and its *pins* are the vertices that it connects. A part
 vertex to one of ``k`` *blocks*.
 """
 
-from __future__ import annotations
-
 import itertools
 
 import numpy as np
@@ -14,7 +12,7 @@ from hypothesis import strategies as st
 from consensus.redistribution.partitioner.compiled import Ids
 from consensus.redistribution.partitioner.hypergraph import Hypergraph, build
 
-Net = tuple[int, tuple[int, ...]]
+type Net = tuple[int, tuple[int, ...]]
 """A net's weight and pins."""
 
 

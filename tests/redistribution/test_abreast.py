@@ -1,7 +1,5 @@
 """Tests ``Parallel``, which runs two searches concurrently but reports their events one search at a time."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

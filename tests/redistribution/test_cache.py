@@ -4,8 +4,6 @@ The cache is *warm* once everything is compiled. A marker records this, so that 
 importing Numba.
 """
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Also tests the portfolio of searches that the command runs. ``km1`` is the cost that the searches minimize.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json

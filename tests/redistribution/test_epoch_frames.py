@@ -1,7 +1,5 @@
 """The frames from which the map draws a replay in epochs."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """The placements that fill a cluster and drain one."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -5,8 +5,6 @@ the best partition that it reached. The *overload* measures how far the blocks e
 limits. ``part`` holds the block of each vertex, and ``k`` is the number of blocks.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np
@@ -30,7 +28,7 @@ from tests.redistribution.graphs import Net, communities, graph_of, small_cases
 
 pytestmark = pytest.mark.long
 
-Case = tuple[int, list[Net], list[int], int]
+type Case = tuple[int, list[Net], list[int], int]
 """The vertex count, the nets, the vertex loads and k."""
 
 

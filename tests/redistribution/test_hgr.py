@@ -1,7 +1,5 @@
 """Tests the parser of hMETIS hypergraph files, with various encodings, line endings and bad input."""
 
-from __future__ import annotations
-
 import gzip
 from collections.abc import Callable
 from unittest import mock

@@ -3,8 +3,6 @@
 A *net* is a hyperedge, and its *pins* are the vertices that it connects.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

@@ -4,8 +4,6 @@ A *window* is the sample of traffic that a plan is based on. In "planted" traffi
 within communities. ``part`` holds the cluster of each account.
 """
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -4,8 +4,6 @@ It must make the same plan as a direct call of the planner, and print its progre
 The data that it adds for display must be limited in size.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The uncompiled planner, the groups that it shares with the map, and the map's picture."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The stepped partitioner, against a recount from the input's nets."""
 
-from __future__ import annotations
-
 import random
 from itertools import chain, combinations, pairwise
 

@@ -3,8 +3,6 @@
 Nodes number accounts from 1, while samples number them from 0.
 """
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -1,7 +1,5 @@
 """Checks that every record that a message has caused has that message's arrow in the view *Messages*."""
 
-from __future__ import annotations
-
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages import entries, migration, paxos, txn
 from consensus.protocol.messages.records import AcceptedValue, ChosenValue

@@ -5,8 +5,6 @@ release, run ``python -m tests.sandbox.released_links OLD... > NEW`` in a checko
 links of the stories, the exercises and some random runs, unless an earlier record has them.
 """
 
-from __future__ import annotations
-
 import sys
 from itertools import islice
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Random moves for a sandbox, each of which is possible when its turn comes."""
 
-from __future__ import annotations
-
 import random
 
 from consensus.sandbox.boards.rules import MOVE_RULES

@@ -3,8 +3,6 @@
 It imports nothing of the bank. Where the paper leaves a choice, it follows docs/howto/one-value.md.
 """
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

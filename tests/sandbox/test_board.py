@@ -1,7 +1,5 @@
 """The board of Break Paxos shows the stepped cluster's own state, and offers only moves that can be made."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from unittest.mock import patch

@@ -4,8 +4,6 @@ Each is retold with transfers, and played. The bank must give the exam's answer.
 committed is here one that is prepared, and a coordinator recovers as in textbooks, by abort-on-restart.
 """
 
-from __future__ import annotations
-
 from tests.sandbox.test_memory_and_disk import answers, described, memory, named, storage
 from tests.sandbox.test_sandbox import beats_of
 

@@ -1,7 +1,5 @@
 """Each exercise accepts right answers, refuses near misses, and can be solved by its hints."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 import yaml

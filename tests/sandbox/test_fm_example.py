@@ -1,7 +1,5 @@
 """The example that shows where single moves end must end there for every student."""
 
-from __future__ import annotations
-
 import pytest
 
 from bankweb.redistribution.by_hand import EXAMPLE, EXAMPLES

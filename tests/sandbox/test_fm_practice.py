@@ -1,7 +1,5 @@
 """A student's pass of FM, judged against the planner's own, and marked like any other exercise."""
 
-from __future__ import annotations
-
 import random
 import re
 from pathlib import Path

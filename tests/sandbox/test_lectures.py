@@ -3,8 +3,6 @@
 Left out are changes of membership, durations, a no voter that aborts unasked, and a choice of presumed abort.
 """
 
-from __future__ import annotations
-
 from urllib.parse import parse_qsl
 
 import pytest

@@ -1,7 +1,5 @@
 """The picture of memory beside disk shows what the nodes hold, and what the stories on it claim is true."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.bank.machine import Machine

@@ -1,7 +1,5 @@
 """Sandbox links of earlier releases keep their beats, on which a teacher's captions and questions hang."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The sandbox: any moves keep the invariants, give the same beats again, and are drawn as they are."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

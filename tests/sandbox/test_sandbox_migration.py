@@ -1,7 +1,5 @@
 """Moves of accounts in the sandbox: their goals, their puzzles, and what is drawn and said of them."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

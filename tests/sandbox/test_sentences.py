@@ -1,7 +1,5 @@
 """The sandbox's sentences are true, and the test of that can fail. The random runs are in test_sandbox."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import pytest

@@ -1,7 +1,5 @@
 """Learn's chapter on sharding: its figures are the benchmark's, and its stories say what they show."""
 
-from __future__ import annotations
-
 import random
 import re
 

@@ -3,8 +3,6 @@
 This works for counterexamples of the exhaustive search and for failed random runs.
 """
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import Mock
 

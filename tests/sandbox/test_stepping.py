@@ -4,8 +4,6 @@ With a safety rule switched off, the visitor can break the bank. The advertised 
 must equal the length of the shortest counterexample.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from io import BytesIO
 

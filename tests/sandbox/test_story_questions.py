@@ -1,7 +1,5 @@
 """The questions of Learn's stories."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.sandbox.stories import Story, one_value_stories, sharding_stories, stories

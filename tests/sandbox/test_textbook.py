@@ -3,8 +3,6 @@
 A case names the facts that the beat of its link must tell, and how it ends. All sentences are checked.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 from urllib.parse import parse_qsl
 

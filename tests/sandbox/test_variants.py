@@ -1,7 +1,5 @@
 """The textbooks' variants of two-phase commit are safe, and are told and drawn as they are."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.sandbox.play import Request, Run, play

@@ -4,8 +4,6 @@ A :class:`Witness` taps the nodes' disks and steps. From the disks it computes w
 definition: a majority has accepted the value in one ballot.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from itertools import dropwhile
 from typing import NamedTuple

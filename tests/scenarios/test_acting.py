@@ -4,8 +4,6 @@ The tests check which nodes are contacted after a fault, how the steps describe 
 answers to questions are explained. In a scenario, "victim" refers to the node that an earlier fault hit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -3,8 +3,6 @@
 A *lesson* is a scenario that a user writes. ``LESSON`` is the example file that users start from.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

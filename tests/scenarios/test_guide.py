@@ -3,8 +3,6 @@
 Each line of input runs one step. Once the input is closed, the remaining steps run without waiting.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Iterator

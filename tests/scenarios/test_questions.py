@@ -3,8 +3,6 @@
 A question must state the facts that are needed to answer it, and its right answer must not depend on chance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from types import SimpleNamespace
 from typing import Any

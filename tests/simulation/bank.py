@@ -1,7 +1,5 @@
 """A client that tests drive by hand: it opens a session, submits transfers and looks up their outcomes."""
 
-from __future__ import annotations
-
 from consensus.protocol.messages.client import Open, Opened, Outcome, Replies, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.types import NodeId

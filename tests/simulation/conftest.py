@@ -1,7 +1,5 @@
 """Keeps the garbage collection before each simulated run cheap."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 

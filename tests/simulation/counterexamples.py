@@ -1,7 +1,5 @@
 """Checks that an exhaustive search finds a violation, and that the site can replay it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from consensus.sandbox.boards.counterexample import create_search, step_before

@@ -7,8 +7,6 @@ A test first runs the simulation without faults, and records all points. It then
 node at one of them. The simulator is deterministic, so the repeated run is sure to reach that point.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 After the crash, the clusters must elect leaders and finish the transactions within a time limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Three clusters of ten accounts, led by nodes 1, 4 and 7. A message between clusters takes one *hop*."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 from consensus.core.step_io import Receive, Requests

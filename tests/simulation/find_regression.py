@@ -4,8 +4,6 @@ A *mutation* is a deliberate defect. For each mutation, the script finds a simul
 the run's schedule of faults, and saves the run in ``regressions/``. Without arguments, it uses all mutations.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

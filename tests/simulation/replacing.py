@@ -5,8 +5,6 @@ never told to stop, and some clients keep using it. The two processes differ in 
 increases with each replacement of the member.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A bank of real replicas whose messages a test catches, and lets arrive much later."""
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from itertools import count
 

@@ -1,7 +1,5 @@
 """The exhaustive search over an abstract log: the real code passes, and each rule taken away is found."""
 
-from __future__ import annotations
-
 import json
 from contextlib import redirect_stdout
 from io import StringIO

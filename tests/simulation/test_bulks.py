@@ -1,7 +1,5 @@
 """Bulks in simulated banks: at the leader, under random faults, and with planted defects."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

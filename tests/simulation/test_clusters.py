@@ -3,8 +3,6 @@
 Other tests here apply a mutation, which disables one protocol rule. The simulation must then fail.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import msgspec

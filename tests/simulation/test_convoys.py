@@ -1,7 +1,5 @@
 """Convoys, in banks that are stepped by hand and under planted defects. The model checks every step."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.step_io import Move

@@ -9,8 +9,6 @@ the timeout of two-phase commit. ``crashing.py`` runs the scenarios, and the sim
 at every step.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from functools import cache
 from typing import NamedTuple
@@ -23,7 +21,7 @@ from tests.simulation.crashing import BALANCE, RESTART_TIMES, Crash, CrashRun, P
 
 pytestmark = pytest.mark.long
 
-Nodes = tuple[int, ...]
+type Nodes = tuple[int, ...]
 LEADERS_TO_CRASH: dict[int, tuple[Nodes, ...]] = {2: ((1,), (4,), (1, 4)), 3: ((1,), (4,), (1, 4, 7))}
 """By number of clusters, the choices of nodes to crash.
 

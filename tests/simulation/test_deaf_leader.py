@@ -1,7 +1,5 @@
 """A leader that can send but cannot get anything chosen keeps its followers calm until it steps down."""
 
-from __future__ import annotations
-
 from consensus.simulation.manual_cluster import ManualCluster
 
 LONGEST_DELAY_US = 300_000

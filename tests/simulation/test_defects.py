@@ -4,8 +4,6 @@ Defect 37 (a node that lost its disk votes) is in tests/core/paxos/test_learner.
 assertions here, the cluster checks its invariants at every step. Accounts start with a balance of 100.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.protocol.messages.client import (

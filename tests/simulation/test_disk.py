@@ -1,7 +1,5 @@
 """After a crash during a write, the simulated disk recovers exactly the records that it said survived."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.step_io import Append

@@ -3,8 +3,6 @@
 It must find no violation in the real code, and a shortest counterexample when a mutation disables a rule.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -4,8 +4,6 @@ Elections are suspended until the first command of a test set (a scripted list o
 so that a late heartbeat cannot change the leader before then.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.step_io import Hold

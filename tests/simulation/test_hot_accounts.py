@@ -1,7 +1,5 @@
 """A hundred clients compete for four accounts in two clusters. Every client must make timely progress."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.simulation.client_requests import Habits

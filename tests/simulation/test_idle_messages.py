@@ -3,8 +3,6 @@
 An idle heartbeat only shows that its sender is alive. ``Config.lazy`` turns the deferral on.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What a deposed leader, a late message or an old leader's entry can do to two-phase commit and migration."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.bank import audit

@@ -1,7 +1,5 @@
 """Without faults, a client that sends one transaction after the other never meets a lock abort."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -3,8 +3,6 @@
 The destination reserves and installs the accounts. The source then *flips* their ownership, or rolls back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -3,8 +3,6 @@
 Each mutation disables one protocol rule. Random runs, or the scenario written for that rule, must then fail.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -3,8 +3,6 @@
 All scenarios read account 2. Its balance is 101 after the setup, and 102 after one more transfer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -3,8 +3,6 @@
 Each run must pass now, and must fail again under the mutation that brings its defect back.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

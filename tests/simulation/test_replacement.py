@@ -1,7 +1,5 @@
 """Replaces a cluster member under load while its old process keeps running, with a crash at every point."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.simulation.invariants import Violation

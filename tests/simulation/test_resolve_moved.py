@@ -4,8 +4,6 @@ A ``ResolveRequest`` asks for the final outcome of transactions, and aborts thos
 cluster that now owns the payer may answer it, wherever the transaction was submitted.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Random runs of clusters with one, three and five nodes under faults, checked after every step."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

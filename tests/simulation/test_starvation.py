@@ -1,7 +1,5 @@
 """Nobody waits for an account that is free, or for ever for one that is always in demand."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.step_io import Cut, Move

@@ -3,8 +3,6 @@
 The tests lose, duplicate and damage chunks, and use sources that crash or have no state to offer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Seeds with storms pass, do what they promise, and detect faults in which the past speaks."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

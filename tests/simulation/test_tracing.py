@@ -4,8 +4,6 @@ Trace events have short keys: ``k`` kind, ``q`` sequence number, ``ts`` timestam
 type, ``mid`` message id. ``cause`` is the sequence number of the event that led to this one.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +21,7 @@ pytestmark = pytest.mark.long
 SEED = 30
 STEPS = 2_000
 EVENTS_TO_FOLD = 5_000
-HeadAndEvents = tuple[dict[str, Any], list[dict[str, Any]]]
+type HeadAndEvents = tuple[dict[str, Any], list[dict[str, Any]]]
 
 
 def read_trace(path: Path) -> list[dict[str, Any]]:

@@ -3,8 +3,6 @@
 The deposed-leader test in ``test_migration.py`` has to fail when this rule is removed.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.mutations.migration import unknown_batches_are_rolled_back

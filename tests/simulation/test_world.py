@@ -1,7 +1,5 @@
 """Tests of the simulator itself: determinism, the command, fault schedules, and shrinking of failures."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

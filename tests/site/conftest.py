@@ -1,7 +1,5 @@
 """Fixtures that run the site with a small topology, a fake bank and fake workers (node processes)."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 from functools import cache
 from pathlib import Path

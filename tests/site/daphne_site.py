@@ -10,8 +10,6 @@
 * ``/test/held`` counts the objects in memory that stand for requests to ``/api/ambient/``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -17,8 +17,6 @@ The fixture ``database`` in ``conftest.py`` provides a :class:`DatabaseFaults`::
             ...                                 # compare `answer` with bank.balances
 """
 
-from __future__ import annotations
-
 import functools
 import sqlite3
 import threading

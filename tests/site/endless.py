@@ -4,8 +4,6 @@ Any HTTP request returns the progress: the sender's state and the number of mess
 ``test_paced.py`` serves this application with Daphne, the server that the site uses.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

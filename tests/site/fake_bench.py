@@ -1,7 +1,5 @@
 """A fake of the private bank on which the site runs test sets, and a fake of its shell backend."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, ClassVar

@@ -4,8 +4,6 @@
 uses the bank. :class:`FakeWorker` replaces a node process that connects to the site.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import secrets
@@ -32,7 +30,7 @@ from consensus.protocol.messages.control import Command, CommandReply, Hello, Ro
 from consensus.protocol.types import ZERO_PREFIX, Ballot, TxId, payer_of
 
 TIMEOUT_S = 10
-_OnDone = Callable[[TxResult], None]
+type _OnDone = Callable[[TxResult], None]
 
 
 class Answer:

@@ -4,8 +4,6 @@ The tests count the lines of Python that each callback executes, which is the sa
 ``make bench-loop`` measures processor time instead, and so also sees one long call into C.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -1,7 +1,5 @@
 """Fills the site with one object of every kind, so that every URL has something to show."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from bankweb.runs.records import now

@@ -1,7 +1,5 @@
 """Simulates ``kill -9`` and a restart for the part of the site that handles transactions."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

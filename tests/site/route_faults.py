@@ -7,8 +7,6 @@ killed (``killed``), or its connection to the other party breaks (``cut``).
 For faults of the database itself, see :mod:`tests.site.database_faults`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 from collections.abc import Awaitable, Callable

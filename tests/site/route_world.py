@@ -3,8 +3,6 @@
 It includes a client that retries a request only when that is allowed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from http.cookies import SimpleCookie

@@ -1,7 +1,5 @@
 """Lists all URL routes of the site, so that tests cover a new route automatically."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple

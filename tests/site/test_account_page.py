@@ -1,7 +1,5 @@
 """The account page shows the balance on each node, explains differences, and lists the account's changes."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 from typing import Any
@@ -14,7 +12,7 @@ from consensus.client.statement import time_of
 from consensus.protocol.types import KEPT_PREFIX
 from tests.site.fakes import FakeBank, FakeWorker, Site, record_of, restore_to, until
 
-Workers = dict[int, FakeWorker]
+type Workers = dict[int, FakeWorker]
 HTMX_HEADERS = {"hx-request": "true"}
 
 

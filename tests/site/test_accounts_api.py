@@ -1,7 +1,5 @@
 """The REST API for accounts: reads at each consistency level, listings, summaries and replicas."""
 
-from __future__ import annotations
-
 import gc
 from types import SimpleNamespace
 from typing import Any
@@ -13,7 +11,7 @@ from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.control import Telemetry
 from tests.site.fakes import FakeBank, FakeWorker, Site, until
 
-Workers = dict[int, FakeWorker]
+type Workers = dict[int, FakeWorker]
 
 
 @pytest.fixture

@@ -1,7 +1,5 @@
 """A failure to write the action log does not change the response, and lost entries are counted."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Rules that apply to every URL of the site. Most are checked on all routes of the URLconf."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest
@@ -15,7 +13,7 @@ ODD_QUERY = (
     "?x=1&format=api&page=x&limit=-1&from=x&to=&t=x&at=1e9&q=%00&cluster=%ff&recording=%00&run=x&run=99999999999999999999999"
     "&after=99999999999999999999999&before=99999999999999999999999&account=99999999999999999999999"
 )
-Request = tuple[str, str, dict[str, str], str | None]
+type Request = tuple[str, str, dict[str, str], str | None]
 """Method, URL, headers and API token."""
 
 

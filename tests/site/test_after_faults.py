@@ -1,7 +1,5 @@
 """What the site tells the stage about a transfer that met a fault, and about a node that is out."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Keys and redistributions when the bank is reset or restored, or a user is renamed."""
 
-from __future__ import annotations
-
 import datetime
 
 import pytest

@@ -1,7 +1,5 @@
 """The alert rules use what the site exports, and Prometheus fires them when it should."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path
@@ -16,7 +14,7 @@ from tests.site.fakes import FakeWorker, Site, until
 RULES_PATH = project.folder() / "config" / "alerts.yaml"
 RULES = yaml.safe_load(RULES_PATH.read_text("utf-8"))["groups"][0]["rules"]
 DAY_S = 24 * 3600
-Series = dict[str, str]
+type Series = dict[str, str]
 """The values of each series, one a minute, in promtool's notation."""
 
 

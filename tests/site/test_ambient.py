@@ -5,8 +5,6 @@ With the setting ``BANK_AMBIENT = "fresh"``, the traffic runs unless a user has 
 ``"on"``, it is switched on at every start.
 """
 
-from __future__ import annotations
-
 import time
 from types import SimpleNamespace
 from typing import Any

@@ -7,13 +7,11 @@ The audit adds up the bank's money from a cut, which is a consistent snapshot ac
 the account. An item of ``prepared`` is ``[tx, coordinator, delta]``. Balances include prepared deltas.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.site.fakes import FakeWorker, Site, until
 
-Workers = dict[int, FakeWorker]
+type Workers = dict[int, FakeWorker]
 TX = "ab" * 24
 
 

@@ -4,8 +4,6 @@
 but its reply is lost. With ``lost``, it never reaches the bank.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A benchmark that redistributes under its load. The nodes are fakes, and the tests send its reports."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

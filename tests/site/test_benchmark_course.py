@@ -1,7 +1,5 @@
 """The time series of a run, the marks on it, and what its page says of both."""
 
-from __future__ import annotations
-
 import html
 import sys
 import time

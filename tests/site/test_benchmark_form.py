@@ -8,8 +8,6 @@ Besides the parameters of a run, the tests post these fields:
 * ``workload``, ``kept`` and ``file_name``: hidden fields that carry an upload over to the next request.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The preview describes a load as it will run on the chosen bank, and warns of aborts without asking."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

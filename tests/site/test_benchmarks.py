@@ -4,8 +4,6 @@ The tests cover files to replay, invalid parameters, other engines, and runs lef
 process. A run uses either a temporary bank (``"private"``) or the site's live bank (``"shown"``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import html

@@ -1,7 +1,5 @@
 """Every store of the site is bounded, and what the bank makes by itself never displaces what people made."""
 
-from __future__ import annotations
-
 import datetime
 import io
 import json

@@ -1,7 +1,5 @@
 """Bulk requests over REST and from the Transactions page. ``test_route_faults.py`` tries every fault."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import gzip

@@ -1,7 +1,5 @@
 """What ``/shards/by-hand/`` does with addresses and files."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

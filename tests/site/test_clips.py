@@ -1,7 +1,5 @@
 """A transfer that was sent by hand stays playable: its part of the recording is kept, within bounds."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

@@ -1,7 +1,5 @@
 """The wall clock is corrected by an hour backwards, and the site goes on working."""
 
-from __future__ import annotations
-
 import datetime
 import os
 import time

@@ -3,8 +3,6 @@
 ``Reading(offset_us, within_us)`` says that the node is ``offset_us`` ahead, give or take ``within_us``.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Comparing benchmark runs: each run has a distinct title, and parameters appear under readable labels."""
 
-from __future__ import annotations
-
 import re
 from types import SimpleNamespace
 from typing import Any

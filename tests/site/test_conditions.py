@@ -4,8 +4,6 @@ The explanation uses the conditions that are recorded with each measurement: the
 and how busy the machine was.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from bankweb.redistribution.conditions import ascribed_speedup, conditions, how_it_went, why_not_as_predicted

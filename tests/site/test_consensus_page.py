@@ -1,7 +1,5 @@
 """The addresses of a cluster's log and messages, which lead to the stage."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.site.fakes import Site

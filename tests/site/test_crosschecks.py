@@ -1,7 +1,5 @@
 """The live checks of two-phase commit: what they report as a violation, and what they allow."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 from unittest.mock import AsyncMock
@@ -11,7 +9,7 @@ from consensus.redistribution.mover import AccountMove, Mover
 from tests.site.fakes import FakeWorker, Site
 from tests.virtual.bank import Setup, on_virtual_bank
 
-Workers = dict[int, FakeWorker]
+type Workers = dict[int, FakeWorker]
 TX = f"{'ab' * 16}-7"
 
 

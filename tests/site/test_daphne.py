@@ -3,8 +3,6 @@
 The server is :mod:`tests.site.daphne_site`, which adds some URLs under ``/test/`` to the site.
 """
 
-from __future__ import annotations
-
 import http.client
 import os
 import select
@@ -29,7 +27,7 @@ TOKEN_HEADER = "Authorization: Token the-token"
 PIECE_BYTES = 64 << 10
 LAST_CHUNK = b"\r\n0\r\n\r\n"
 """The end of a response with chunked encoding."""
-Address = tuple[str, int]
+type Address = tuple[str, int]
 
 
 @pytest.fixture(scope="module")

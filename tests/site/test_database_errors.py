@@ -1,7 +1,5 @@
 """Errors of the site's database: messages say what to do, and only authenticated users see its address."""
 
-from __future__ import annotations
-
 import secrets
 import sqlite3
 from collections.abc import AsyncIterator, Callable

@@ -3,8 +3,6 @@
 The helper records each read and write of the database as a "use", and can inject a fault at any of them.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.site.database_faults import KINDS, DatabaseFaults

@@ -1,7 +1,5 @@
 """What the site does while a cluster without accounts is down, and before it knows where the accounts are."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import convert
 

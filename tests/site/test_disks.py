@@ -1,7 +1,5 @@
 """Pages and the REST API report a full disk, and name the folder and the remedy."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -13,7 +11,7 @@ from consensus.protocol.messages.control import Telemetry
 from consensus.supervisor import control_socket
 from tests.site.fakes import FakeWorker, Site, until
 
-Workers = dict[int, FakeWorker]
+type Workers = dict[int, FakeWorker]
 CRASHED_STATUS = {
     "state": "down",
     "wanted": "up",

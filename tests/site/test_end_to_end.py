@@ -1,7 +1,5 @@
 """The site with a real bank of one cluster behind it: live stream, batches, faults and reset."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

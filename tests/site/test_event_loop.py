@@ -3,8 +3,6 @@
 ``loop_watch.watching()`` fails the test if a callback on the loop does too much at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

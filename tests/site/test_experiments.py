@@ -4,8 +4,6 @@ While the bank is in use, another experiment is refused or waits in a queue. The
 redistribution may run together with a benchmark.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Pages and REST read files as the commands do: workbooks, limits and remarks."""
 
-from __future__ import annotations
-
 import base64
 import json
 import sys

@@ -1,7 +1,5 @@
 """A payment is found again by its reference, its key or its id, over REST and on the pages."""
 
-from __future__ import annotations
-
 import asyncio
 import csv
 import json

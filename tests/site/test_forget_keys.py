@@ -1,7 +1,5 @@
 """A reset with ``forget_keys``, and the list of faults: what a test suite needs between two tests."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

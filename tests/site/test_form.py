@@ -1,7 +1,5 @@
 """The transfer form after a lost answer and with an open outcome, and the snippets that pay."""
 
-from __future__ import annotations
-
 import html
 import re
 from typing import Any

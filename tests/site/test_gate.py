@@ -3,8 +3,6 @@
 The test client ``site`` sends the valid token, "the-token", unless a call overrides it with ``token=``.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """The gatherer collects traffic from the nodes. These tests check when it also reads the shard map."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

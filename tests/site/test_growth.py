@@ -1,7 +1,5 @@
 """The site's part in adding a cluster: it asks the supervisor, and takes up the grown topology."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A user may predict the results of a test set in a form. After the run, each answer is graded."""
 
-from __future__ import annotations
-
 from bankweb.testsets.predictions import ACCOUNTS_MAX, grade_guess, guess_of, questions
 from consensus.course.report.reasons import explain
 from consensus.course.testset.parser import TestSet, parse

@@ -6,8 +6,6 @@ new incarnation.
 A "key" message on the live socket is a keyframe: all the state that pages display.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import AsyncIterator
 from typing import Any
@@ -30,7 +28,7 @@ class AdjustableWorker(FakeWorker):
         return {**super().status, **self.status_overrides}
 
 
-Workers = dict[int, AdjustableWorker]
+type Workers = dict[int, AdjustableWorker]
 
 
 @pytest.fixture

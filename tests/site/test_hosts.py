@@ -1,7 +1,5 @@
 """The site reports problems of a deployment, such as lost hosts and unencrypted (plain) sockets."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -3,8 +3,6 @@
 Then read the change, adapt those modules, and put the new digest here.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import importlib.metadata

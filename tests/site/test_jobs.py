@@ -1,7 +1,5 @@
 """The one owner of background tasks."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

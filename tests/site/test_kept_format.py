@@ -1,7 +1,5 @@
 """The site can still read the files in which an earlier release stored runs of test sets."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 from typing import Any

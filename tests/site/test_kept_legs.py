@@ -1,7 +1,5 @@
 """Stored transactions (``Kept``) can be found by account, through one ``KeptLeg`` row per account."""
 
-from __future__ import annotations
-
 import datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Runs of test sets are stored in files, so they survive a restart of the site."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

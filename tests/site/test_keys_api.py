@@ -5,8 +5,6 @@ commits but the reply is lost. With "lost", the request never arrives. If ``bank
 submissions wait for that event. ``bank.reserved`` holds the transaction ids that are reserved but unused.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

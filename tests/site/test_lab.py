@@ -7,8 +7,6 @@ key "told". In a request, the bank "shown" means the live bank, and "private" me
 Each run is stored as a ``Verdict`` row, and REST serves the runs under /api/verdicts/.
 """
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 import gzip

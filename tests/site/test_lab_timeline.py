@@ -1,7 +1,5 @@
 """What the page of a lab run shows: its faults on a time line, and its checks."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace as Run
 
 import pytest

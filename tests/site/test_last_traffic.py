@@ -1,7 +1,5 @@
 """The map at rest judges the last real traffic against the present owners."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import re

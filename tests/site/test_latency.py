@@ -1,7 +1,5 @@
 """``LatencyWatch`` computes throughput and latency from the statistics that leaders report."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import Mock
 

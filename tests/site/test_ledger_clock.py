@@ -1,7 +1,5 @@
 """What the ledger stored before the clock was set back by an hour lies in the future."""
 
-from __future__ import annotations
-
 import datetime
 import os
 import time

@@ -1,7 +1,5 @@
 """A lesson is a scenario that a user supplies as a YAML file. It can be uploaded, opened and deleted."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

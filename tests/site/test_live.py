@@ -7,8 +7,6 @@ In these messages, "k" is an event's kind, "q" its sequence number, "n" its node
 and "s" a slot. "f" is the number of a frame.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter

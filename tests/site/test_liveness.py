@@ -1,7 +1,5 @@
 """The site soon marks a node that stops reporting as down, but tolerates a node whose reports are late."""
 
-from __future__ import annotations
-
 import pytest
 
 from bankweb.orchestration.liveness import (

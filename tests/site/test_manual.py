@@ -1,7 +1,5 @@
 """Serving the manual in a checkout, with a shell script as its build. See also process/test_package.py."""
 
-from __future__ import annotations
-
 import pytest
 
 PAGE = "<script>hello()</script>"

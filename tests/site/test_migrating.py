@@ -1,7 +1,5 @@
 """The site migrates its database when it starts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The costs of a redistribution from the live feed's counts, and which batches keep a clip."""
 
-from __future__ import annotations
-
 import gzip
 import json
 

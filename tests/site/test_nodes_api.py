@@ -3,8 +3,6 @@
 The ``workers`` fixture connects six fake nodes. Nodes 1 to 3 form cluster 1, and nodes 4 to 6 form cluster 2.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import AsyncIterator
@@ -17,7 +15,7 @@ from consensus.protocol.messages.control import CommandReply, Telemetry
 from consensus.supervisor import control_socket
 from tests.site.fakes import FakeWorker, Site, until
 
-Workers = dict[int, FakeWorker]
+type Workers = dict[int, FakeWorker]
 
 
 class FakeSupervisor:

@@ -4,8 +4,6 @@ The *window* is the sample of recent transactions from which a plan is computed.
 the window is and when it will be large enough. A *load* is a benchmark that runs on the live bank.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

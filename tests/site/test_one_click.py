@@ -1,7 +1,5 @@
 """The button *Redistribute*, a few transfers and uploaded partitions. Only the nodes are fakes."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import AsyncIterator

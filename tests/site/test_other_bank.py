@@ -1,7 +1,5 @@
 """The site's database outlives its bank. Both banks count their incarnations from 1."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

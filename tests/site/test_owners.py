@@ -7,8 +7,6 @@ In the live feed's state, "owners" maps each moved account to [cluster, epoch], 
 "q" is the sequence number of the last event.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

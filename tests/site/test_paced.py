@@ -3,8 +3,6 @@
 A client that stops reading ties up only a bounded amount of the site's memory, and it loses no messages.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

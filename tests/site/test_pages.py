@@ -1,7 +1,5 @@
 """The site's pages and forms, as a browser without JavaScript sees them and as htmx sees them."""
 
-from __future__ import annotations
-
 import re
 import time
 from pathlib import Path
@@ -17,7 +15,7 @@ from consensus.protocol.types import KEPT_PREFIX
 from consensus.trace.narrate import narrate
 from tests.site.fakes import FakeBank, FakeWorker, Site, until
 
-Workers = dict[int, FakeWorker]
+type Workers = dict[int, FakeWorker]
 HTMX_HEADERS = {"HX-Request": "true"}
 """With these headers, a view answers with an HTML fragment instead of a whole page."""
 

@@ -4,8 +4,6 @@ A *net* is an edge of a hypergraph. An ``.hgr`` file starts with a line that has
 vertices. Each further line lists the vertices of one net. The partitioner runs in a separate process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import itertools

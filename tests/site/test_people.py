@@ -1,7 +1,5 @@
 """Users created in ``/admin/``: how they sign in, and what their role allows on pages and over REST."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import threading

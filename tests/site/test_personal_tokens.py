@@ -1,7 +1,5 @@
 """Personal API tokens, which users create for their programs."""
 
-from __future__ import annotations
-
 import asyncio
 import html
 import re

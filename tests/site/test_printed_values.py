@@ -1,7 +1,5 @@
 """No page prints a Python object in place of its words."""
 
-from __future__ import annotations
-
 import pytest
 from django.template import base
 

@@ -1,7 +1,5 @@
 """No main route reads a whole table that grows with the use of the site."""
 
-from __future__ import annotations
-
 import datetime
 import re
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Every field of a transfer gets from the request to its row and back. A new field is tested by itself."""
 
-from __future__ import annotations
-
 import datetime
 import json
 

@@ -1,7 +1,5 @@
 """The pages for recordings: the list, the replay of one recording, and links to a moment in it."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -5,8 +5,6 @@ a *keyframe* is a snapshot of that state. In an event, "k" is the kind, "n" the 
 "q" the sequence number.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 from collections.abc import AsyncIterator
@@ -19,7 +17,7 @@ from consensus.trace.fold import begin, fold_all
 from tests.site.fakes import FakeWorker, Site
 
 TRACE = (Path(__file__).parent.parent / "data" / "traces" / "failover.ndjson").read_bytes()
-Workers = dict[int, FakeWorker]
+type Workers = dict[int, FakeWorker]
 
 
 @pytest.fixture

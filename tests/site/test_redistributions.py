@@ -1,7 +1,5 @@
 """Planning and controlling a redistribution of accounts, also across a site restart. The nodes are fakes."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """The websocket ``/ws/live/`` still sends every JSON member that it sent in an earlier release."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -3,8 +3,6 @@
 The site detects overload with a probe: it sends the command ``clock`` to a worker and times the answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Any form takes effect once, however often a browser sends it before it has got an answer."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from typing import Any

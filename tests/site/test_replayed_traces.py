@@ -1,7 +1,5 @@
 """Replaying CSV files of transfers (traces) in foreign formats, sent over REST or through the web form."""
 
-from __future__ import annotations
-
 import base64
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 A short script replaces the real report command.
 """
 
-from __future__ import annotations
-
 import sys
 from operator import attrgetter
 from pathlib import Path

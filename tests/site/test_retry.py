@@ -1,7 +1,5 @@
 """The field ``retry`` on each path that answers. ``test_route_faults.py`` compares it with the balances."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

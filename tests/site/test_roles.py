@@ -1,7 +1,5 @@
 """Checks which roles may use each URL of the site and each websocket."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from functools import cache

@@ -11,8 +11,6 @@ Every ``retry`` of a payment is compared with the balances, and so is what its r
 ``make deep`` tries every fault at every point. CI tries a sample: at least one fault per request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random
@@ -41,7 +39,7 @@ from tests.site.route_faults import (
 from tests.site.route_world import PAYING_ROUTES, PREPARED_ID, RequestSpec, World, refusal_reason
 from tests.site.routes import routes
 
-Setup = Callable[[World], Awaitable[Any]]
+type Setup = Callable[[World], Awaitable[Any]]
 """Creates what a request needs, and returns the id to put in its URL."""
 
 

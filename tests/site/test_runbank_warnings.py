@@ -1,7 +1,5 @@
 """``manage.py runbank`` warns about an oversized bank or an unwritable file, and keeps running."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A saved page stores its events in columns. Its JavaScript must restore exactly the original events."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

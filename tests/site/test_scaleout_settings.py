@@ -1,7 +1,5 @@
 """How ``bankweb.settings.scaleout`` turns environment variables into Django settings."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

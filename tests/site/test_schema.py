@@ -1,7 +1,5 @@
 """The OpenAPI document covers every REST route and matches the actual responses."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """When a session ends, it loses access to pages, and the live websockets that it opened are closed."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """``paxos-bank site`` listens where the URL in the topology can be reached."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

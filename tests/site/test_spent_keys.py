@@ -1,7 +1,5 @@
 """A key never pays again: not after its day, not with another body, another spelling, user or database."""
 
-from __future__ import annotations
-
 import datetime
 from types import SimpleNamespace
 

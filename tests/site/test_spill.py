@@ -1,7 +1,5 @@
 """The spill file, which holds results that the site's database could not store."""
 
-from __future__ import annotations
-
 import sqlite3
 from pathlib import Path
 

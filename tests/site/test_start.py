@@ -1,7 +1,5 @@
 """A management command that cannot start prints the reason in one line."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """At startup, the site imports no module that only plans, reports, benchmarks, tests or the schema need."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

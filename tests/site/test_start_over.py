@@ -1,7 +1,5 @@
 """The site's part in starting over: who may, what it tells the supervisor, and what it shows afterwards."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

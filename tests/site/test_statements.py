@@ -1,7 +1,5 @@
 """The REST routes of statements. ``test_end_to_end.py`` compares them with a real bank's."""
 
-from __future__ import annotations
-
 import csv
 import re
 import threading

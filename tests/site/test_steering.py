@@ -1,7 +1,5 @@
 """Moving accounts by hand, and draining, rejoining and filling clusters. Each cluster is a fake node."""
 
-from __future__ import annotations
-
 import random
 import sys
 

@@ -1,7 +1,5 @@
 """The forms that move accounts, and drain, rejoin or fill a cluster."""
 
-from __future__ import annotations
-
 import html
 import re
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """``simulate`` prints a URL for a violation. It opens the step-through page one step before the violation."""
 
-from __future__ import annotations
-
 import asyncio
 import html
 import json

@@ -3,8 +3,6 @@
 The tests use the move "stand 2", in which node 2 starts an election.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -4,8 +4,6 @@ Steps exist only for *kept* transactions, which the nodes trace in full. The ste
 are expected.
 """
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -15,7 +13,7 @@ from bankweb.ledger.sending import Allowance
 from consensus.protocol.types import CONVOY_SUFFIX, KEPT_PREFIX
 from tests.site.fakes import FakeBank, FakeWorker, Site, until
 
-Workers = dict[int, FakeWorker]
+type Workers = dict[int, FakeWorker]
 
 
 @pytest.fixture

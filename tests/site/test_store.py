@@ -1,7 +1,5 @@
 """The store's database writer: group commits, isolation of errors, the queue limit, and shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

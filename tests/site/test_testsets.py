@@ -4,8 +4,6 @@ A *run* is one CSV file of test sets, which a user executes one set at a time. I
 or the live bank that the site displays. Here ``FakeBench`` stands in for both.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The REST API for submitting, listing and looking up single transactions, tested through the ASGI stack."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

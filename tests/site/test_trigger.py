@@ -1,7 +1,5 @@
 """The automatic trigger: it plans after each window above a threshold, and rests after refusals."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Every REST handler refuses a query parameter or a body that the OpenAPI document does not describe."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from tests.site.fakes import Site

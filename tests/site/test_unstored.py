@@ -5,8 +5,6 @@ file, and retries the write. ``database.fail(kind, n)`` makes the database fail 
 it, which is a read or a write. ``bank.verdicts`` scripts what the fake bank does with the next submissions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sqlite3

@@ -1,7 +1,5 @@
 """Uploaded recordings: how the site checks them in the background, lists them and names them."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import io

@@ -1,7 +1,5 @@
 """SQLite's WAL-reset bug needs a checkpoint beside another connection's commit. The site never allows one."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The websocket on which workers (node processes) connect to the site, and the site's calls over it."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import time

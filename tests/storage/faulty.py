@@ -1,7 +1,5 @@
 """A disk that fails on demand, and damage to files."""
 
-from __future__ import annotations
-
 import errno
 import threading
 from pathlib import Path

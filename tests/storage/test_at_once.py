@@ -4,8 +4,6 @@ The tests cover when such a direct write falls back to the writer thread, and th
 the thread can be mixed in one journal.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import random

@@ -1,7 +1,5 @@
 """Simulated disk faults: writes fail or stall until the fault ends."""
 
-from __future__ import annotations
-
 import errno
 import os
 import time

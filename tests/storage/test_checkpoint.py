@@ -1,7 +1,5 @@
 """Writing and loading checkpoints, also with concurrent readers, locks, damaged files and a full disk."""
 
-from __future__ import annotations
-
 import asyncio
 import sqlite3
 from pathlib import Path

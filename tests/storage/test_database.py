@@ -5,8 +5,6 @@ checkpoints to a second file, the *standby*. The WAL must stay small, and ``load
 checkpoint.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from functools import partial
 from pathlib import Path

@@ -4,8 +4,6 @@ Each reset of the bank starts a new *incarnation*, which has its own subfolder. 
 empty folder to start incarnation 1. A node that has lost data starts as a learner, which does not vote.
 """
 
-from __future__ import annotations
-
 import errno
 import subprocess
 import sys

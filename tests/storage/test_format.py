@@ -4,8 +4,6 @@ Records must be encoded and decoded without loss. A scan must tell whether a seg
 last write did not finish) or damaged.
 """
 
-from __future__ import annotations
-
 import pytest
 from crc32c import crc32c
 from hypothesis import given

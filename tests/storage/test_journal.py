@@ -1,7 +1,5 @@
 """The journal: appending, group commit, starting and dropping segments, and recovery from damage."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import random

@@ -3,8 +3,6 @@
 The storage layer must either find another way that is just as durable, or fail with a clear message.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """A node deletes only the names that it writes, and none of a user's copies beside them."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from tests.storage.faulty import flip_bit

@@ -3,8 +3,6 @@
 The banks here do not run real nodes. Each node is a *stand-in*: the small program ``stand_in.py``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -7,8 +7,6 @@ accounts for a third of the cost of the start or reset.
 ``small_journals`` does the same for the test's own process.
 """
 
-from __future__ import annotations
-
 import runpy
 import sys
 from typing import Any

@@ -51,7 +51,7 @@ def main(node: str, host: str, port: str, data_dir: str, role: str, *bootstrap_f
             listener.settimeout(max(0.0, crash_at - time.monotonic()))
         try:
             connection, _ = listener._accept()
-        except (TimeoutError, BlockingIOError):
+        except TimeoutError, BlockingIOError:
             exit_with_error("something broke", 1)
         os.write(connection, status_line.encode())
         os.close(connection)

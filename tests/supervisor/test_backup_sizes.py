@@ -1,7 +1,5 @@
 """A restore into a bank of another shape is refused with steps that lead to one that fits."""
 
-from __future__ import annotations
-
 import re
 from types import SimpleNamespace
 

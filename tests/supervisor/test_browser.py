@@ -1,7 +1,5 @@
 """Opening the site puts no secret on the browser's command line, which every user of the machine can read."""
 
-from __future__ import annotations
-
 import os
 import queue
 import stat

@@ -1,7 +1,5 @@
 """Before a bank starts, the user is warned if the machine is too small for it."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.supervisor import capacity, temporary_bank

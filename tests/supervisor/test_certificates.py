@@ -1,7 +1,5 @@
 """The ``certificates`` command writes a folder for each host, with the topology, secret and TLS files."""
 
-from __future__ import annotations
-
 import stat
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How the topology of a starting bank is chosen, and the data folder's errors, PID file and secrets."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -3,8 +3,6 @@
 ``claim`` returns a lock if it succeeds. Otherwise it returns the description of the experiment in the way.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 When ``runbank`` refuses to start, it must print one clear line and exit with status 2.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import socket

@@ -1,7 +1,5 @@
 """Whose word numbers a cut, and a cut that another one overtakes."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -4,8 +4,6 @@ The shell's PrintReshard command uses it for the transactions of a test set, how
 default topology, cluster 1 has accounts 1-3000, cluster 2 has 3001-6000, and cluster 3 has 6001-9000.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest
@@ -13,7 +11,7 @@ import pytest
 from consensus.protocol.topology_file import generate
 from consensus.redistribution.plans import Placement, partition_exactly
 
-Transactions = list[tuple[int, int]]
+type Transactions = list[tuple[int, int]]
 """Each transaction is (payer, payee)."""
 HUB_TRANSACTIONS: Transactions = [(11, 4011), (4011, 12), (13, 4011), (12, 13), (14, 4011)]
 """Account 4011 of cluster 2 is a hub: it trades with four accounts of cluster 1."""

@@ -4,8 +4,6 @@ Such nodes must behave like ordinary child processes: they show their own comman
 and exit when their parent does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """The supervisor adds a cluster: what it refuses, and how it gets over an interruption. There is no site."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import AsyncIterator

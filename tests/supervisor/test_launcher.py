@@ -1,7 +1,5 @@
 """``LocalBank`` starts, stops and signals the processes of nodes. Here, each node is a ``stand_in.py``."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -22,7 +20,7 @@ from tests.waiting import until
 
 pytestmark = pytest.mark.process
 
-MakeBank = Callable[..., LocalBank]
+type MakeBank = Callable[..., LocalBank]
 
 
 async def fetch_role(bank: LocalBank, node: int) -> str:

@@ -1,7 +1,5 @@
 """The fallbacks for Linux-only features on macOS. The tests run on Linux, with those features disabled."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Supervising processes when SIGCHLD is ignored, a system call is missing, or a disk is full or hangs."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

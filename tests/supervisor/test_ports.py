@@ -1,7 +1,5 @@
 """Finding free ports, reporting busy ports, and recognizing the addresses of this machine."""
 
-from __future__ import annotations
-
 import random
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """Adoption of orphans is a setting of the whole process, which all of its threads share."""
 
-from __future__ import annotations
-
 import ctypes
 from concurrent.futures import ThreadPoolExecutor, wait
 

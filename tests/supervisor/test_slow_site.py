@@ -1,7 +1,5 @@
 """The supervisor waits for a slow site while it makes progress. A site that hangs aborts the start."""
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Callable
@@ -20,7 +18,7 @@ from tests.waiting import until
 
 pytestmark = pytest.mark.process
 
-MakeBank = Callable[..., LocalBank]
+type MakeBank = Callable[..., LocalBank]
 
 HANGING_PROGRAM = "import time; print('asking the database', flush=True); time.sleep(600)"
 

@@ -1,7 +1,5 @@
 """The supervisor starts over: what it refuses, a kill at each step, and folders that hold another bank."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -3,8 +3,6 @@
 The nodes are stand-ins. ``stand_in.py`` explains the modes in which they misbehave.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -29,7 +27,7 @@ from tests.waiting import until
 
 pytestmark = pytest.mark.process
 
-MakeBank = Callable[..., LocalBank]
+type MakeBank = Callable[..., LocalBank]
 
 SITE_PROGRAM = """
 import socket, sys

@@ -1,7 +1,5 @@
 """A temporary folder is deleted after SIGTERM, unless another handler has the signal."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The systemd units: systemd accepts them, and the commands in them exist."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -3,8 +3,6 @@
 It merges the reports of all test processes. Each report lists the controls that were seen and used.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``scripts/check_docs.py`` finds broken links, unclosed fences, malformed diagrams and orphaned pages."""
 
-from __future__ import annotations
-
 import importlib.util
 from pathlib import Path
 

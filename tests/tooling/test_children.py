@@ -1,7 +1,5 @@
 """Tests that kill a process and then look for it must survive its exit at any moment."""
 
-from __future__ import annotations
-
 import subprocess
 
 import psutil

@@ -1,7 +1,5 @@
 """Faults, figures and words are declared once; a script hands them to the pages."""
 
-from __future__ import annotations
-
 from consensus.protocol import faults
 from scripts import declared
 

@@ -4,8 +4,6 @@ Each row has a defect's number, its description, its tests and its mutations. A 
 removes a rule that prevents the defect, so that a test can check that the defect is then detected.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from functools import cache

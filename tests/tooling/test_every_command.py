@@ -4,8 +4,6 @@ Each case runs in a fork of one process that has imported the commands, since th
 time. That process has loaded no settings, so a command that loads them leaves ``var`` behind.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

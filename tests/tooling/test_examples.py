@@ -1,7 +1,5 @@
 """The examples of docs/howto/extend.md work as they are written, in a copy of the project."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """``scripts/glossary.py`` extracts the definitions for the site's tooltips from the glossary."""
 
-from __future__ import annotations
-
 import json
 
 from scripts import glossary

@@ -3,8 +3,6 @@
 The tests add forbidden imports to a copy of the project, and check that ``lint-imports`` reports them.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

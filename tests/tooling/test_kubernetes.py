@@ -1,7 +1,5 @@
 """Checks that the Kubernetes manifests, the pods' start script and the command ``secret`` agree."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

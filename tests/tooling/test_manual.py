@@ -1,7 +1,5 @@
 """What the manual is built from, and when. tests/browser/test_playground.py reads the result."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Checks docs/phases.md, whose table maps each phase of the university course to code and tests."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What the playground's build takes from a teacher, and what it refuses."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

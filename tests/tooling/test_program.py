@@ -1,7 +1,5 @@
 """The ``paxos-bank`` program offers the bank's commands, but not Django's built-in commands."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

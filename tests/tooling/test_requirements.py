@@ -1,10 +1,6 @@
 """scripts/requirements.py detects every way in which a requirements file can be out of date."""
 
-from __future__ import annotations
-
 import importlib.util
-import itertools
-import re
 import tomllib
 from pathlib import Path
 from typing import Any
@@ -19,7 +15,6 @@ assert _spec.loader is not None
 requirements = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(requirements)
 
-PYTHONS = ("3.11", "3.14", "3.15", "3.16")
 PYPROJECT: dict[str, Any] = {
     "project": {"dependencies": ["alpha[extra]>=1,<2", "Beta_B>=3", "alpha<0.5; os_name == 'none'"]},
     "dependency-groups": {"dev": ["gamma"]},
@@ -76,18 +71,10 @@ def test_uv_run_installs_what_builds_the_manual() -> None:
     assert any(name.startswith("zensical") for name in installed)
 
 
-@pytest.mark.parametrize("package", ["numba", "numpy", "cryptography"])
-def test_uv_gives_the_versions_of_intel_macs_only_to_machines_that_need_them(package: str) -> None:
+def test_old_processors_may_keep_numpy_2_3() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
-    pins = (ROOT / "requirements.txt").read_text(encoding="utf-8")
-    [for_intel_macs] = re.findall(rf"(?m)^{package}==(\S+) ; platform_machine == 'x86_64' and sys_pl", pins)
-    ranges = [each for each in map(Requirement, project["project"]["dependencies"]) if each.name == package]
-    for system, machine, python in itertools.product(("linux", "darwin"), ("x86_64", "arm64"), PYTHONS):
-        environment = {"sys_platform": system, "platform_machine": machine, "python_version": python}
-        binding = [each for each in ranges if not each.marker or each.marker.evaluate(environment)]
-        is_allowed = all(for_intel_macs in each.specifier for each in binding)
-        serves_old_processors = package == "numpy" and python in ("3.11", "3.14")  # it has wheels for these
-        assert is_allowed == ((system, machine) == ("darwin", "x86_64") or serves_old_processors), environment
+    [numpy] = [each for each in map(Requirement, project["project"]["dependencies"]) if each.name == "numpy"]
+    assert "2.3.5" in numpy.specifier
 
 
 def test_repository_requirements_files_are_up_to_date() -> None:

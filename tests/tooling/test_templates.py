@@ -1,7 +1,5 @@
 """Searches the template sources for mistakes that a browser would accept silently."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Setting up and testing on machines that lack something."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

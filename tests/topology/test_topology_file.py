@@ -1,7 +1,5 @@
 """The YAML topology file: it survives a round trip, and an invalid file is rejected with the key's name."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

@@ -1,7 +1,5 @@
 """Topologies that span several hosts. A cluster's nodes are spread over the hosts as evenly as possible."""
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

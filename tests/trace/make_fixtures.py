@@ -11,8 +11,6 @@ JavaScript fold. After changing the fold, run this script and review the diff be
 :mod:`consensus.trace.events` explains the kinds of events and the short names of their fields.
 """
 
-from __future__ import annotations
-
 import json
 import random
 from pathlib import Path

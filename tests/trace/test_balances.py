@@ -4,8 +4,6 @@ Its arguments are the balance by node, the initial balance, the changes, and the
 A transfer is written as (sender, receiver, amount).
 """
 
-from __future__ import annotations
-
 from consensus.trace.balances import Absence, Change, why_balance
 
 DEBIT = Change(at=1, amount=-1, text="(1, 2, 1)")

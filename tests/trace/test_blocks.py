@@ -9,8 +9,6 @@ A *keyframe* is a stored snapshot of that state.
 In an event, ``k`` is the kind, ``ts`` the time and ``q`` the order number.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 from collections.abc import Callable
@@ -42,7 +40,7 @@ EVENTS = [
 END_OF_TIME = 2**62
 SPAN_LAST_Q = 3
 """The index of the last order number in the result of ``Recording.span()``."""
-Writer = Callable[[Path], Path]
+type Writer = Callable[[Path], Path]
 """Writes ``EVENTS`` as a recording in the given folder, and returns the path of the recording."""
 
 

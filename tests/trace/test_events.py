@@ -4,8 +4,6 @@ Events use short keys, such as ``k`` for the kind and ``q`` for the order number
 :mod:`consensus.trace.events` explains them.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

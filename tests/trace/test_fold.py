@@ -7,8 +7,6 @@ Events use short keys, such as ``k`` for the kind and ``q`` for the order number
 :mod:`consensus.trace.events` explains them.
 """
 
-from __future__ import annotations
-
 import json
 import pickle
 from pathlib import Path

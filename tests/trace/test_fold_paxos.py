@@ -7,8 +7,6 @@ Other short keys are ``k`` (kind), ``n`` (node), ``s`` (slot), ``b`` (ballot) an
 up to which the log is chosen). :mod:`consensus.trace.events` explains the rest.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -7,8 +7,6 @@ To *fold* events is to apply them, in order, to the state that the pages show.
 A *keyframe* is a stored snapshot of that state.
 """
 
-from __future__ import annotations
-
 import copy
 import io
 import json

@@ -5,8 +5,6 @@ and ``paper`` adds a citation. Each level can have several *variants*, templates
 event's fields. :mod:`consensus.trace.events` explains the short names of the fields.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

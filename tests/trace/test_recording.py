@@ -6,8 +6,6 @@ A *keyframe* is a stored snapshot of that state.
 ``q`` is an event's order number.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the trace says that a slot holds."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.protocol.codec import encode_batch

@@ -10,8 +10,6 @@ The arguments of ``sent`` and ``received`` are the peer, a connection id, the me
 number of the first message. The last argument of ``on_event`` is true if a watcher wants every transaction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

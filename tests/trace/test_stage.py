@@ -1,7 +1,5 @@
 """The stage's beats against the simulator's own state. ``tests/web/stagetruth.mjs`` compares them."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Sequence

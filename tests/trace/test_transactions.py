@@ -3,8 +3,6 @@
 In an event, ``k`` is the kind, ``ts`` the time, ``q`` the sequence number, and ``n`` the node.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Every code that users can see has a plain-language text, in a table that Python and JavaScript share."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

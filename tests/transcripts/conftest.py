@@ -6,8 +6,6 @@ Pytest accepts the option only if this folder is named on the command line. In o
 all tests, set the environment variable REWRITE_TRANSCRIPTS=1 instead.
 """
 
-from __future__ import annotations
-
 import os
 
 import pytest

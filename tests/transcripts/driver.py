@@ -27,8 +27,6 @@ Commands, with example arguments. The first number is a node, and ``1->2`` is th
   state                  print one line per node
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Final

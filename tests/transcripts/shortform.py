@@ -1,7 +1,5 @@
 """Formats messages, journal records and trace events as one short line each, for transcripts."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from consensus.core.step_io import Event

@@ -5,8 +5,6 @@ which start with ``#``, or of commands followed by a line ``----`` and their exp
 lists the commands.
 """
 
-from __future__ import annotations
-
 import difflib
 import re
 from pathlib import Path

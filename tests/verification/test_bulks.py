@@ -1,7 +1,5 @@
 """The checker finds what can go wrong inside a bulk, and a bulk that runs twice."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest
@@ -9,8 +7,8 @@ import pytest
 from consensus.verification.checker.history import AccountState, BulkTransfer, Event, collect
 from consensus.verification.checker.judge import judge
 
-Transfers = list[tuple[str, int, int, int, str]]
-States = dict[int, tuple[int, int]]
+type Transfers = list[tuple[str, int, int, int, str]]
+type States = dict[int, tuple[int, int]]
 
 
 def anomalies(*bulks: tuple[Transfers, States]) -> set[str]:

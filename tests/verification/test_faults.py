@@ -3,8 +3,6 @@
 The *nemesis* is the part of ``verify`` that injects faults into a real bank.
 """
 
-from __future__ import annotations
-
 from unittest.mock import AsyncMock, Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """Faults of ``verify`` that follow each other at once, and how the silences that they cause are measured."""
 
-from __future__ import annotations
-
 import asyncio
 from random import Random
 from unittest.mock import AsyncMock, Mock

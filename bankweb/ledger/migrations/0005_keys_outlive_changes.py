@@ -1,7 +1,5 @@
 """Keys belong to a user's id instead of the name, and keys and batches know their incarnation."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.conf import settings

@@ -1,7 +1,5 @@
 """The label of the ambient traffic, with its switch."""
 
-from __future__ import annotations
-
 from django import template
 from django.template.loader import render_to_string
 

@@ -1,7 +1,5 @@
 """What the panel of a node lists."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django import template

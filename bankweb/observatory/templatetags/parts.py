@@ -1,7 +1,5 @@
 """Template tags for the small parts that pages share. ``static/css/pages.css`` has their looks."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime

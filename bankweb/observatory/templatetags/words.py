@@ -3,8 +3,6 @@
 A reason code says why a transaction did not commit (see :mod:`consensus.trace.words`).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

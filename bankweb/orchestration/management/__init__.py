@@ -4,8 +4,6 @@ Django knows a command as a module of that folder, so an import hook lists and m
 A command's code is imported only when Django loads it.
 """
 
-from __future__ import annotations
-
 import pkgutil
 import sys
 from ast import literal_eval
@@ -24,7 +22,7 @@ from django.core.exceptions import ImproperlyConfigured
 from bankweb.light_command import LightCommand, default_data_folder, load_site_without_data
 from consensus import cli
 
-Options = dict[str, Any]
+type Options = dict[str, Any]
 FOLDER: Final = Path(__file__).with_name("commands")
 COMMANDS: Final = {
     name.replace("_", "-"): f"{cli.__name__}.{name}{'.main' if is_package else ''}"

@@ -1,7 +1,5 @@
 """A redistribution knows the incarnation in which it started."""
 
-from __future__ import annotations
-
 from django.db import migrations, models
 
 

@@ -1,7 +1,5 @@
 """A redistribution keeps its picture, and says how its plan was made."""
 
-from __future__ import annotations
-
 from django.db import migrations, models
 
 

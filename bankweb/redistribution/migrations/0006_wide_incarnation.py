@@ -1,7 +1,5 @@
 """The incarnation after a restore is a UNIX time, which outgrows 32 bits in 2038."""
 
-from __future__ import annotations
-
 from django.db import migrations, models
 
 

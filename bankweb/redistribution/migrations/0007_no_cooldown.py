@@ -1,7 +1,5 @@
 """By default, an automatic plan may follow another at once. Stored settings stay."""
 
-from __future__ import annotations
-
 from django.db import migrations, models
 
 

@@ -1,7 +1,5 @@
 """Clusters can be drained, and a redistribution says what it is for. Stored ones are the planner's plans."""
 
-from __future__ import annotations
-
 from django.db import migrations, models
 
 

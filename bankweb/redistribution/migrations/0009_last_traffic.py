@@ -1,7 +1,5 @@
 """The map keeps a sample of the last real traffic, and a move says what it does to that."""
 
-from __future__ import annotations
-
 from django.db import migrations, models
 
 

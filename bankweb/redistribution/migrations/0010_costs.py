@@ -1,7 +1,5 @@
 """A redistribution keeps what its moves have cost, the phases of each batch, and clips of a few."""
 
-from __future__ import annotations
-
 from django.db import migrations, models
 
 

@@ -3,8 +3,6 @@
 An *engine* is a system under test: the bank itself, PostgreSQL, etcd, or a program supplied by the user.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 PAXOS: Final = "paxos"

@@ -4,8 +4,6 @@ The load generator expects the callback interface of ``BankClient``. The base cl
 by running each call in an asyncio task, so a subclass only needs to provide coroutines.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

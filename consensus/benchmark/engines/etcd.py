@@ -5,8 +5,6 @@ etcd's version counter for the key serves as the account's version. All settings
 member fsyncs its log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

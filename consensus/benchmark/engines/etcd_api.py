@@ -4,8 +4,6 @@ The message classes are built at import time from the table ``_MESSAGES``. Its f
 etcd's ``rpc.proto`` and ``kv.proto``. Unused fields are left out, which protobuf allows.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import grpc

@@ -5,8 +5,6 @@ that no account has changed since. If an account has changed, etcd returns the c
 retries with them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

@@ -1,7 +1,5 @@
 """Checks whether PostgreSQL and etcd are installed, so that the bank can be compared with them."""
 
-from __future__ import annotations
-
 import importlib.util
 import shutil
 from pathlib import Path

@@ -10,8 +10,6 @@ Unlike the bank, this setup has no failover, and it does not recover from a clie
 prepare and commit.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Carries out epochs on a running bank: gives names their accounts, sends the transfers, moves accounts."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import secrets

@@ -1,7 +1,5 @@
 """The terms of a replay in epochs. It loads no NumPy, so that commands and forms can check them at once."""
 
-from __future__ import annotations
-
 import importlib.util
 import shutil
 from collections.abc import Mapping

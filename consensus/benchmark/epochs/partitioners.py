@@ -1,7 +1,5 @@
 """Calls other partitioners on the past traffic: METIS, Mt-KaHyPar, and a user's command or function."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib.util
 import runpy
@@ -50,7 +48,7 @@ class Traffic(NamedTuple):
     seed: int
 
 
-Partitioner = Callable[[Traffic], Iterable[Any]]
+type Partitioner = Callable[[Traffic], Iterable[Any]]
 
 
 def load(placement: str) -> Partitioner:

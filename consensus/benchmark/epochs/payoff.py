@@ -3,8 +3,6 @@
 It loads no NumPy, so that the site's pages can use it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate
 from pathlib import Path
@@ -16,7 +14,7 @@ import msgspec
 from consensus.benchmark.epochs.options import FIXED
 from consensus.benchmark.parameters import format_value, label
 
-Result = Mapping[str, Any]
+type Result = Mapping[str, Any]
 """The output of ``bench --json``."""
 
 OURS: Final = "ours"

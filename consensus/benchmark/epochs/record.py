@@ -1,7 +1,5 @@
 """Stores where each name lived in each epoch, as one NumPy archive, for the map and for researchers."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The result of a replay in epochs as sentences and as a table, for the terminal, the page and the report."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from statistics import fmean
 from typing import Any, Final

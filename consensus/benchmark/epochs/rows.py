@@ -1,7 +1,5 @@
 """A trace in memory, cut into epochs. Its names are numbered from 0, in the order of their first transfer."""
 
-from __future__ import annotations
-
 import tempfile
 from itertools import pairwise
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The loop of a replay in epochs: open, send, plan, move. A dry run is the same loop without a bank."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Sequence
@@ -52,7 +50,7 @@ class Progress(NamedTuple):
     sent_s: float
 
 
-OnEpoch = Callable[[Progress], None]
+type OnEpoch = Callable[[Progress], None]
 
 
 class _NoBank:

@@ -3,8 +3,6 @@
 An epoch is *opened*, which places its newcomers, and judged as it is. Only then does a plan get to see it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cached_property
 from typing import Any, Final

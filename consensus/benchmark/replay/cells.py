@@ -8,12 +8,10 @@ Only :mod:`csv` knows the rules for quotes: a block that has one is split by tha
 read every block, because a million rows that are parsed cell by cell take more than ten seconds.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from itertools import pairwise
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -22,10 +20,9 @@ from consensus.files.rows import DIVIDER, RowError, quote_cell
 from consensus.files.tables import numbered_rows
 from consensus.files.text import SAVE_AS_UTF8
 
-T = TypeVar("T")
-IntArray = NDArray[np.int64]
-Flags = NDArray[np.bool_]
-Words = NDArray[np.uint64]
+type IntArray = NDArray[np.int64]
+type Flags = NDArray[np.bool_]
+type Words = NDArray[np.uint64]
 
 PADDING: Final = 64
 """The number of bytes added before and after the text, so that a full word can be read at any cell."""
@@ -180,7 +177,7 @@ class Block:
         shifts = np.repeat(cells.starts - (np.cumsum(lengths) - lengths), lengths)
         return bytes(self._data[np.arange(len(shifts)) + shifts])
 
-    def parse_distinct(self, cells: Cells, parse: Callable[[str], T]) -> tuple[list[T], IntArray]:
+    def parse_distinct[T](self, cells: Cells, parse: Callable[[str], T]) -> tuple[list[T], IntArray]:
         """Call ``parse`` once for each distinct text among ``cells``.
 
         Returns the list of parsed values and, for each cell, the index of its value in that list.

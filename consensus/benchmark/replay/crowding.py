@@ -1,7 +1,5 @@
 """Says when the names of a replayed file crowd one cluster, which flatters the share of transfers across."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final

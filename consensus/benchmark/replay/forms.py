@@ -10,8 +10,6 @@ notation, such as 12.50 or 13:45:07, are parsed together with NumPy. The remaini
 parser, once for each distinct text.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Any, Final
@@ -57,7 +55,7 @@ DEPOSIT_TYPES: Final = np.array(list(map(packed, ("CASH_IN", "CASH-IN", "PRIJEM"
 
 These are cash deposits in the PaySim data set, and credits (``PRIJEM``) in the PKDD'99 bank data set.
 """
-Seconds = NDArray[np.float64]
+type Seconds = NDArray[np.float64]
 NOT_A_NUMBER: Final = 1 << 20
 DATE_LENGTH: Final = len("2017-01-31")
 

@@ -1,7 +1,5 @@
 """A trace's further columns: keeps the rows that ``--where`` asks for, and counts what the columns say."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Final

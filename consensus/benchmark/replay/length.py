@@ -1,7 +1,5 @@
 """Formats how long a trace lasts, and how long its replay will take."""
 
-from __future__ import annotations
-
 from typing import Final
 
 REPLAY_TARGET_S: Final = 1_800.0

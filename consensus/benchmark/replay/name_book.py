@@ -4,8 +4,6 @@ The book is the file ``names.json`` of the bank's data folder. Only the holder o
 writes it.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable, Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ Each name is reduced to a 64-bit hash, its *key*. Different spellings of one nam
 and 0xab, get the same key. Each distinct key gets an *index*, from 0 in order of first appearance.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Recognises the dates of spreadsheets when they come as numbers: 45292.5 is noon on 1 January 2024."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, Literal

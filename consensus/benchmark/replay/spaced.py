@@ -3,8 +3,6 @@
 They are rewritten line by line, with one space between the cells, and then read like any other table.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Detects the layout of a file of transfers: its separator, its header and its columns."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -57,7 +55,7 @@ _MAY_NAME_CLOCK: Final = re.compile("time|hour|clock")
 _MAY_NAME_TIMES: Final = re.compile("time|date|created|booked|posted|settled|executed|when")
 
 
-_TopRow = tuple[str, int, int, list[str]]
+type _TopRow = tuple[str, int, int, list[str]]
 """Its separator, the lines before it, its last line, and its cells."""
 
 

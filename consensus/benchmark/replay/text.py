@@ -1,7 +1,5 @@
 """Opens a trace as the text of a table, also if it is in JSON Lines, and limits how much of it is read."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import os

@@ -6,8 +6,6 @@ The column may hold dates, times of day, UNIX times, or counts of a unit, such a
 come first, takes GMT+2 for two hours behind, and makes a date of "May".
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Collection, Iterable
@@ -219,7 +217,7 @@ def _parse_date_with_month_name(text: str) -> float:
         return math.nan
     try:
         return datetime(*date_fields[:6], tzinfo=UTC).timestamp() + fraction_s
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return math.nan
 
 

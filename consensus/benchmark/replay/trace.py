@@ -4,8 +4,6 @@ A trace is either in the project's own format (``time,from,to,amount``, with sec
 table from another source, whose columns and notations are detected.
 """
 
-from __future__ import annotations
-
 import itertools
 import sys
 import tempfile
@@ -72,7 +70,7 @@ SAMPLED_TRANSFERS: Final = 1_500
 QUOTED_LINES_MAX: Final = 1_000
 """Maximum number of extra lines read to complete a quoted cell at the end of a block."""
 
-Progress = Callable[[int], None]
+type Progress = Callable[[int], None]
 Numbering = Callable[[list[str]], Sequence[int]]
 """Gives an account to each of a file's names, which are in order of first appearance."""
 

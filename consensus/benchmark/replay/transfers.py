@@ -7,8 +7,6 @@ A *block* is a NumPy array of transfers, with the dtype ``RECORD``. The value of
 fields, as ``amount * 10**power``.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Separates a time from its zone, and finds the zone's offset from UTC."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 from functools import cache

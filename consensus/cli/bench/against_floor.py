@@ -1,7 +1,5 @@
 """``make bench``: compares the bank's throughput and latency with the best that this machine allows."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import nullcontext
 from functools import partial

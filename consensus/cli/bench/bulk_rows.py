@@ -1,7 +1,5 @@
 """The rows of ``make bench`` that compare bulk calls with single transfers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial
@@ -28,8 +26,8 @@ PROBE_RATE: Final = 300.0
 """The rate of the single transfers whose latency is measured beside a full load."""
 PROBE_P99_TIMES: Final = 3.0
 
-Measurement = Callable[[Topology, str], Awaitable[dict[str, Any]]]
-OnNewBank = Callable[[Measurement], Awaitable[dict[str, Any]]]
+type Measurement = Callable[[Topology, str], Awaitable[dict[str, Any]]]
+type OnNewBank = Callable[[Measurement], Awaitable[dict[str, Any]]]
 
 
 def groups(on_new_bank: OnNewBank, base: BenchOptions) -> Iterator[Group]:

@@ -1,7 +1,5 @@
 """``bench --engine``: starts etcd, PostgreSQL or a user's program (``command:./my-bank``) for one run."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """``manage.py bench --replay FILE --epochs N``: sets up the bank for the replay, and reports on it."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 Each round runs every measurement of a group once, so that other load on the machine affects them alike.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import os

@@ -1,7 +1,5 @@
 """The rows of ``make bench`` that compare transfers at one busy account with uniformly drawn ones."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator, Mapping

@@ -3,8 +3,6 @@
 It imports that commit's packages, and therefore uses only names that every release since 0.2 has.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from importlib import import_module

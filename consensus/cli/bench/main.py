@@ -2,8 +2,6 @@
 
 # In this module, ``options`` is the parsed command line, and ``bench`` is the load that it describes.
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import datetime

@@ -1,7 +1,5 @@
 """Measures a load on another commit of this repository."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

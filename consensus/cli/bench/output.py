@@ -1,7 +1,5 @@
 """What ``manage.py bench`` prints: its progress on stderr, as text or as JSON, and its result."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections import Counter

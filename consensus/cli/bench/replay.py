@@ -1,7 +1,5 @@
 """``manage.py bench --replay``: prepares the replay of a *trace*, a file of recorded transfers."""
 
-from __future__ import annotations
-
 import base64
 import json
 import shlex

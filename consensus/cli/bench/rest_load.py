@@ -1,7 +1,5 @@
 """Sends transfers over REST, for ``make bench`` and ``make bench-rest``."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """``manage.py bench --vary``: runs the load with every combination of some parameters' values, in rounds."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from itertools import product
 from pathlib import Path
@@ -22,7 +20,7 @@ from consensus.supervisor.temporary_bank import to_stderr
 
 ROUNDS: Final = 3
 RUNS_MAX: Final = 10_000
-Options = dict[str, Any]
+type Options = dict[str, Any]
 
 
 def varied_values(options: Options) -> dict[str, list[Any]]:

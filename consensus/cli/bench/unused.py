@@ -1,7 +1,5 @@
 """Finds the options of ``manage.py bench`` that have no effect beside its other options."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Helpers that the commands share: adding options, printing output, and reporting errors."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json
@@ -119,7 +117,7 @@ def run(name: str, work: Coroutine[Any, Any, int]) -> int:
     except (UsageError, TopologyError, FaultError, LoadError, SecretMissingError) as error:
         print_error(name, error)
         return EXIT_USAGE
-    except (KeyboardInterrupt, asyncio.CancelledError):
+    except KeyboardInterrupt, asyncio.CancelledError:
         print_error(name, "interrupted")
         return EXIT_INTERRUPTED
     except (

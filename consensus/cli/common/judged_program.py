@@ -1,7 +1,5 @@
 """What the commands share that run a user's program: its command line, its limits, the page of its run."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil
@@ -14,7 +12,7 @@ from consensus.cli.common.command import UsageError
 from consensus.course.judge.isolation import SandboxError
 from consensus.supervisor.capacity import this_machine
 
-WritePage = Callable[[Path, Path], None]
+type WritePage = Callable[[Path, Path], None]
 """Renders the recording at the first path as a web page at the second."""
 PAGE_SUFFIX: Final = ".html"
 MEMORY_SHARE: Final = 0.75

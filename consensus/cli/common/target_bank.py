@@ -3,8 +3,6 @@
 A local bank is identified by its data folder, and a multi-host bank by its topology file.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 from collections.abc import AsyncIterator

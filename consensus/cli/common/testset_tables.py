@@ -1,7 +1,5 @@
 """Prints a test set's report as tables."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from rich.console import Console

@@ -1,7 +1,5 @@
 """Helpers for the commands that edit the topology file of a multi-host bank."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Callable, Iterable

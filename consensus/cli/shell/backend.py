@@ -1,7 +1,5 @@
 """The interface between the shell's commands and a bank. ``local`` and ``rest`` implement it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Final, Protocol
@@ -23,7 +21,7 @@ RESTORED: Final = "restored"
 """The reason in a bulk's result if a reset or a restore may have undone the bulks before it."""
 OVERTAKEN: Final = "overtaken"
 """The reason in a bulk's result if another load of the same file has got ahead."""
-Request = Callable[..., Awaitable[dict[str, Any]]]
+type Request = Callable[..., Awaitable[dict[str, Any]]]
 """Takes a method, a path of the REST API, and perhaps a body."""
 
 

@@ -1,7 +1,5 @@
 """The shell's commands: arguments, help texts and output."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections import deque

@@ -4,8 +4,6 @@ A part is stored with the progress of its ``transfer_many``, which is saved befo
 that, the bank can tell what became of each row, also after a kill, a reset or a restore.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

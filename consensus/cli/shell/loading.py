@@ -1,7 +1,5 @@
 """``load`` for a list of transfers: pays those rows of it that the bank has not paid yet."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from consensus.cli.shell import payments
@@ -11,7 +9,7 @@ from consensus.client.loaded_files import NOT_RUN, Overlap, Part
 from consensus.client.results import COMMITTED, UNKNOWN, BulkResult
 from consensus.files.rows import joined, quote_cell
 
-Tell = Callable[[str], None]
+type Tell = Callable[[str], None]
 
 
 async def load(

@@ -1,7 +1,5 @@
 """The shell's back end that connects to the nodes directly, without going through the Django site."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress

@@ -1,7 +1,5 @@
 """What ``load`` finds in a file, in which order it pays a list of transfers, and what it says then."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import time
@@ -33,7 +31,7 @@ RANGES_MAX: Final = 20
 """How many ranges of lines are listed for each reason to abort."""
 ALL_ROWS: Final = Choice()
 
-ReadBalance = Callable[[AccountId], Awaitable[Balance]]
+type ReadBalance = Callable[[AccountId], Awaitable[Balance]]
 
 
 class Payments(NamedTuple):
@@ -83,7 +81,7 @@ def read(path: Path, choice: Choice = ALL_ROWS) -> Payments | list[TestSet]:
     data = read_data(path)
     try:
         table = plain_list.table_of_transfers(data, COMMANDS_MAX)
-    except (TableError, FaultError):
+    except TableError, FaultError:
         table = None  # unless the file is in another form, parsing it meets this error again
     if table and not has_sets(data):
         decision = decide(table, choice)

@@ -1,7 +1,5 @@
 """Reads the shell's commands from a prompt with history and completion, or from a pipe."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 Management commands such as ``bench --site`` also use :class:`SiteBackend` as their REST client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os
@@ -12,7 +10,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from http import HTTPStatus
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import urlencode
 
 import msgspec
@@ -44,8 +42,6 @@ from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.redistribution.reshard import Reshard
 from consensus.supervisor.temporary_bank import to_stderr
-
-T = TypeVar("T")
 
 TOKEN_VARIABLE: Final = "PAXOS_BANK_TOKEN"
 TIMEOUT_S: Final = 120.0
@@ -322,7 +318,7 @@ class SiteBackend:
         return response.body
 
 
-async def _in_thread(call: Callable[..., T], *arguments: Any) -> T:
+async def _in_thread[T](call: Callable[..., T], *arguments: Any) -> T:
     try:
         return await asyncio.to_thread(call, *arguments)
     except ClientError as error:

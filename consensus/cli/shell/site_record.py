@@ -1,7 +1,5 @@
 """The record of loaded files that a site keeps, as the shell reads and extends it over REST."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import secrets

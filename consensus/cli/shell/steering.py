@@ -1,7 +1,5 @@
 """The arguments and the output of the shell's commands that move accounts."""
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 from typing import Final

@@ -4,8 +4,6 @@ Each account has a *place*, its index in every column, for as long as the cluste
 change thousands of balances in one array operation. Code that is not in a hurry uses :class:`Account`.
 """
 
-from __future__ import annotations
-
 import math
 from array import array
 from bisect import bisect_right

@@ -4,8 +4,6 @@ If every sender holds the sum of its debits, no order of the transfers can overd
 commit, and only their sums matter. Otherwise the loop finds the statuses.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Sequence
 from itertools import repeat

@@ -4,17 +4,13 @@ Such a bulk stores neither. Its legs say which accounts it holds and what an abo
 ``Accounts.is_held`` says at once whether any bulk holds an account.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import chain
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from consensus.core.bank.accounts import Accounts
 from consensus.protocol.types import AccountId, TxId
-
-V = TypeVar("V")
 
 
 class HeldLegs(NamedTuple):
@@ -24,7 +20,7 @@ class HeldLegs(NamedTuple):
     deltas: Sequence[int]
 
 
-class WithBulks(Mapping[AccountId, V]):
+class WithBulks[V](Mapping[AccountId, V]):
     """``others``, and ``value(tx, delta)`` for each account that one of ``bulks`` holds."""
 
     def __init__(

@@ -6,8 +6,6 @@ pairs. A commit raises the version of every account in the legs, even if its del
 No balance can overflow, because the whole bank holds at most ``BALANCE_MAX``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 from operator import itemgetter, length_hint

@@ -4,8 +4,6 @@ To two-phase commit, a convoy is one transaction, whose legs are those of its me
 adds what the members need: the checks before the prepare, and an outcome for each after the decision.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterator, Sequence
 from functools import partial
 from typing import Final
@@ -49,7 +47,7 @@ _PART_INTEGERS: Final = 5
 FOR_ITS_VALUES: Final = (Status.INSUFFICIENT_FUNDS, Status.CONDITION_FAILED)
 """The reasons to abort that lie in the versions and balances of a transaction's accounts."""
 
-Values = tuple[int, int]
+type Values = tuple[int, int]
 """An account's version and balance."""
 
 
@@ -212,7 +210,7 @@ def answer_members(
     return list(answers.values()), rest
 
 
-_Share = tuple[int, Member, CrossItem, int, Flat, tuple[int, ...]]
+type _Share = tuple[int, Member, CrossItem, int, Flat, tuple[int, ...]]
 """A member with its index before it. Then come the ``status``, ``legs`` and ``parts`` of its outcome."""
 
 

@@ -1,7 +1,5 @@
 """The replicated state of migrations: outgoing and incoming batches, and new owners of moved accounts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 
@@ -18,9 +16,9 @@ PARTS_KEPT: Final = 4_096
 This is enough because a plan runs only a few parts at a time, and requests are repeated promptly.
 """
 NUMBER_BYTES: Final = 8
-Part = tuple[bytes, int]
+type Part = tuple[bytes, int]
 """A plan's id, and the number of a part of that plan."""
-BatchId = tuple[ClusterId, int]
+type BatchId = tuple[ClusterId, int]
 """The source cluster, and the number that it gave the batch."""
 
 

@@ -5,8 +5,6 @@ whatever that incarnation had inherited. From this, the site can tell whether a 
 is still in the bank.
 """
 
-from __future__ import annotations
-
 import zlib
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The rules for every transaction: when it is well formed, and when balances and conditions let it commit."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

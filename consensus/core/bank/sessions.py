@@ -4,8 +4,6 @@ The design follows section 6.3 of Ongaro's Raft dissertation. Here, ``settled_be
 requests in flight instead of one at a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final
 

@@ -4,8 +4,6 @@ It never decides. A message's ``below`` says that the source has finished all it
 cluster with lower numbers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -8,8 +8,6 @@ It follows Lamport, Paxos Made Simple (2001), sections 2.2 and 3. Two rules make
   another node has counted.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from consensus.core.context import Context

@@ -24,8 +24,6 @@ everybody again, until two rounds in a row have the same processes in the same r
 its life at one moment, between these rounds, and none can forget it for good.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final
 

@@ -5,8 +5,6 @@
 * ``watermark`` and ``truncated`` never decrease.
 """
 
-from __future__ import annotations
-
 from consensus.protocol.types import Ballot, Slot
 
 

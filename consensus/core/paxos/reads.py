@@ -1,7 +1,5 @@
 """When a read may be answered without a log entry. ``replica/reads.py`` picks the way for each level."""
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any, Final, NamedTuple
 

@@ -3,8 +3,6 @@
 No chosen value depends on these timeouts. Only a lease relies on clocks, and on their rates alone.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any, Final
 

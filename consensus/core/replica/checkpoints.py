@@ -1,7 +1,5 @@
 """When a replica writes a checkpoint, and what it may forget once that is durable."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from consensus.core.bank.state import BankState

@@ -3,8 +3,6 @@
 docs/protocol/convoys.md has the rules, and ``bank/convoy.py`` applies a convoy.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterator
 from itertools import chain

@@ -1,7 +1,5 @@
 """Read-only views of a replica as JSON-like data, for operator commands and the site's pages."""
 
-from __future__ import annotations
-
 from array import array
 from itertools import islice
 from typing import Any, Final

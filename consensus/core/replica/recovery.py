@@ -3,8 +3,6 @@
 If the stored data is damaged, the node starts as a learner.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from consensus.core.bank.state import BankState, StateError

@@ -9,8 +9,6 @@ handles the message (``core/bank/audit.py``).
 Messages in flight are not in the backup. After a restore they are resent, as if the network had lost them.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from consensus.core.bank.state import BankState

@@ -7,8 +7,6 @@ The receiver checks the state's hash before it installs the state. The state doe
 promise, so a transfer never lowers the receiver's promise.
 """
 
-from __future__ import annotations
-
 from consensus.core.bank.state import BankState, StateCapture, StateError
 from consensus.core.context import Context
 from consensus.protocol.messages.paxos import StateChunk, StateRequest

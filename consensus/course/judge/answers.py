@@ -4,8 +4,6 @@ Each ``judge_*`` function returns None for an acceptable answer, and a :class:`W
 ``expected`` argument tracks the states in which a correct bank can be.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Runs a *burst*, a set with concurrent clients and process faults, and checks its linearizability."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import time

@@ -1,7 +1,5 @@
 """Finds and kills the processes that a student's program has started, even if they outlive it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Final

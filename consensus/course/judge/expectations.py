@@ -4,8 +4,6 @@ The course requires that a transfer commits only if each cluster that it touches
 A failed node keeps its data. If a correct program could give several answers, all of them are accepted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Writes a program's marks as the ``results.json`` file that Gradescope reads."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

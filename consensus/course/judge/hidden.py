@@ -1,7 +1,5 @@
 """Generates the hidden test sets. They are random, so that a student's program cannot be tailored to them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from random import Random
 from typing import Final

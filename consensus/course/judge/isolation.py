@@ -4,8 +4,6 @@ The sandbox starts empty, and gets the installed software and the program's fold
 to be private would leave the seed in a grading script, other students' marks and the sockets in ``/run``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil
@@ -80,7 +78,7 @@ def pid_inside(pid: int) -> int | None:
     """The id that a process has in its sandbox; None if it is in none, or has ended."""
     try:
         own_ids, ids = _pids_by_namespace(os.getpid()), _pids_by_namespace(pid)
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     return ids[len(own_ids)] if len(ids) > len(own_ids) else None
 

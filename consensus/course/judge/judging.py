@@ -1,7 +1,5 @@
 """Judges (grades) a student's bank program by running test sets on it, one after the other."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

@@ -1,7 +1,5 @@
 """Limits the total memory and the number of processes of a student's program."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """Runs a student's program as a benchmark *engine*: a system that is measured in place of the bank."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import time

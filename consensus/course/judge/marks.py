@@ -1,7 +1,5 @@
 """The marks that a student's program earns on a test set, with the details of each lost mark."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

@@ -1,7 +1,5 @@
 """Runs a student's bank program as a subprocess, and exchanges requests and answers with it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -50,7 +48,7 @@ class ProgramError(Exception):
     """The program cannot answer any more; the message says why, and how to fix the program."""
 
 
-OnLine = Callable[[str, str], None]
+type OnLine = Callable[[str, str], None]
 """Called with a direction and a line: ``>`` for a line sent to the program, ``<`` for a line received."""
 
 
@@ -210,7 +208,7 @@ class Program:
         except msgspec.ValidationError as error:
             self._note_stray(line, f"an answer has no valid id and ok: {error}", excerpt)
             return
-        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        except msgspec.MsgspecError, UnicodeDecodeError, RecursionError:
             remark = (
                 "a line was not an answer; write only answers to standard output, and logs to standard error"
             )

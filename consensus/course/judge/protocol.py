@@ -4,9 +4,7 @@ Requests and answers are JSON objects, one per line. A request has ``id`` and ``
 same ``id``. Unknown fields are ignored. The first request is a ``reset``, which starts a new bank.
 """
 
-from __future__ import annotations
-
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 import msgspec
 
@@ -119,19 +117,18 @@ class Reply(msgspec.Struct, frozen=True):
         return "ok"
 
 
-_Answer = TypeVar("_Answer", bound=msgspec.Struct)
 _EMPTY_FOR_NULL: Final[dict[str, Any]] = {"pids": [], "nodes": {}, "views": []}
 """The empty value that replaces null in these fields. In any other field, null counts as missing."""
 
 
-def decode(line: bytes, answer_type: type[_Answer]) -> _Answer:
+def decode[Answer: msgspec.Struct](line: bytes, answer_type: type[Answer]) -> Answer:
     """Decode an answer leniently: 8.0 may stand for 8, and null for an empty or missing value."""
     try:
         return msgspec.json.decode(line, type=answer_type)
     except msgspec.ValidationError:  # strict decoding failed, so normalize the fields and try again
         try:
             fields = _whole_floats_to_ints(msgspec.json.decode(line))
-        except (msgspec.DecodeError, RecursionError):
+        except msgspec.DecodeError, RecursionError:
             fields = None
         if not isinstance(fields, dict):
             raise

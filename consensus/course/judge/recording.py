@@ -4,8 +4,6 @@ Each request is a ``ctl`` event, whose ``args`` say what was asked, what was pos
 event kind ``mark`` is a caption; it has nothing to do with the marks that a program earns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """The autograder's remarks on a student's program: flaws that are worth reporting but cost no points."""
 
-from __future__ import annotations
-
 from typing import Final
 
 RULES_MAX: Final = 20

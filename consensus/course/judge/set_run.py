@@ -4,8 +4,6 @@ Each wrong answer costs one of the set's marks. A bank that does nothing gives m
 count only if a transfer was seen to move money.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import time
@@ -63,7 +61,7 @@ ACCOUNTS_MAX: Final = 40
 """Maximum number of accounts that are checked after a set. If the set uses more, they are sampled evenly."""
 VIEWS_MAX: Final = 100
 
-Attempt = Callable[[], Awaitable[tuple[Reply, Allowed, Wrong | None]]]
+type Attempt = Callable[[], Awaitable[tuple[Reply, Allowed, Wrong | None]]]
 """Sends a request once; returns the reply, the right answers, and what is wrong with the reply."""
 
 

@@ -1,7 +1,5 @@
 """Lists the programs in a folder of student submissions."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection
 from pathlib import Path

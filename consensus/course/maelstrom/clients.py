@@ -1,7 +1,5 @@
 """The clients of a Maelstrom run, which send requests to nodes at a given rate and wait for the answers."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

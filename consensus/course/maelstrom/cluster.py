@@ -1,7 +1,5 @@
 """Runs the node processes of a Maelstrom test."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -29,7 +27,7 @@ EXCERPT_MAX: Final = 120
 _DRAIN_S: Final = 0.5
 """How long to wait for a pipe to empty or close, or for a node to exit once its output has ended."""
 
-OnLog = Callable[[str, str], None]
+type OnLog = Callable[[str, str], None]
 """Called with the name of a node and a line of its standard error."""
 
 

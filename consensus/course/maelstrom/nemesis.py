@@ -1,7 +1,5 @@
 """Injects the faults of a Maelstrom run, and repairs them: partitions, and killed or paused nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """The simulated network of a Maelstrom run, with delays, message loss and partitions."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import math
@@ -38,7 +36,7 @@ class Message(msgspec.Struct):
     id: Any = None
 
 
-OnMessage = Callable[[str, Message], None]
+type OnMessage = Callable[[str, Message], None]
 """Called with ``send`` or ``recv``, and the message."""
 
 
@@ -204,7 +202,7 @@ class Network:
         self._receivers[message.dest](message)
 
 
-Neighbours = dict[str, list[str]]
+type Neighbours = dict[str, list[str]]
 """What the ``topology`` message of the broadcast workload suggests to the nodes."""
 
 

@@ -1,7 +1,5 @@
 """The history of a Maelstrom run, and what the checks find in it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, Literal, Protocol
@@ -13,7 +11,7 @@ from consensus.percentiles import percentile
 from consensus.verification.checker.history import FOREVER_NS
 from consensus.verification.checker.verdict import Anomaly
 
-Body = dict[str, Any]
+type Body = dict[str, Any]
 TEXT_MAX: Final = 200
 DESCRIBED_PER_KIND: Final = 3
 """How many anomalies of each kind are described; the rest are only counted."""

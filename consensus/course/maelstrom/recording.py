@@ -5,8 +5,6 @@ have higher numbers. The topology in the trace's header maps the numbers to name
 is a caption that is shown during playback.
 """
 
-from __future__ import annotations
-
 import time
 from bisect import bisect_right
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Runs one Maelstrom test: starts the nodes, sends the workload under faults, and judges the answers."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

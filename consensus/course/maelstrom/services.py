@@ -1,7 +1,5 @@
 """The built-in services to which the nodes of a Maelstrom run can send requests."""
 
-from __future__ import annotations
-
 import random
 from abc import ABC, abstractmethod
 from collections.abc import Callable

@@ -5,8 +5,6 @@ that got no answer, is wrong only if the nodes had their time. Findings of the s
 machine was too slow while they were due.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Finds the students, and all the links that each has handed in, in a course system's export."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from typing import Final, NamedTuple
@@ -19,7 +17,7 @@ LINKS_MAX: Final = 50
 _CANVAS_QUESTION: Final = re.compile(r"\d+: ")
 """The heading is the question, so the column holds the answers."""
 _LAST_NUMBER: Final = re.compile(r"\b\d{1,3}$")
-_Links = dict[int, dict[int, list[Link]]]
+type _Links = dict[int, dict[int, list[Link]]]
 """By column, and then by the number of the row. Only cells that have a link are in it."""
 
 
@@ -146,7 +144,7 @@ def _by_stem(headings: list[str], columns: list[int]) -> dict[str, list[int]]:
     return groups
 
 
-_Moves = dict[str, dict[int, set[str]]]
+type _Moves = dict[str, dict[int, set[str]]]
 """The moves of the links to one exercise, by the stem of the heading and the number of the row."""
 
 

@@ -1,7 +1,5 @@
 """Fills the points into a gradebook that the teacher has downloaded. Every other byte of it stays."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections import Counter, defaultdict
@@ -106,7 +104,7 @@ def _decimal_mark(table: Table) -> str:
 
 # --- who is who ------------------------------------------------------------------------------
 
-_Index = dict[str, set[int]]
+type _Index = dict[str, set[int]]
 """The gradebook's rows, by their value in one column of identifiers."""
 
 

@@ -1,7 +1,5 @@
 """What the headings of course systems mean. Each pattern is for a whole heading, as :func:`stem` gives it."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

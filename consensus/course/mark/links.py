@@ -3,8 +3,6 @@
 It mends what static/js/sandbox/mend.js mends, so a link that opens on the page is also marked.
 """
 
-from __future__ import annotations
-
 import html
 import re
 from typing import Final, NamedTuple

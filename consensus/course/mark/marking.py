@@ -1,7 +1,5 @@
 """From a course system's export to the table of marks. Of a student's link, only the moves are played."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -25,7 +23,7 @@ _PLAYED: Final = ("map", "one", "bank")
 _BY_HAND: Final = "so mark them by hand."
 _attempt = lru_cache(maxsize=1_024)(attempt)
 """In a large class, many students find the same moves."""
-Progress = Callable[[int, int], object]
+type Progress = Callable[[int, int], object]
 """Gets how many students are marked, and how many there are."""
 
 

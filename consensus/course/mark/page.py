@@ -1,7 +1,5 @@
 """Marks for the playground's page, which sends and receives files in base64."""
 
-from __future__ import annotations
-
 import msgspec
 
 from consensus.course.mark import gradebook

@@ -1,7 +1,5 @@
 """Whose each row of a table is. Only an identifier shows that two rows are one student's."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """The marks of a class, as JSON, as CSV and in a sentence."""
 
-from __future__ import annotations
-
 import msgspec
 
 from consensus.files.downloads import csv_text

@@ -1,7 +1,5 @@
 """A table from a course system, be it an export of answers or a gradebook: its headings and its rows."""
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Sequence
@@ -29,7 +27,7 @@ _HEADING_CHARS_MAX: Final = 300
 _LISTED_MAX: Final = 40
 _CLOSEST_MAX: Final = 8
 MAIL: Final = re.compile(r"[^\s@,;<>/]{1,64}@[\w.-]{1,255}")
-Purpose = Literal["names", "identifiers", "links", "students", "points"]
+type Purpose = Literal["names", "identifiers", "links", "students", "points"]
 
 
 class ColumnError(RefusedError):

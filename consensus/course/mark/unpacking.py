@@ -1,7 +1,5 @@
 """Makes a table of what a course system has saved: text, a workbook, or a ZIP archive of submissions."""
 
-from __future__ import annotations
-
 import io
 import re
 import zipfile
@@ -58,7 +56,7 @@ def _is_table(archive: zipfile.ZipFile, file: zipfile.ZipInfo) -> bool:
         return True
     try:
         table = _table_of(_unpacked(archive, file))
-    except (RefusedError, NoTextError):
+    except RefusedError, NoTextError:
         return False
     return not _owner_of(one_line(file.filename)) and any(map(is_personal, table.headings))
 

@@ -1,7 +1,5 @@
 """The result of one case of the course's report form, and the check that it is complete."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

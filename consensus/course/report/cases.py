@@ -1,7 +1,5 @@
 """The fifteen test cases of the course's report form."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ A case runs either a test set (:func:`fill_set`) or a benchmark load (:func:`fil
 the outputs into the case's result, ``filled``, and add their error messages to ``filled.wrong``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Renders the course's completed report form as one self-contained, printable HTML file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

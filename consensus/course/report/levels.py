@@ -1,7 +1,5 @@
 """Compares two consistency levels by running the same benchmark at each in turn, for several rounds."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from statistics import median
 from typing import Any, Final

@@ -1,7 +1,5 @@
 """PrintBalance, PrintDB, PrintView and PrintReshard for the report form."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 

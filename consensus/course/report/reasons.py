@@ -1,7 +1,5 @@
 """Explains a test set's failed commands, final balances and leader changes, by replaying its results."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ A case runs either a test set or a benchmark load. Cases whose performance is me
 other cases run in parallel.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import deque

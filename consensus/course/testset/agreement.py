@@ -1,7 +1,5 @@
 """Compares the report of a test set with the results that the oracle (a reference model) expects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, Literal, NamedTuple
 

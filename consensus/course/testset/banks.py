@@ -1,7 +1,5 @@
 """Chooses the bank size for a test set, since one file may have sets for banks of different sizes."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from consensus.course.testset.parser import TestSet

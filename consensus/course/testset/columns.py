@@ -4,8 +4,6 @@ The file is a table that people write by hand. Its columns may come in any order
 unusual or missing.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

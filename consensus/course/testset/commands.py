@@ -8,8 +8,6 @@
 Accounts are numbers, or the letters A to J for the first ten accounts. ``#`` and ``//`` begin a comment.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -4,8 +4,6 @@ The ``csv`` module tells no columns. Nor can it read the course's files, whose c
 brackets but no quotes.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Iterator

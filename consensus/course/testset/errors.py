@@ -1,7 +1,5 @@
 """The cells of a test set file with their positions, and the parse error that reports a position."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 
@@ -23,7 +21,7 @@ class Cell(NamedTuple):
     column: int
 
 
-Row = list[Cell]
+type Row = list[Cell]
 
 
 def slice_cell(cell: Cell, start: int, end: int) -> Cell:

@@ -6,8 +6,6 @@
 * A live node has applied every committed transfer, provided that its cluster has a majority.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

@@ -8,8 +8,6 @@ see :mod:`~consensus.course.testset.plain_list`.
 parses the commands.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from contextlib import suppress

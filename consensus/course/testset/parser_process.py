@@ -5,8 +5,6 @@ Small frames let the caller decode the result without blocking its event loop fo
 preceded by its length, and a length of 0 marks the end.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Iterable, Iterator

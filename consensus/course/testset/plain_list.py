@@ -3,8 +3,6 @@
 A line above the first transfer is left out as a title only if it cannot be meant to change what is paid.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Iterable, Iterator

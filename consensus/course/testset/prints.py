@@ -3,8 +3,6 @@
 A node that does not answer is left out. Each query raises OperatorError if a node refuses it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 

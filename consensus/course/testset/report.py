@@ -1,7 +1,5 @@
 """The report of a test set: the results of its commands, the balances, leader changes and performance."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -3,8 +3,6 @@
 A transaction is *answered* once its client has a final outcome. The runner tries to resolve the others later.
 """
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Callable, Iterable, Sequence

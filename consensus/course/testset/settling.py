@@ -1,7 +1,5 @@
 """Waits until all live replicas have applied each transaction whose client has a final answer."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from typing import Final

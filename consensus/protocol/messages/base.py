@@ -1,7 +1,5 @@
 """Base class of messages."""
 
-from __future__ import annotations
-
 import msgspec
 
 

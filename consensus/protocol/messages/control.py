@@ -3,8 +3,6 @@
 Commands and telemetry are rare compared with other messages, so their bodies are plain JSON-like documents.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Any
 

@@ -7,8 +7,6 @@ Several messages share these fields:
 * ``audit``: as in the messages of two-phase commit (``txn.py``).
 """
 
-from __future__ import annotations
-
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import AccountId, ClusterId, SessionId
 

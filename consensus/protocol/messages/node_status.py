@@ -4,8 +4,6 @@ REST, the metrics, the trace and a node's panel take them from here. After a cha
 run ``scripts/declared.py``.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 

@@ -4,8 +4,6 @@ A *packed column* is signed little-endian integers of one width, followed by one
 use the smallest width that fits, so that equal columns have equal bytes and the replicas' hashes agree.
 """
 
-from __future__ import annotations
-
 import struct
 from array import array
 from collections.abc import Iterator, Sequence
@@ -80,5 +78,5 @@ class Pairs(msgspec.Struct, frozen=True, gc=False):
         return tuple(column[start : start + len(wanted)].tolist())
 
 
-Flat = tuple[int, ...] | Pairs
+type Flat = tuple[int, ...] | Pairs
 """Flattened pairs, in either form."""

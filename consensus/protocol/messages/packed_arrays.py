@@ -1,7 +1,5 @@
 """Packed columns to and from NumPy arrays."""
 
-from __future__ import annotations
-
 import struct
 from typing import Final
 
@@ -10,7 +8,7 @@ from numpy.typing import NDArray
 
 from consensus.protocol.messages.packed import Flat, width_for
 
-Integers = NDArray[np.int64]
+type Integers = NDArray[np.int64]
 _TYPES: Final = {width: np.dtype(f"<i{width}") for width in (1, 2, 4, 8)}
 
 

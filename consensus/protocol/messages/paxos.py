@@ -1,7 +1,5 @@
 """The Multi-Paxos messages that the nodes of one cluster exchange (tags 1–39; docs/protocol/paxos.md)."""
 
-from __future__ import annotations
-
 import msgspec
 
 from consensus.protocol.messages.base import Message

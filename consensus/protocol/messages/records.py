@@ -1,7 +1,5 @@
 """The records of a node's journal."""
 
-from __future__ import annotations
-
 import msgspec
 
 from consensus.protocol.messages.base import Message

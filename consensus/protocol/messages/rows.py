@@ -3,8 +3,6 @@
 ``TABLES`` has the SQLite column declarations of each table. The first column is the key.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import msgspec

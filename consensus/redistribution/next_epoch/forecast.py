@@ -5,8 +5,6 @@ not worth a move, and must not hold its partner in place. How far an account's p
 epochs themselves, as the *return rate* of the accounts that were seen equally often.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
@@ -16,7 +14,7 @@ import numpy.typing as npt
 from consensus.redistribution.partitioner.groups import Ties, pairs_of
 from consensus.redistribution.partitioner.traffic import Ints, Sample
 
-Floats = npt.NDArray[np.float64]
+type Floats = npt.NDArray[np.float64]
 
 SCALE: Final = 256
 """The integer weight of one expected transaction."""

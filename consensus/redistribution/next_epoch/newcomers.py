@@ -1,7 +1,5 @@
 """Places each account at its first transaction, which needs no move."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final

@@ -5,8 +5,6 @@ Unlike a random part of the traffic, they hold the accounts that nobody has seen
 If the trial gains nothing, in either the share across or the load, nothing moves.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -100,7 +98,7 @@ class EpochPlan(NamedTuple):
     prediction: Prediction
 
 
-Place = Callable[[Sequence[Sample], Ids], Ids]
+type Place = Callable[[Sequence[Sample], Ids], Ids]
 """A planner: from past epochs and present owners to new owners."""
 
 

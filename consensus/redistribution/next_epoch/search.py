@@ -8,8 +8,6 @@ Overload has a price too, and is no hard limit. Otherwise a hub that fills a blo
 though their transactions load the hub's block wherever they are.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Final, NamedTuple
 

@@ -9,8 +9,6 @@ power of two to the next (an *octave*) is divided into 128 buckets. This keeps t
 however large the gains are. A bitmap marks the non-empty buckets, so that a search can skip the empty ones.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -18,7 +16,7 @@ from numpy.typing import NDArray
 
 from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled, compiled_in_place
 
-Bitmap = NDArray[np.uint64]
+type Bitmap = NDArray[np.uint64]
 
 EXACT_GAIN_LIMIT: Final = 1024
 _BUCKETS_PER_OCTAVE: Final = 128

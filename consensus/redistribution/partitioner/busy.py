@@ -5,8 +5,6 @@ a group away from most of its members for a few chance ties. So whole groups are
 wins only if it keeps the limits better, or costs less by more than chance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cached_property
@@ -29,7 +27,7 @@ CHANCE_GAIN: Final = 0.5
 LOAD_ERROR_MAX: Final = 0.2
 """The most that chance is taken to change the load of a group, as a fraction."""
 
-Refine = Callable[[Ints, float, Floats | None], Ints]
+type Refine = Callable[[Ints, float, Floats | None], Ints]
 """A planner's own refinement of a partition, under a slack of the load.
 
 The last argument, if given, says for each block how many more moves an account in it costs.

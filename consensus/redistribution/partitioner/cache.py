@@ -7,8 +7,6 @@ digest of all files that contain compiled functions.
 This module avoids importing Numba, because that import is slow.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from functools import cache

@@ -8,8 +8,6 @@ its number of pins (heavy-edge rating, Karypis and Kumar 1999). Each vertex, in 
 cluster of its best-rated neighbour.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

@@ -3,25 +3,20 @@
 The machine code is cached on disk, in a folder that :mod:`.cache` selects for this version of the sources.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
-from typing import Any, Final, ParamSpec, TypeVar, cast
+from typing import Any, Final, cast
 
 import numpy as np
 from numpy.typing import NDArray
 
 from consensus.redistribution.partitioner import cache
 
-P = ParamSpec("P")
-R = TypeVar("R")
-
-Ints = NDArray[np.int64]
-Ids = NDArray[np.int32]
+type Ints = NDArray[np.int64]
+type Ids = NDArray[np.int32]
 """Indices, such as those of accounts or clusters."""
-Flags = NDArray[np.bool_]
-Seeds = NDArray[np.uint64]
+type Flags = NDArray[np.bool_]
+type Seeds = NDArray[np.uint64]
 """The state of a random number generator, in an array of one element so that it can change in place."""
 
 
@@ -34,7 +29,7 @@ if _CACHE_FOLDER is not None:
     vars(numba.config)["CACHE_DIR"] = str(_CACHE_FOLDER)
 
 
-def compiled(function: Callable[P, R]) -> Callable[P, R]:
+def compiled[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Compile ``function`` at its first call, for the types of the arguments of that call.
 
     In compiled functions, use loops and ``ndarray.fill`` instead of arithmetic on whole rows or assignments
@@ -44,7 +39,7 @@ def compiled(function: Callable[P, R]) -> Callable[P, R]:
     return _compile(function)
 
 
-def compiled_in_place(function: Callable[P, R]) -> Callable[P, R]:
+def compiled_in_place[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Like :func:`compiled`, for a function of an inner loop that neither makes nor returns an array.
 
     Otherwise each call would count references, atomically, to every array in its arguments.
@@ -52,7 +47,7 @@ def compiled_in_place(function: Callable[P, R]) -> Callable[P, R]:
     return _compile(function, _nrt=False)
 
 
-def _compile(function: Callable[P, R], **options: Any) -> Callable[P, R]:
+def _compile[**P, R](function: Callable[P, R], **options: Any) -> Callable[P, R]:
     if INTERPRETED:
         return function
     import numba

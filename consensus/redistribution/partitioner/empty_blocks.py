@@ -5,8 +5,6 @@ cost with every net that has pins in both halves. So a split is free exactly if 
 *pieces*: sets of a block's vertices that no net connects with its other vertices.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled

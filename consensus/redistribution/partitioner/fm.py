@@ -13,8 +13,6 @@ load. Partitions are compared first by *overload*, the amount by which blocks ex
 cost. The parameter ``term`` holds these limits and the other constraints on moves.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

@@ -16,8 +16,6 @@ had no pin in b. Summing over the nets of v gives (Fiduccia and Mattheyses 1982;
   If the bank currently stores c of them in block b, then pull(v, b) is c times the price of one move.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

@@ -5,8 +5,6 @@ less the weight that chance would give it, so that no label floods the graph.
 Sparse traffic leaves a group in pieces. The pieces become the vertices of the next level, where they join.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

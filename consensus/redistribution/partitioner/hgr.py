@@ -14,8 +14,6 @@ hypergraphs, of quite another shape.
 A line that begins with ``%`` is a comment. In this module, a *row* is a line that has numbers on it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import re

@@ -5,8 +5,6 @@ hyperedges are called *nets*, and the vertices of a net are its *pins*. A ``.par
 which assigns each vertex to one of k *blocks*.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

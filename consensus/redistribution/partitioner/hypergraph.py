@@ -13,8 +13,6 @@ A partition is an array ``part`` that holds the block of each vertex, from 0 to 
   measures the extra work of cross-cluster transactions.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -4,15 +4,13 @@ An account is *idle* if the window has neither a transaction nor a read of it. A
 other accounts only, as if the idle ones took no room. Those then leave the blocks that have become too full.
 """
 
-from __future__ import annotations
-
 import numpy as np
 import numpy.typing as npt
 
 from consensus.redistribution.partitioner.request import Limit, coverage
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
-Mask = npt.NDArray[np.bool_]
+type Mask = npt.NDArray[np.bool_]
 
 
 class Room:

@@ -11,8 +11,6 @@ A vertex has two weights: its number of accounts (column 0) and its load (column
 maximum of each weight per block.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np

@@ -4,8 +4,6 @@ A partitioner splits the accounts into k groups, called *blocks*, and numbers th
 however, each block number stands for a specific cluster.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from consensus.redistribution.partitioner.compiled import Ids, Ints

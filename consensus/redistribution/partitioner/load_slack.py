@@ -1,7 +1,5 @@
 """The limit on load: how far above the mean a plan lets the busiest block be."""
 
-from __future__ import annotations
-
 import math
 from typing import Final, NamedTuple
 

@@ -1,7 +1,5 @@
 """Turns any placement into a plan's list of moves, in order and each with its reason. It needs only NumPy."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample

@@ -4,8 +4,6 @@ Mt-KaHyPar (Gottesbüren, Heuer, Maas, Sanders and Schlag 2024) is not a depende
 with ``pip install mtkahypar``.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -10,8 +10,6 @@ partition is also valid on the coarsest level, and has the same cost there. Refi
 vertices that it could not move one by one (Karypis and Kumar 1999, section 3.3).
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 import numpy as np

@@ -7,8 +7,6 @@ While the plan is carried out, the size and the load of each block should stay w
 A move that would exceed these limits is deferred. If no fitting move is found, the best move is made anyway.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Packs whole groups into blocks, so that the load is even and few accounts move. It ignores their ties."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -9,7 +7,7 @@ import numpy.typing as npt
 
 from consensus.redistribution.partitioner.traffic import Ids, Ints
 
-Floats = npt.NDArray[np.float64]
+type Floats = npt.NDArray[np.float64]
 
 SWAPPED_MAX: Final = 40
 """So many groups, of all sizes, are tried for swaps. Among more, single moves even the load well enough."""

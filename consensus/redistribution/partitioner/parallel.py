@@ -7,18 +7,14 @@ their order is deterministic: the observer gets all events of the first search b
 The observer is always called on the caller's thread.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from consensus.redistribution.partitioner.refine import Observer
 
-T = TypeVar("T")
 
-
-class Parallel(Generic[T]):
+class Parallel[T]:
     """A context manager that runs the first search in a thread while the caller runs the second.
 
     Args:

@@ -3,8 +3,6 @@
 ``current`` is always the block of each vertex before the plan.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, replace
 from itertools import pairwise
 from typing import Any, Final

@@ -8,8 +8,6 @@ results on the two parts measures the overfitting, and corrects the final plan's
 Start at :func:`choose_plan`. The compiled planner, which is at the end, and :mod:`.quick` both follow it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Callable

@@ -6,8 +6,6 @@ The program reads one :class:`~consensus.redistribution.partitioner.request.Requ
 writes lines of JSON: ``{"event": {…}}`` for each event of the search, and finally ``{"plan": {…}}``.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable

@@ -14,8 +14,6 @@ the cost *km1* plus a fixed *price* for each account that has to move. km1 count
 (transaction) touches beyond its first.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, NamedTuple

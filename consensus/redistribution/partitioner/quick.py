@@ -5,8 +5,6 @@ Compiling the partitioner takes half a minute, and this module plans until it is
 the others.
 """
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush
 from typing import Any, Final
 

@@ -6,8 +6,6 @@ Fiduccia-Mattheyses passes (:mod:`.fm`), which move one vertex at a time, until 
 The reduction in cost is the *gain*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
@@ -45,7 +43,7 @@ class Stall(NamedTuple):
 PATIENT: Final = Stall()
 """The most thorough setting: refinement continues until a pass gains nothing."""
 
-Observer = Callable[[dict[str, Any]], None]
+type Observer = Callable[[dict[str, Any]], None]
 """A callback for the trace events of a search.
 
 The field ``k`` of an event is its kind, which starts with ``hg.`` (hypergraph). The events lack the fields

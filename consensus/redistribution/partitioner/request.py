@@ -1,7 +1,5 @@
 """The input of the planner's process, and whether a window is large enough. It loads no compiled code."""
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Callable

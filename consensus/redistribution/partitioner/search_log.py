@@ -1,7 +1,5 @@
 """Sums up the events of a search: for each run of a method, its levels and the cut after each FM pass."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

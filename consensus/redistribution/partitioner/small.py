@@ -1,7 +1,5 @@
 """Hypergraphs that are small enough to partition by hand: how one is cut out of a large one, and stepped."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -6,8 +6,6 @@ to, so this is a program of its own, for ``NUMBA_DISABLE_JIT=1``. It reads a ``S
 each line of its input and writes a line of :class:`~.small.Steps`, both as JSON.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from itertools import pairwise

@@ -11,8 +11,6 @@ whole transaction. Fractional weights would not do, because the planner splits t
 into two sets.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -40,9 +38,9 @@ _MARK_SETS: Final = 2
 _MARK_READS: Final = 3
 MARK_INTERVAL_MS: Final = 250.0
 
-Times = npt.NDArray[np.float64]
-Ints = npt.NDArray[np.int64]
-Ids = npt.NDArray[np.int32]
+type Times = npt.NDArray[np.float64]
+type Ints = npt.NDArray[np.int64]
+type Ids = npt.NDArray[np.int32]
 
 
 @dataclass(frozen=True, slots=True)

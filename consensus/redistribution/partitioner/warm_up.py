@@ -1,7 +1,5 @@
 """Compiles the partitioner ahead of its first plan. As a program, it does so at the lowest priority."""
 
-from __future__ import annotations
-
 import os
 from typing import Final
 

@@ -4,8 +4,6 @@ A redistribution moves accounts between clusters. To plan it, the window is turn
 become *vertices*, and transactions become *nets* (hyperedges). The parameter ``seen`` is always a window.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

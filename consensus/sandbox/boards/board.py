@@ -1,7 +1,5 @@
 """A stepped cluster or a failed run as a *board*: the sandbox's scene, with its own moves and caption."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
@@ -23,8 +21,8 @@ from consensus.sandbox.boards.view import Board, Turn, View
 from consensus.simulation.invariants import Checker
 from consensus.wording import listed
 
-Mark = dict[str, Any]
-Replicas = Mapping[NodeId, Replica | None]
+type Mark = dict[str, Any]
+type Replicas = Mapping[NodeId, Replica | None]
 
 _OPENINGS = {
     "stand": "{node} times out",

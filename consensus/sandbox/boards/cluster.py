@@ -8,8 +8,6 @@ are enough to reach everything that can go wrong, because the cluster behaves as
 * All writes are synced before the next move, unless the node crashes in between.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import Any, Final, NamedTuple
 

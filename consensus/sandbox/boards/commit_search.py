@@ -9,8 +9,6 @@ A node's state depends only on the events at that node. So the effect of an even
 once and cached. Node states and messages are numbered in the order of their discovery.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 

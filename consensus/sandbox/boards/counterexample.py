@@ -4,8 +4,6 @@ A move is a short command such as ``deliver 1-2 Accept`` (see :mod:`consensus.sa
 visitor can follow the moves one by one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 

@@ -5,8 +5,6 @@ a message arrives, a timer expires, a disk write completes, a client acts, or a 
 happens later, or never. So the site's stepping page shows only states that the simulation could reach.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from heapq import heapify, heappop, heappush
@@ -30,7 +28,7 @@ from consensus.simulation.world import World
 
 MOVES_MAX: Final = 100
 CRASH_SUFFIX: Final = " crash"
-QueuedEvent = tuple[int, int, Callable[[Any], None], Any]
+type QueuedEvent = tuple[int, int, Callable[[Any], None], Any]
 """An event of the world's queue: (due time, tie-breaker, callback, the callback's argument)."""
 _MOVE_BY_NODE_CALLBACK: Final = {
     "_wake": "timer",

@@ -1,7 +1,5 @@
 """The few words that fit on a cell, a message or a move of the board. :mod:`words` has the sentences."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from consensus.protocol.messages import migration, paxos, txn

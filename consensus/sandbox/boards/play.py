@@ -13,8 +13,6 @@ These are the moves, as written in the URL of the site's stepping page. n1 means
   pay 1 3-4 5                  a client asks n1 to move 5 from account 3 to account 4
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

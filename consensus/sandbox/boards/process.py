@@ -12,8 +12,6 @@ run to that point can take seconds. So the process replays it once, pauses there
 about that run. The child makes the moves, answers, and exits.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import sys

@@ -5,8 +5,6 @@ visitor's moves in a separate process (:mod:`consensus.sandbox.boards.process`).
 same rules in simulated runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple

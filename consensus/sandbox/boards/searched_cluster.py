@@ -3,8 +3,6 @@
 On it, a visitor of the stepping page replays the moves that the search found, and gets the same violation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 

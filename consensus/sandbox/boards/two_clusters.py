@@ -1,7 +1,5 @@
 """Two one-node clusters and a payment between them, for the site's stepping page."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from consensus.core.bank.state import BankState

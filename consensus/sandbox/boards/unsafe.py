@@ -4,8 +4,6 @@ Tests use them, and so does the site's stepping page, on which a visitor can see
 "Defect 1" and the like refer to the table of defects in tests/defects.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Protocol
 

@@ -3,8 +3,6 @@
 Its leader keeps the yes in memory and locks nothing. It logs the record only when the commit arrives.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 from weakref import WeakKeyDictionary
 

@@ -3,14 +3,12 @@
 The cluster runs in a subprocess (:mod:`consensus.sandbox.boards.process`), which sends this to the site.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from typing import Any, Literal
 
 import msgspec
 
-End = Literal["", "broken", "impossible", "kept", "over"]
+type End = Literal["", "broken", "impossible", "kept", "over"]
 """Why no further move is possible; :class:`View` explains the values."""
 
 

@@ -1,7 +1,5 @@
 """Describes slot values, moves and their effects in plain English, for the stepping page."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from consensus.core.step_io import Event

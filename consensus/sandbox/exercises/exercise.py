@@ -1,7 +1,5 @@
 """An exercise, and the checks that show a teacher what is wrong with one."""
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 from typing import Final

@@ -1,7 +1,5 @@
 """The exercises of Learn, the puzzles, and the exercises in a teacher's YAML file."""
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

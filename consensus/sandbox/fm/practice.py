@@ -3,8 +3,6 @@
 This chooses no move; only the planner's FM does that. It counts cuts and gains from their definitions.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple

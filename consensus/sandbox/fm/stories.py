@@ -1,7 +1,5 @@
 """The stories of Learn about the partitioner."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 from typing import Literal

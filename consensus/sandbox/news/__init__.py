@@ -4,8 +4,6 @@ What has no news passes in silence: heartbeats, housekeeping, and messages that 
 from the trace events and the messages of the replicas.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from consensus.sandbox.moment import Moment, News

@@ -1,7 +1,5 @@
 """The news of phase 1: timers, ballots, promises and their reports, and what a new leader makes of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
@@ -14,7 +12,7 @@ from consensus.sandbox.moment import Moment, News
 from consensus.sandbox.scene import is_housekeeping, role_of
 from consensus.sandbox.words import is_worth_naming
 
-Reports = dict[Slot, dict[NodeId, SlotValue]]
+type Reports = dict[Slot, dict[NodeId, SlotValue]]
 _REPORTS_MAX: Final = 4
 _REFUSABLE: Final = (paxos.Accept, paxos.Prepare, paxos.NewViewNotice, paxos.Commit, paxos.Heartbeat)
 

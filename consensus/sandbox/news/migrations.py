@@ -1,7 +1,5 @@
 """What the entries of a migration do, and where the accounts are when nothing more happens."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final
 

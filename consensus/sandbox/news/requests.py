@@ -1,7 +1,5 @@
 """The news of the client's requests: retries, refusals, and how a read is answered."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from consensus.protocol.messages import paxos

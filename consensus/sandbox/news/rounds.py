@@ -1,7 +1,5 @@
 """The news of phase 2: a value is proposed, accepted, chosen, and then known to one node after another."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from consensus.protocol.codec import encode_batch

@@ -1,7 +1,5 @@
 """The news of what the log's entries are for: transfers, two-phase commit and migrations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What a beat says. Its events become facts, which tests compare with the nodes, and those sentences."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 

@@ -5,8 +5,6 @@ value in place of NEW-VIEW. And what it has learned stays out of its log, as Lam
 from the acceptor, so that a later proposer finds a chosen value only by the rule of the highest ballot.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from consensus.core.context import Context

@@ -1,7 +1,5 @@
 """What the visitor does, and what *Play* does. docs/howto/one-value.md lists the moves."""
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

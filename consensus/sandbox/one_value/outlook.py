@@ -6,8 +6,6 @@ exist yet. An Accept may be under way, and a proposer that still collects promis
 other acceptance ever has to happen, and a node that is down may restart.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from consensus.protocol.messages.paxos import Accept, Prepare, Promise
@@ -16,7 +14,7 @@ from consensus.sandbox.one_value.member import Vote
 from consensus.sandbox.one_value.world import World
 
 _NOTHING = Vote(BALLOT_NONE, "")
-_Reports = dict[NodeId, set[Vote]]
+type _Reports = dict[NodeId, set[Vote]]
 """What each node can come to report."""
 
 

@@ -1,7 +1,5 @@
 """From moves to beats. A number lets that many beats of *Play* pass, and so does the end of the moves."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Generator, Sequence
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """The rules of single-decree Paxos that a visitor can switch off."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The nodes, their disks, the messages under way, and the events so far, of which the picture is drawn."""
 
-from __future__ import annotations
-
 from typing import Final, Literal, NamedTuple
 
 import msgspec
@@ -19,7 +17,7 @@ KINDS: Final = {kind.__name__: kind for kind in (Prepare, Promise, Accept, Accep
 """The messages that travel. A leader's heartbeat does not."""
 ANSWERS: Final = ("Promise", "Accepted", "Nack")
 
-EventKind = Literal[
+type EventKind = Literal[
     "want",
     "promise",
     "propose",

@@ -1,7 +1,5 @@
 """From moves to captions and scenes. Each move is one beat, and nothing happens by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """A map that is small enough to count by eye. Accounts and clusters are numbered from 1."""
 
-from __future__ import annotations
-
 import re
 from itertools import combinations, pairwise
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """What must hold in every state. The checks read balances, so they do not rely on the protocol's records."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import product

@@ -4,8 +4,6 @@ One replica plays every state of its cluster. Before each step it is put into a 
 read out again. The parts' fields are found by looking, so a new field needs no change here.
 """
 
-from __future__ import annotations
-
 import io
 import pickle
 from collections import deque

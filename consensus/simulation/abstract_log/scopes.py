@@ -1,7 +1,5 @@
 """The named scopes: what the client and the operator ask for, and how far each search goes."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 import msgspec

@@ -5,8 +5,6 @@ Many paths lead to the same leaders, with different deposed leaders behind them.
 search runs in rounds, each with the messages of those before it, until a round sends no new one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 Most messages are sent without a step, by deposed leaders. The story adds those on which its steps depend.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple, assert_never
 

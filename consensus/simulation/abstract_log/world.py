@@ -7,8 +7,6 @@ changes the leader of one cluster.
 Messages and deposed leaders are numbered as they are discovered, and sets of them are bit masks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import cache, reduce
 from itertools import product

@@ -3,8 +3,6 @@
 :mod:`.version_order` checks that each of its balances is the right one for its version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -1,7 +1,5 @@
 """Checks that a history conserves money, and that its answers do not contradict each other."""
 
-from __future__ import annotations
-
 from consensus.verification.checker.history import AUDIT, TRANSFER, History, Operation
 from consensus.verification.checker.verdict import Anomaly
 

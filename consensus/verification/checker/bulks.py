@@ -1,7 +1,5 @@
 """Checks the transfers inside bulks. To the other checks, a bulk is one transfer of its net changes."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from consensus.verification.checker.bank_total import INSUFFICIENT

@@ -6,16 +6,12 @@ Two operations are never linked directly, but always through extra *helper* node
 operations all precede n others, linking them through one helper takes m + n edges instead of m * n.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from consensus.verification.checker.history import FOREVER_NS
 from consensus.verification.checker.search import Timed
-
-Item = TypeVar("Item", bound=Timed)
 
 STARTS_EACH_END: Final = 20
 """Of the operations that lie on a cycle, the search always starts from this many first and last ones."""
@@ -25,7 +21,7 @@ CYCLE_MIN: Final = 2
 """No cycle has fewer operations, so the search stops at a cycle of this length."""
 
 
-class Graph(Generic[Item]):
+class Graph[Item: Timed]:
     """A directed graph whose nodes are integers.
 
     The first nodes are the indexes of ``operations``. All higher nodes are helpers. Each helper stores the

@@ -9,8 +9,6 @@ Each operation has a line of type ``invoke``, and later an answer with the same 
 type is ``ok``, ``fail`` (the operation had no effect) or ``info`` (the outcome is unknown).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, Literal, NamedTuple

@@ -1,7 +1,5 @@
 """Runs all checks on a history, the record of what clients requested and what the bank answered."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from consensus.verification.checker import backups, bank_total, bulks, payments, version_order

@@ -11,8 +11,6 @@ failed. The payment can be identified because each REST client follows three rul
 * It switches to new accounts after a payment with an unknown outcome.
 """
 
-from __future__ import annotations
-
 from itertools import combinations
 from typing import Final
 

@@ -5,10 +5,8 @@ Linearizability, 2017). An operation without an answer may take effect at any ti
 never. The search is exponential in the number of concurrent operations.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 
 class Timed(Protocol):
@@ -21,11 +19,7 @@ class Timed(Protocol):
     def end_ns(self) -> int: ...
 
 
-Item = TypeVar("Item", bound=Timed)
-State = TypeVar("State")
-
-
-def order_exists(
+def order_exists[Item: Timed, State](
     operations: Sequence[Item],
     needed: Callable[[Item], bool],
     begin: State,

@@ -1,7 +1,5 @@
 """The result of checking a history of operations: the anomalies that were found, with their evidence."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

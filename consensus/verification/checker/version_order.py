@@ -10,8 +10,6 @@ any topological order of the operations is a serial execution that respects real
 along each chain proves that this execution gives the recorded answers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import combinations, islice, pairwise
 from typing import Final, NamedTuple

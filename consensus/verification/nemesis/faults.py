@@ -4,8 +4,6 @@ The kinds of fault are declared in ``consensus/protocol/faults.py``. Faults of t
 whole network are only named here; ``site.py`` and ``network.py`` inject them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import time
@@ -52,7 +50,7 @@ VOTING_ROLES: Final = ("leader", "follower")
 REJOIN_TIMEOUT_S: Final = 20.0
 """Timeout for a node to rejoin its cluster after its fault was reverted."""
 
-Undo = Callable[[], Awaitable[None]]
+type Undo = Callable[[], Awaitable[None]]
 
 
 class Injected(NamedTuple):
@@ -115,14 +113,14 @@ class Injector:
     async def _try_call(self, node: NodeId, command: str, **arguments: Any) -> Any:
         try:
             return await self._admin.call(node, command, timeout_s=CALL_TIMEOUT_S, **arguments)
-        except (TimeoutError, ConnectionError, OperatorError):
+        except TimeoutError, ConnectionError, OperatorError:
             return None
 
     async def _call_or_undo(self, node: NodeId, undo: Undo, command: str, **arguments: Any) -> None:
         """Send the command that causes a fault. Without an answer it may still take effect, so undo it."""
         try:
             await self._admin.call(node, command, timeout_s=CALL_TIMEOUT_S, **arguments)
-        except (TimeoutError, ConnectionError):
+        except TimeoutError, ConnectionError:
             try:
                 await undo()
             except (TimeoutError, ConnectionError, OperatorError) as undo_error:
@@ -184,7 +182,7 @@ class Injector:
         while True:
             try:
                 await self._admin.call(source, "link", timeout_s=CALL_TIMEOUT_S, to=target)
-            except (TimeoutError, ConnectionError):
+            except TimeoutError, ConnectionError:
                 if time.monotonic() > deadline_s:
                     raise
                 await asyncio.sleep(0.05)

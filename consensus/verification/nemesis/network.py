@@ -3,8 +3,6 @@
 The namespace keeps the packet filter from affecting other programs on the machine.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -1,7 +1,5 @@
 """The result of a run under faults: the history, the faults, and how long each cluster was unavailable."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

@@ -12,8 +12,6 @@ To make that possible, each client:
 * switches to new accounts when it cannot learn the outcome of a payment.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import time

@@ -1,7 +1,5 @@
 """A client of the bank that records requests and answers for :mod:`consensus.verification.checker`."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections import Counter

@@ -4,8 +4,6 @@ A history cannot go back in time, so this is the last part of a run, after the h
 restores a backup that was taken among the other faults, and then one that is taken under its own load.
 """
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 import time
@@ -39,8 +37,8 @@ FINISH_S: Final = 30.0
 ASKED_AT_ONCE: Final = 8
 SUSPECTS_SHOWN: Final = 4
 
-Transfer = tuple[AccountId, AccountId, int]
-Ask = Callable[[], Awaitable[list[str] | None]]
+type Transfer = tuple[AccountId, AccountId, int]
+type Ask = Callable[[], Awaitable[list[str] | None]]
 """Sends or repeats a request, and returns its statuses; None while these are not final."""
 
 

@@ -7,8 +7,6 @@ Accounts move between the clusters, in small batches and large. These clients ru
 * Payers make payments over REST, if the run includes the Django site.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import tempfile
@@ -73,7 +71,7 @@ SETTLE_S: Final = 30.0
 """Timeout for the bank to become ready, and for the final read of one account."""
 READ_ATTEMPTS_MAX: Final = 10
 
-OnFault = Callable[[dict[str, Any]], None]
+type OnFault = Callable[[dict[str, Any]], None]
 """Called with a report when a fault begins, and again when it ends."""
 
 

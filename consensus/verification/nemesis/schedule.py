@@ -10,8 +10,6 @@ The exception is a network cut, which may leave a cluster without a majority. Th
 during the cut.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sqlite3
@@ -55,7 +53,7 @@ NETWORK_FAULT_RANGE_S: Final = (2.0, 8.0)
 NETWORK_PAUSE_RANGE_S: Final = (2.0, 6.0)
 _NO_NODE: Final = 0
 
-OnFault = Callable[[str, str, NodeId, str], None]
+type OnFault = Callable[[str, str, NodeId, str], None]
 """Called as ``on_fault(kind, description, node, phase)``, where the phase is "begin" or "end"."""
 
 
@@ -163,7 +161,7 @@ class Schedule:
         begin_s = time.monotonic()
         try:
             injected = await self._injector.inject(kind, node, span_s)
-        except (TimeoutError, ConnectionError, OperatorError):
+        except TimeoutError, ConnectionError, OperatorError:
             # The node did not confirm the fault. Skip to the next one, but never break two nodes at once.
             await self._injector.wait_until_rejoined(node)
             return

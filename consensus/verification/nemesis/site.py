@@ -1,7 +1,5 @@
 """Runs the Django site of a temporary bank, and injects faults into the site's process and database."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

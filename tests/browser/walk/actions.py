@@ -3,8 +3,6 @@
 Each action returns what it did, in words, or None if it makes no sense now.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from random import Random

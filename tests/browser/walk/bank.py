@@ -1,7 +1,5 @@
 """The bank of a walk. It stops and starts again on one port, and REST says what is true of it."""
 
-from __future__ import annotations
-
 import json
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Reads what a page shows as the present, and compares it with the bank."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

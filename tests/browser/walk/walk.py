@@ -1,7 +1,5 @@
 """One walk: draw an action, let the bank come to rest, open a page or stay, and compare it with REST."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from pathlib import Path

@@ -3,8 +3,6 @@
 The default bank has three clusters of ten accounts each, and every account starts with a balance of 100.
 """
 
-from __future__ import annotations
-
 from consensus.core.bank.machine import Machine, Result
 from consensus.core.bank.state import BankState, all_rows
 from consensus.core.bank.twophase import Applied

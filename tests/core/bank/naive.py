@@ -5,14 +5,12 @@ refusals. It also rejects a log in which a client used the same transaction numb
 ``test_stateful`` generates such logs.
 """
 
-from __future__ import annotations
-
 from consensus.protocol.messages.client import Refusal, Status
 from consensus.protocol.messages.entries import Condition
 from consensus.protocol.types import ClusterId, SessionId, Slot, TxId
 
-Leg = tuple[int, int]  # account, delta
-AccountCondition = tuple[int, int, int]  # account, kind of condition, value
+type Leg = tuple[int, int]  # account, delta
+type AccountCondition = tuple[int, int, int]  # account, kind of condition, value
 
 
 class NaiveBank:

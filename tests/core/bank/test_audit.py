@@ -1,7 +1,5 @@
 """An audit counts the bank's money correctly from a *cut*, a consistent snapshot of all clusters."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

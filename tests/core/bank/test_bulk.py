@@ -1,7 +1,5 @@
 """Packed bulks in the state machine, as plain loops and as array operations."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from unittest.mock import patch

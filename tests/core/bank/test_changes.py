@@ -1,7 +1,5 @@
 """``Changes`` reports which keys of a table have changed. These keys suffice to keep a copy up to date."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The hash of a state depends only on its contents, not on the changes that led to them."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -7,8 +7,6 @@ Legs and conditions are flattened tuples. A transaction's legs are (account, del
 legs are (version, balance) pairs. Conditions are (account, kind, value) triples.
 """
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -7,8 +7,6 @@ Cluster 1 starts with accounts 1 to 10, cluster 2 with 11 to 20, and cluster 3 w
 ``MoveReserve``, ``MoveActivate`` and ``MoveDrop`` take (source, batch number, the source's finished_below).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

@@ -3,8 +3,6 @@
 A client *settles* the numbers below ``settled_below`` by confirming that it has received their outcomes.
 """
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import given, settings

@@ -4,8 +4,6 @@ A *capture* is a snapshot of the state at one slot. Its rows can be read in chun
 to change. An incremental capture (``everything=False``) holds only what changed since the last checkpoint.
 """
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 from hypothesis import given, settings

@@ -7,8 +7,6 @@ Even so, no balance may fall below zero, the total money must stay constant, and
 outcomes in a cluster.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 from typing import Any
 
@@ -67,9 +65,9 @@ ACCOUNT = st.integers(1, ACCOUNT_COUNT)
 ANY_ACCOUNT = st.integers(1, ACCOUNT_COUNT + 1)
 """Includes one account that does not exist."""
 AMOUNT = st.integers(1, 25) | st.integers(-25, 80)
-Leg = tuple[int, int]
+type Leg = tuple[int, int]
 """(account, delta)"""
-Conditions = list[tuple[int, int, int]]
+type Conditions = list[tuple[int, int, int]]
 """Each condition is (account, kind, value)."""
 
 

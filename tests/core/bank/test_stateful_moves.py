@@ -5,8 +5,6 @@ may be lost. Even so, a transaction must run at most once, an account must have 
 balance must match the transactions that committed.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 from typing import Any
 

@@ -7,8 +7,6 @@ An *attempt slot* identifies one attempt to commit: it is the slot of the coordi
 A coordinator reports as ``finished_below`` the slot below which all attempts are decided and acknowledged.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.bank.machine import Machine

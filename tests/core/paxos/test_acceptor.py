@@ -7,8 +7,6 @@ The tests build these values with positional arguments:
 * ``Send(to, message, after)``: a message that waits until the journal is synced up to position ``after``.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.bank.state import BankState

@@ -3,8 +3,6 @@
 ``Fetch(first, last)`` requests a range of slots, and ``Chosen(watermark, truncated, values)`` is the answer.
 """
 
-from __future__ import annotations
-
 from consensus.core.context import Context
 from consensus.core.paxos.acceptor import Acceptor
 from consensus.core.paxos.log import Log

@@ -1,7 +1,5 @@
 """The context that the parts of a replica share: cluster members, journal positions, outputs and timeouts."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.context import COUNTERS, Context

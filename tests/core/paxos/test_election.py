@@ -3,8 +3,6 @@
 The node under test is usually node 2. A ballot is ``Ballot(round, node)``.
 """
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

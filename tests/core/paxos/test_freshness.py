@@ -1,7 +1,5 @@
 """How a follower computes an upper bound for the age of its state."""
 
-from __future__ import annotations
-
 from consensus.core.context import Context
 from consensus.core.paxos import reads
 from consensus.core.paxos.reads import Freshness

@@ -1,7 +1,5 @@
 """A follower whose election timer fires late."""
 
-from __future__ import annotations
-
 from consensus.protocol.messages.paxos import Heartbeat, PreVote
 from consensus.protocol.topology_file import generate
 from consensus.protocol.types import Ballot

@@ -3,8 +3,6 @@
 With the default timings, heartbeats are 25 ms apart, and a leader steps down after 200 ms without a majority.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import msgspec

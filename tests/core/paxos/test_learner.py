@@ -4,8 +4,6 @@ A ``Flight`` is a message in transit. ``cluster.intercept`` sees each one, and d
 Node 1 is the first leader.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.protocol.messages.paxos import (

@@ -4,8 +4,6 @@
 the log forward to a snapshot of the state at that slot.
 """
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st

@@ -3,8 +3,6 @@
 ``note(now_us, late_us)`` records a delay, and ``extra_us(now_us)`` returns the time to add to a timeout.
 """
 
-from __future__ import annotations
-
 from consensus.core.paxos.timers import DELAY_FACTOR, EXTENSION_TIMEOUTS_MAX, WINDOW_US, Patience
 
 ELECTION_TIMEOUT_US = 200_000

@@ -1,7 +1,5 @@
 """When a node without a leader reports that the majority is lost, and when it waits for an election."""
 
-from __future__ import annotations
-
 from consensus.protocol.messages.client import Leads, WhoLeads
 from consensus.simulation.config import topology_of
 from consensus.simulation.manual_cluster import ManualCluster

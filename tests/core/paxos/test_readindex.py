@@ -1,7 +1,5 @@
 """Read-index: when a linearizable read may be answered."""
 
-from __future__ import annotations
-
 from consensus.core.paxos.reads import ReadIndex
 
 

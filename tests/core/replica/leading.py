@@ -4,8 +4,6 @@ The bank has three clusters. Cluster 1 has nodes 1–3 and accounts 1–10, clus
 11–20, and cluster 3 has nodes 7–9 and accounts 21–30. Every account starts with a balance of 100.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import Any
 

@@ -3,8 +3,6 @@
 Node 1 leads cluster 1 (accounts 1–10), and node 4 leads cluster 2 (accounts 11–20). Status 0 is committed.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core import proposal_queue as queue_module

@@ -1,7 +1,5 @@
 """Fuzzes a leader with requests that no client library would send. It must answer or ignore each one."""
 
-from __future__ import annotations
-
 from typing import Any, get_args
 
 import pytest

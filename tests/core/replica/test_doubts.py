@@ -3,8 +3,6 @@
 Node 1 leads the coordinator, cluster 1. Node 4 leads cluster 2, and node 7 leads cluster 3.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.bank.twophase_state import Unfinished

@@ -1,7 +1,5 @@
 """Replacing a cluster member: whose messages count afterwards, and what each node stores about it."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Every type of log entry can be printed, and the printed names stay stable for programs that read them."""
 
-from __future__ import annotations
-
 import typing
 
 import msgspec
@@ -18,6 +16,8 @@ def collect_structs(kind, struct_types):
             struct_types.add(kind)
             for inner_type in typing.get_type_hints(kind).values():
                 collect_structs(inner_type, struct_types)
+    elif isinstance(kind, typing.TypeAliasType):
+        collect_structs(kind.__value__, struct_types)
     else:
         for inner_type in typing.get_args(kind):
             collect_structs(inner_type, struct_types)

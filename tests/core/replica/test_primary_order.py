@@ -1,7 +1,5 @@
 """Which of the reported values a new leader proposes again."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.bank.machine import Machine

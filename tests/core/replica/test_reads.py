@@ -3,8 +3,6 @@
 Node 1, the node under test, starts as the leader of nodes 1–3. Node 4 leads cluster 2.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.context import Context

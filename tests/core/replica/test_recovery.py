@@ -1,7 +1,5 @@
 """How a starting node rebuilds its state from its journal and checkpoint."""
 
-from __future__ import annotations
-
 from consensus.core.bank.state import all_rows
 from consensus.core.replica.recovery import Rebuilt, genesis, rebuild
 from consensus.core.replica.replica import Replica

@@ -4,8 +4,6 @@ A *flip* moves an account to another cluster, and is reported as a claim (accoun
 *epoch* counts the account's moves. The claim with the highest epoch wins, in whatever order claims arrive.
 """
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Which transactions and slots a replica reports in its trace events."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

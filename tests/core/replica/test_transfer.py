@@ -5,8 +5,6 @@ The tests deliver each message by hand, so that they can lose, repeat or damage 
 current state. A chunk with slot 0 is a refusal.
 """
 
-from __future__ import annotations
-
 from weakref import WeakSet
 
 import pytest

@@ -1,7 +1,5 @@
 """A replica handles all inputs from one turn of its node's event loop together, as an ``InputGroup``."""
 
-from __future__ import annotations
-
 from consensus.core.step_io import Freeze, InputGroup, Requests, Wake
 from consensus.protocol.messages.client import Replies, Submit
 from consensus.protocol.messages.entries import Item

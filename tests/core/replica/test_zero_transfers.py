@@ -1,7 +1,5 @@
 """Zero transfers take the rounds of a payment, but change no account and are in no payment's way."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.bank.machine import Machine

@@ -3,10 +3,6 @@
 There is no replicated log. Entries are applied directly to the leader's state machine.
 """
 
-from __future__ import annotations
-
-from typing import TypeVar
-
 from consensus.core.bank.machine import Machine, Result
 from consensus.core.bank.twophase import Decided, PartDecided, PartPrepared
 from consensus.core.context import Context, Groups
@@ -24,7 +20,6 @@ from consensus.simulation.config import topology_of
 from tests.core.bank.batches import BALLOT, apply, cross_prepare_entry, make_machine
 
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100, clusters=3)
-MessageT = TypeVar("MessageT", bound=Message)
 
 
 class Party:
@@ -44,7 +39,9 @@ class Party:
         sends, self.ctx.out = self.ctx.out.sends, Outputs()
         return sends
 
-    def take_messages(self, kind: type[MessageT]) -> list[tuple[tuple[NodeId, ...], MessageT]]:
+    def take_messages[MessageT: Message](
+        self, kind: type[MessageT]
+    ) -> list[tuple[tuple[NodeId, ...], MessageT]]:
         """Remove and return all sent messages as (recipients, message). All must be of type ``kind``."""
         sends = self.take_sends()
         assert all(type(send.message) is kind and send.after == 0 for send in sends), sends

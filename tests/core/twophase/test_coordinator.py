@@ -5,8 +5,6 @@ or a decision, status 0 means yes or commit. ``attempt_slot`` is the slot of the
 a test's first transaction gets slot 2.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core.twophase import coordinator as coordinator_module

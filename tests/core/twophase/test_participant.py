@@ -8,8 +8,6 @@ Messages from the coordinator carry a low-water mark, ``finished_below``. Every 
 logged below that slot has been decided, and the decision has been acknowledged.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.protocol.messages.client import Status

@@ -5,8 +5,6 @@ participant's side. A *finish* lets the coordinator delete a decision that all p
 *Control* entries are administrative ones, such as OpenSession and Resolve.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.core import proposal_queue as queue_module

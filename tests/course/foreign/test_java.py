@@ -3,8 +3,6 @@
 That bank was written using only the course's assignment and the judge's protocol.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

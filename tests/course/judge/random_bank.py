@@ -4,8 +4,6 @@ At random, it does everything that a real bank is allowed to do: it loses answer
 keeps accounts locked while a cluster has no majority.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 

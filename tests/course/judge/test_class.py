@@ -3,8 +3,6 @@
 The result is one table. Each program runs isolated from the others, and with resource limits.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -4,8 +4,6 @@ A correct bank never loses a mark, even if it leaves the outcomes of transfers u
 loses a mark.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -4,8 +4,6 @@ Some of them are *bursts*, in which several clients send commands concurrently. 
 linearizable.
 """
 
-from __future__ import annotations
-
 from operator import itemgetter
 from random import Random
 

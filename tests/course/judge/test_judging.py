@@ -5,8 +5,6 @@ The correct program gets full marks, and each faulty program loses some. In the 
 ended early, and ``again`` is the command that reruns a set.
 """
 
-from __future__ import annotations
-
 import argparse
 import errno
 import json

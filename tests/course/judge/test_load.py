@@ -3,8 +3,6 @@
 The command either measures the program and checks its balances, or explains why it cannot.
 """
 
-from __future__ import annotations
-
 import json
 import textwrap
 from collections.abc import Callable
@@ -25,7 +23,7 @@ from tests.benchmark.test_command import parse_bench_arguments
 PROGRAMS = Path(__file__).parent / "programs"
 SMALL_RUN_OPTIONS = ("--accounts", "60", "--clients", "8", "--transactions", "300", "--warmup", "0")
 
-Bench = Callable[..., tuple[int, dict[str, Any] | None, str]]
+type Bench = Callable[..., tuple[int, dict[str, Any] | None, str]]
 
 
 @pytest.fixture

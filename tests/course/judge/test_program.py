@@ -3,8 +3,6 @@
 Each problem is reported in a plain sentence, as an error or as a remark. No process is left behind.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import textwrap

@@ -3,8 +3,6 @@
 Some libraries write a whole number as ``8.0``, or an empty field as ``null``.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.course.judge.protocol import MALFORMED, Head, decode, read_reply

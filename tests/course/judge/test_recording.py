@@ -1,7 +1,5 @@
 """``judge --save``: if a program loses a mark in a test set, the set is saved as a recording for the site."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The manual's examples: a first bank, and a wrapper that lets the judge test this project's own bank."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

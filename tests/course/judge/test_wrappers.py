@@ -4,8 +4,6 @@ Each wrapper is tested with a bank from naive/. That folder has the same simple 
 bank ignores node failures, so it loses some marks.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """``manage.py maelstrom`` accepts the options of Jepsen's Maelstrom, and reports invalid ones."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

@@ -3,8 +3,6 @@
 It connects the nodes under test (n0 to n2), a key-value service (lin-kv) and a client (c1).
 """
 
-from __future__ import annotations
-
 import random
 
 import msgspec

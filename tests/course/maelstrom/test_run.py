@@ -3,8 +3,6 @@
 Correct nodes pass, nodes with a mistake cause an anomaly, and broken nodes stop the run with an explanation.
 """
 
-from __future__ import annotations
-
 import math
 import random
 import sys

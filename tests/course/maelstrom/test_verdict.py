@@ -1,7 +1,5 @@
 """When a lack of progress is the node's fault, and when the machine's."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

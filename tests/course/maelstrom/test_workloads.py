@@ -6,8 +6,6 @@ A history is a list of operations, each with a begin time and an end time. An op
 The file also tests the key-value services, the topologies and the network partitions.
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """Whose answer a link is, what it earns, and where the points go in a gradebook."""
 
-from __future__ import annotations
-
 import io
 import tracemalloc
 import zipfile

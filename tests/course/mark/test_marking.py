@@ -1,7 +1,5 @@
 """``mark``: from what course systems export, and students paste, to the table of marks."""
 
-from __future__ import annotations
-
 import argparse
 import csv
 import html

@@ -1,7 +1,5 @@
 """Six students hand in a sheet on cooperative termination, a migration and a pass of FM."""
 
-from __future__ import annotations
-
 import csv
 import subprocess
 import sys

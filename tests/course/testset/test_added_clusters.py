@@ -1,7 +1,5 @@
 """Test sets on a bank that has gained clusters."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.course.testset.agreement import deviations

@@ -4,8 +4,6 @@ A size *fits* a set if the bank has every node that the set names, and the nodes
 give each cluster a majority. If no size fits, the set runs on the default size.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The command ``manage.py testset``, which runs or checks a CSV file of test sets."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

@@ -1,7 +1,5 @@
 """Parsing the commands in one cell of a test set's CSV file."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.course.testset.commands import read_commands

@@ -3,8 +3,6 @@
 The results must match those of the oracle, a model that predicts them from the course's rules.
 """
 
-from __future__ import annotations
-
 import json
 
 import msgspec

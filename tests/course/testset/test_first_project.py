@@ -4,8 +4,6 @@ That format names accounts by letters (A is account 1), and ``LF`` makes the lea
 ``manage.py testset`` chooses a bank with one cluster of five nodes.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

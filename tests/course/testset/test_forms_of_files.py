@@ -3,8 +3,6 @@
 Each layout must either give the same sets as the plain layout, or be rejected with a reason.
 """
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """The work of parsing a file of test sets is proportional to its size, which has a limit."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.course.testset import commands

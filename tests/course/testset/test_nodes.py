@@ -1,7 +1,5 @@
 """Parsing the CSV cell that lists the live nodes: those that are up when a test set starts."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.course.testset.commands import node_list

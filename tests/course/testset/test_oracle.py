@@ -5,8 +5,6 @@ A transfer is (sender, receiver, amount). The outcome "none" means that a comman
 Predicted balances are keyed by account and then by node.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.course.testset.oracle import Oracle

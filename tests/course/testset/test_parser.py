@@ -1,7 +1,5 @@
 """Parsing CSV files of test sets: the accepted syntax, and the positions reported for errors."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

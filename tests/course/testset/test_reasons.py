@@ -4,8 +4,6 @@
 ``Reasons.balances`` has a sentence for each account, and ``Reasons.commands`` has one for each command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from consensus.course.report.reasons import Reasons, explain

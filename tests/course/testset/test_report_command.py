@@ -1,7 +1,5 @@
 """``manage.py report`` rejects invalid files and options before it starts a bank."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

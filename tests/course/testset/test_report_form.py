@@ -6,8 +6,6 @@ balances (PrintBalance) or *views*, which are the terms of leaders (PrintView).
 In a test set, ``(1,2,4)`` transfers 4 from account 1 to account 2, and ``F(n7)`` makes node 7 fail.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -8,8 +8,6 @@ A transfer is *answered* once its client has a final outcome. Otherwise its outc
 runner tries to *resolve* it later by asking the bank.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

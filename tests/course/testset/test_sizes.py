@@ -3,8 +3,6 @@
 The results of the shipped files must match those of the oracle, a model that predicts them.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

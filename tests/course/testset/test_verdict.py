@@ -1,7 +1,5 @@
 """The verdict on a file of test sets."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Every path that pays. A caller has one request, and sends the same again each time that it is called."""
 
-from __future__ import annotations
-
 import asyncio
 import csv
 import io
@@ -45,7 +43,7 @@ class Caller(ABC):
         """What the user learns of the payment."""
         try:
             return self.pay(visitor)
-        except (requests.ConnectionError, UnreachableError):
+        except requests.ConnectionError, UnreachableError:
             return NO_ANSWER
 
     @abstractmethod

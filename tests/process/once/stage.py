@@ -1,7 +1,5 @@
 """A real bank with two sites, started as docs/howto/hosts.md says, and the ways in which callers reach it."""
 
-from __future__ import annotations
-
 import os
 import re
 import sqlite3

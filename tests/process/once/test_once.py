@@ -5,8 +5,6 @@ caller does not learn that. Then something changes, and the caller repeats. A *c
 has moved, and what the caller was told in the end.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import secrets
@@ -43,7 +41,7 @@ from tests.process.once.stage import Stage, Visitor, add_operator, losing_answer
 from tests.process.served import ROOT, WAIT_S, until
 from tests.process.table.world import BALANCE
 
-Cells = dict[type[Caller], tuple[int, str]]
+type Cells = dict[type[Caller], tuple[int, str]]
 LONG_AGO = "'2001-01-01 00:00:00'"
 
 

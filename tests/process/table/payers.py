@@ -4,8 +4,6 @@
 each transfer. Both block.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import re
@@ -70,7 +68,7 @@ class SingleByFolder(Payer):
         with suppress(OutcomeUnknownError):
             try:
                 self.status = self.world.by_folder.transfer(*self.transfers[0], tx_id=self.id).outcome
-            except (AbortedError, RefusedError):
+            except AbortedError, RefusedError:
                 self.status = UNPAID
 
     def ask(self) -> list[str]:

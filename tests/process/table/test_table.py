@@ -8,8 +8,6 @@ tests earlier ones.
 Some faults need several changes with no question in between. The *sequences* draw those from a seed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os
@@ -314,7 +312,7 @@ async def dead_database(table: Table) -> None:
     await asyncio.to_thread(postgres.pg_ctl, "start")
 
 
-Change = Callable[[Table], Awaitable[None]]
+type Change = Callable[[Table], Awaitable[None]]
 QUICK = (restore, restore_of_what_was_in_flight, site_ends_beside_a_dead_cluster, grow)
 CHANGES = (
     *QUICK, reset, replace, moves, dead_cluster, killed_site, site_stops_beside_a_dead_cluster, dead_database,

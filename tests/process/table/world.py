@@ -1,7 +1,5 @@
 """A real bank with its site, and everything that can change it under a request."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import os

@@ -4,8 +4,6 @@ As in Jepsen, an operation has an ``invoke`` event and an answer: ``ok``, ``fail
 A transfer's *legs* are pairs of an account and its balance change. An account's *version* counts its changes.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from consensus.verification.checker.history import AccountState, Event, History, Position, collect

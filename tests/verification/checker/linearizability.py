@@ -1,7 +1,5 @@
 """Checks that a short history is linearizable, by searching all orders of its operations."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from consensus.verification.checker.history import TRANSFER, History, Operation

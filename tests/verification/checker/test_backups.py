@@ -1,7 +1,5 @@
 """A backup holds every transfer wholly or not at all, and all that were answered before it began."""
 
-from __future__ import annotations
-
 import pytest
 
 from consensus.verification.checker.history import AccountState, Event, collect

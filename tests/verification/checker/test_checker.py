@@ -8,8 +8,6 @@ Two helpers appear throughout. ``genesis(3)`` gives accounts 0, 1 and 2 a balanc
 it has no legs. A *leg* is a pair of an account and its balance change.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from random import Random

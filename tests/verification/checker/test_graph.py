@@ -1,7 +1,5 @@
 """The search for a cycle finds one if there is any, and a shortest one."""
 
-from __future__ import annotations
-
 import random
 from types import SimpleNamespace
 

@@ -4,8 +4,6 @@ All payments go from account 0 to account 1, which both start with 100. An accou
 changes. As in Jepsen, an answer has the type ``ok``, ``fail`` or ``info`` (the outcome is unknown).
 """
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -4,8 +4,6 @@ A *payer* is a client that makes payments over REST while faults are injected. A
 A payment's *legs* are pairs of an account and its balance change.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A verification run starts a throwaway bank, whose site must not inherit the real bank's settings."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

@@ -3,8 +3,6 @@
 The command replaces its process with ``python -m consensus.node``, which loads none of the site's code.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

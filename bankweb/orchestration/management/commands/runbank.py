@@ -1,7 +1,5 @@
 """``manage.py runbank``: runs the bank's local nodes and the site until Ctrl-C."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -1,7 +1,5 @@
 """``manage.py runserver``: ``runbank`` with Django's arguments. The site cannot run under Django's server."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re
@@ -58,7 +56,7 @@ def _ipv6_address_of(name: str) -> str:
         return "::1"
     try:
         return str(socket.getaddrinfo(name, None, socket.AF_INET6)[0][4][0])
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         raise CommandError(f"--ipv6: {name} is no IPv6 address, and has none", returncode=2) from None
 
 

@@ -4,8 +4,6 @@ The commands ``runbank`` and ``site`` start this command. The site uses HTTPS if
 folder of certificates.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 from io import StringIO

@@ -4,8 +4,6 @@ The command sets the environment variables for such a bank, and then replaces it
 ``manage.py runsite``.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The base class of all Maelstrom workloads."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time
@@ -14,7 +12,7 @@ import msgspec
 
 from consensus.course.maelstrom.operations import Body, Findings, Operation
 
-Ask = Callable[[Body], Awaitable[Operation]]
+type Ask = Callable[[Body], Awaitable[Operation]]
 """Sends a request from one client to one node, and returns it with its outcome, already recorded."""
 RETRY_S: Final = 0.25
 ENVELOPE_FIELDS: Final = ("type", "msg_id", "in_reply_to")

@@ -3,8 +3,6 @@
 Clients add deltas to a replicated counter, and every node must eventually return the sum of all deltas.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import ClassVar, Final

@@ -7,8 +7,6 @@ poll misses a message only if it passes over an offset that another answer shows
 Each violation is proved by at most two answers, so no dependency graph is needed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import time

@@ -10,8 +10,6 @@ method is that of Elle (Kingsbury and Alvaro, 2020).
 Every reported anomaly is proved by the answers, but an anomaly that no read reveals is missed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
@@ -19,8 +17,8 @@ from typing import Any, Final, NamedTuple
 from consensus.course.maelstrom.operations import Findings, Operation, compact_json
 from consensus.verification.checker.graph import Graph
 
-Element = Any
-Key = Any
+type Element = Any
+type Key = Any
 
 
 class Model(NamedTuple):

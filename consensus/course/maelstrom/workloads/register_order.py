@@ -6,8 +6,6 @@ follows the value that it read; and, under strict serializability, a write follo
 before it began. Every reported anomaly is proved by the answers, but many anomalies leave no proof.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Sequence

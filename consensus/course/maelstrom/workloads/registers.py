@@ -5,8 +5,6 @@ retired after a few dozen operations and replaced by a new one. The outcome ``in
 whether an operation took effect.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Sequence

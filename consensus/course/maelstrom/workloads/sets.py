@@ -3,8 +3,6 @@
 In both, clients add values and read them back. Every added value must eventually be in every node's set.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, Final

@@ -1,7 +1,5 @@
 """The Maelstrom workloads ``echo`` and ``unique-ids``. Each answer is checked as soon as it arrives."""
 
-from __future__ import annotations
-
 import random
 from hashlib import blake2b
 from typing import Any, ClassVar

@@ -4,8 +4,6 @@ A transaction is a series of steps: reads, ``["r", key, None]``, and either ``["
 ``["w", key, value]``. The reply repeats the steps, with what was read in place of each None.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any, ClassVar
 

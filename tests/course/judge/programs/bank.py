@@ -6,8 +6,6 @@ The bank speaks the protocol in docs/reference/judge.md. Each faulty program in 
 its methods.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 

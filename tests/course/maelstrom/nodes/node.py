@@ -5,8 +5,6 @@ A handler returns the fields of its answer. One that needs other messages is a g
 ``(destination, body)``, and is resumed with the reply.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os
