@@ -10,7 +10,8 @@ and convoys with 0.6. One convoy is in the saved recording. Another is still pre
 the bank stops. The history came with 0.7. Since 0.8, the bank has an added cluster, a drained one, and the
 position of an export. Since 0.9, it has started over before all that, and it has a stored sample of traffic.
 Beside the folder lies a ``start-over.json``, with which the bank would start over again. Since 0.10, it
-has the keys, references and unfinished payments of ``released_payments.py``.
+has the keys, references and unfinished payments of ``released_payments.py``. Since 0.11, it has the loaded files
+of ``released_files.py``, and a user's session.
 """
 
 import asyncio
@@ -40,6 +41,7 @@ from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
 from consensus.supervisor import start_over
 from consensus.supervisor.folder import DataFolder
+from tests.compatibility.released_files import load_files
 from tests.compatibility.released_payments import leave_unfinished, look_up, pay_under_keys
 from tests.process.growing import wait_until_ready
 from tests.process.served import ROOT, RunningBank, runbank, until
@@ -286,6 +288,20 @@ def signed_in(bank: RunningBank) -> requests.Session:
     return session
 
 
+def add_teacher(bank: RunningBank, data_dir: Path) -> str:
+    """Add a user with a password, sign in, and return the key of the session."""
+    environment = os.environ | {"PAXOS_BANK_DATA": str(data_dir), "DJANGO_SUPERUSER_PASSWORD": PASSWORD}
+    command = ["manage.py", "createsuperuser", "--noinput", "--username", "teacher", "--email", ""]
+    subprocess.run([sys.executable, *command], cwd=ROOT, env=environment, check=True)
+    with requests.Session() as session:
+        session.trust_env = False
+        session.get(f"{bank.base}/sign-in/").raise_for_status()
+        csrf = next(cookie.value for cookie in session.cookies if "csrf" in cookie.name)
+        fields = {"username": "teacher", "password": PASSWORD, "csrfmiddlewaretoken": csrf}
+        session.post(f"{bank.base}/sign-in/", fields).raise_for_status()
+        return next(cookie.value for cookie in session.cookies if "session" in cookie.name)
+
+
 def send_by_hand(bank: RunningBank, data_dir: Path) -> str:
     """Send a transfer from the form, and return its id once it has a clip."""
     with signed_in(bank) as session:
@@ -362,6 +378,7 @@ def main(archive: Path) -> None:
             assert status in (200, 201), body
             responses = {"bulk": send_bulk(bank), "many": transfer_many(data_dir)}
             responses |= {"unfinished": unfinished, "keyed": pay_under_keys(bank), "found": look_up(bank)}
+            responses |= {"loaded": load_files(bank, data_dir), "session": add_teacher(bank, data_dir)}
             responses |= fetch_names_and_clip(bank, send_by_hand(bank, data_dir))
             responses |= fetch_rest_answers(bank, tx_ids)
             responses["convoy"] = fetch_convoy(bank, responses["recording"], members)
@@ -375,18 +392,6 @@ def main(archive: Path) -> None:
             assert export_since_position(data_dir, "first.csv")
             prepared = asyncio.run(leave_convoy_prepared(data_dir, hub, partners))
             responses["prepared"] = {"hub": hub, "partners": partners, "amount": 2, "ids": prepared}
-        environment = os.environ | {"PAXOS_BANK_DATA": str(data_dir), "DJANGO_SUPERUSER_PASSWORD": PASSWORD}
-        command = [
-            sys.executable,
-            "manage.py",
-            "createsuperuser",
-            "--noinput",
-            "--username",
-            "teacher",
-            "--email",
-            "",
-        ]
-        subprocess.run(command, cwd=ROOT, env=environment, check=True)
         (data_dir / "answers.json").write_text(json.dumps(responses), encoding="utf-8")
         with tarfile.open(archive, "w:xz", preset=9) as tar:
             tar.add(decide_to_start_over(data_dir, responses["identity"][0], first), "start-over.json")
