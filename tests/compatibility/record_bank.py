@@ -10,8 +10,8 @@ and convoys with 0.6. One convoy is in the saved recording. Another is still pre
 the bank stops. The history came with 0.7. Since 0.8, the bank has an added cluster, a drained one, and the
 position of an export. Since 0.9, it has started over before all that, and it has a stored sample of traffic.
 Beside the folder lies a ``start-over.json``, with which the bank would start over again. Since 0.10, it
-has the keys, references and unfinished payments of ``released_payments.py``. Since 0.11, it has the loaded files
-of ``released_files.py``, and a user's session.
+has the keys, references and unfinished payments of ``released_payments.py``. Since 0.11, it has the
+loaded files of ``released_files.py``, and a user's session.
 """
 
 import asyncio
