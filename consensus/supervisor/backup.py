@@ -9,7 +9,7 @@ a reset does (``client/sealing.py``). A cluster that the backup lacks gets an em
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, Final
 
@@ -21,14 +21,14 @@ from consensus.client.operator import CALL_TIMEOUT_S
 from consensus.core.bank.machine import Machine
 from consensus.core.bank.origin import Ancestor, Origin
 from consensus.core.replica.recovery import genesis
-from consensus.core.replica.transfer import OutgoingTransfer
+from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, OutgoingTransfer
 from consensus.protocol import topology_hosts
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
-from consensus.supervisor import backup_file
+from consensus.supervisor import backup_archive, backup_file
+from consensus.supervisor.backup_archive import Draft
 from consensus.supervisor.backup_file import Backup, BackupError, Contents, Cut
 from consensus.supervisor.consistent_cut import POLL_S, CutError, take_cut
-from consensus.supervisor.folder import write_durably
 from consensus.wording import numbered
 
 CUT_TIMEOUT_S: Final = 30.0
@@ -49,8 +49,16 @@ class UnconfirmedError(BackupError):
     """The bank is restored, or has its data but may be sealed."""
 
 
-async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
+async def save(
+    fleet: AdminClient,
+    path: Path,
+    report: Report,
+    *,
+    add_members: Callable[[Draft], Awaitable[None]] | None = None,
+) -> Backup:
     """Write the state of the running bank into ``path``, which is replaced only by a proven backup.
+
+    ``add_members`` is called after the cut, while no reset or restore can begin.
 
     Raises:
         BackupError: the state cannot be read, or the file cannot be written.
@@ -59,12 +67,16 @@ async def save(fleet: AdminClient, path: Path, report: Report) -> Backup:
         TimeoutError, ConnectionError: a node stopped while it sent its state.
     """
     topology = fleet.topology
-    async with fleet.exclusive("A backup"):
-        cut, streams = await _capture(fleet, report)
-    made_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
     accounts, balance = topology.accounts, topology.initial_balance
-    metadata = Backup(made_at, accounts * balance, accounts, balance, _account_ranges(topology))
-    await asyncio.to_thread(_prove_and_write, path, metadata, cut, streams)
+    with backup_archive.drafted(path) as draft:
+        async with fleet.exclusive("A backup"):
+            cut, streams = await _capture(fleet, report)
+            made_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+            metadata = Backup(made_at, accounts * balance, accounts, balance, _account_ranges(topology))
+            await asyncio.to_thread(_prove, path, metadata, cut, streams)
+            backup_file.write(draft, metadata, cut, streams)
+            if add_members is not None:
+                await add_members(draft)
     return metadata
 
 
@@ -115,17 +127,18 @@ async def _request_snapshots(fleet: AdminClient, nodes: list[NodeId], cut_number
     await asyncio.gather(*map(request, nodes))
 
 
-def _prove_and_write(path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, bytes]) -> None:
-    data = backup_file.pack(metadata, cut, streams)
-    if faults := backup_file.unpack(data, "the state that the nodes sent").faults():
+def _prove(path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, bytes]) -> None:
+    name, states = "the state that the nodes sent", {}
+    for own, stream in streams.items():
+        starts = range(0, len(stream), CHUNK_STREAM_BYTES)
+        try:
+            states[own] = backup_file.decode_state((stream[i : i + CHUNK_STREAM_BYTES] for i in starts), name)
+        except ValueError as error:
+            raise BackupError(f"{name} is damaged: {error}. {path} was not written") from error
+    if faults := Contents(metadata, cut, states).faults():
         raise TornError(
-            f"the state that the nodes sent is not this topology's bank at one moment: {'; '.join(faults)}. "
-            f"{path} was not written"
+            f"{name} is not this topology's bank at one moment: {'; '.join(faults)}. {path} was not written"
         )
-    try:
-        write_durably(path, data)
-    except OSError as error:
-        raise BackupError(f"{path} cannot be written: {error.strerror}") from error
 
 
 def _account_ranges(topology: Topology) -> dict[str, list[int]]:

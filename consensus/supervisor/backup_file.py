@@ -1,18 +1,14 @@
 """The backup file, and the proof that it holds a whole bank.
 
-The file is a ZIP archive. ``bank.json`` describes the bank. ``cluster-<id>`` holds a cluster's state, in the
-encoding that nodes use for state transfers. ``cut.json``, which release 0.2 did not write, names the cut at
-which the states were taken.
+The file is a ZIP archive (``backup_archive.py``). ``bank.json`` describes the bank. ``cluster-<id>`` holds a
+cluster's state, in the encoding that nodes use for state transfers. ``cut.json``, which release 0.2 did not
+write, names the cut at which the states were taken.
 """
 
-import io
-import lzma
-import zlib
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
-from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile
 
 import msgspec
 
@@ -22,26 +18,14 @@ from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, StateReader
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import meta_number
 from consensus.protocol.types import AccountId, ClusterId, Slot
+from consensus.supervisor.backup_archive import Archive, Draft, opened
+from consensus.supervisor.backup_archive import BackupError as BackupError
 
 FORMAT: Final = 1
 METADATA_FILE: Final = "bank.json"
 CUT_FILE: Final = "cut.json"
-UNPACKED_BYTES_MAX: Final = 4 << 30
-# What zipfile and its decompressors raise, depending on which byte is damaged.
-_DAMAGE: Final = (
-    BadZipFile,
-    zlib.error,
-    lzma.LZMAError,
-    EOFError,
-    RuntimeError,
-    OSError,
-    KeyError,
-    ValueError,
-)
-
-
-class BackupError(Exception):
-    """The backup was not made or not restored; the text says why and what to do."""
+STATES_BYTES_MAX: Final = 4 << 30
+"""The states are decoded in memory. The other members are streamed, and may have any size."""
 
 
 class Backup(NamedTuple):
@@ -99,48 +83,46 @@ class Contents(NamedTuple):
         return faults
 
 
-def pack(metadata: Backup, cut: Cut, streams: Mapping[ClusterId, bytes]) -> bytes:
-    data = io.BytesIO()
-    with ZipFile(data, "w", ZIP_DEFLATED) as archive:
-        for cluster, stream in streams.items():
-            archive.writestr(f"cluster-{cluster}", stream)
-        description = msgspec.json.encode({"format": FORMAT, **metadata._asdict()})
-        archive.writestr(METADATA_FILE, msgspec.json.format(description, indent=1))
-        archive.writestr(CUT_FILE, msgspec.json.encode(cut))
-    return data.getvalue()
+def write(draft: Draft, metadata: Backup, cut: Cut, streams: Mapping[ClusterId, bytes]) -> None:
+    for cluster, stream in streams.items():
+        draft.add(f"cluster-{cluster}", stream)
+    description = msgspec.json.encode({"format": FORMAT, **metadata._asdict()})
+    draft.add(METADATA_FILE, msgspec.json.format(description, indent=1))
+    draft.add(CUT_FILE, msgspec.json.encode(cut))
 
 
-def unpack(data: bytes, name: str) -> Contents:
-    """Decode a backup, and check each state against its hash.
+def contents_of(archive: Archive) -> Contents:
+    """Decode the states, and check each against its hash.
 
     Raises:
         BackupError: the data is damaged, or is no backup that this version can read.
     """
-    try:
-        with ZipFile(io.BytesIO(data)) as archive:
-            if sum(member.file_size for member in archive.infolist()) > UNPACKED_BYTES_MAX:
-                raise ValueError(f"it unpacks to more than {UNPACKED_BYTES_MAX >> 30} GiB")
-            document = msgspec.json.decode(archive.read(METADATA_FILE), type=dict)
-            if document["format"] != FORMAT:
-                raise BackupError(f"{name} was written by a later version of this program")
-            metadata = msgspec.convert([document[field] for field in Backup._fields], Backup)
-            has_cut = CUT_FILE in archive.namelist()
-            cut = msgspec.json.decode(archive.read(CUT_FILE), type=Cut) if has_cut else None
-            states = {int(own): _read_state(archive, f"cluster-{own}", name) for own in metadata.clusters}
-    except _DAMAGE as error:
-        raise BackupError(f"{name} is damaged, or is not a backup of a bank: {error}") from error
+    with archive.reporting_damage():
+        document = msgspec.json.decode(archive.read(METADATA_FILE), type=dict)
+        if document["format"] != FORMAT:
+            raise BackupError(f"{archive.name} was written by a later version of this program")
+        metadata = msgspec.convert([document[field] for field in Backup._fields], Backup)
+        cut = msgspec.json.decode(archive.read(CUT_FILE), type=Cut) if CUT_FILE in archive else None
+        members = {int(own): f"cluster-{own}" for own in metadata.clusters}
+        if sum(map(archive.size, members.values())) > STATES_BYTES_MAX:
+            raise ValueError(f"its states unpack to more than {STATES_BYTES_MAX >> 30} GiB")
+        states = {
+            own: decode_state(archive.pieces(member, CHUNK_STREAM_BYTES), archive.name)
+            for own, member in members.items()
+        }
     return Contents(metadata, cut, states)
 
 
-def _read_state(archive: ZipFile, member: str, name: str) -> BankState:
+def decode_state(chunks: Iterable[bytes], name: str) -> BankState:
+    """Raises ValueError if the state does not fit its hash."""
     reader = StateReader()
-    with archive.open(member) as file:
-        while chunk := file.read(CHUNK_STREAM_BYTES):
-            reader.add(chunk)
+    for chunk in chunks:
+        reader.add(chunk)
     if meta_number(reader.rows, "level") > FEATURE_LEVEL:
         raise BackupError(f"{name} was written by a newer release; use that release")
     return reader.finish()
 
 
 def read(path: Path) -> Contents:
-    return unpack(path.read_bytes(), str(path))
+    with opened(path) as archive:
+        return contents_of(archive)

@@ -14,6 +14,7 @@ from consensus.client.errors import OperatorError
 from consensus.client.exclusive import BankBusyError, Claim
 from consensus.core.bank.origin import Origin
 from consensus.supervisor import backup, backup_file, consistent_cut
+from consensus.supervisor.backup_archive import Archive
 from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from tests.node.cluster import SECRET, Bank, topology
@@ -139,13 +140,12 @@ async def test_forced_restore_reports_the_money_that_is_there(admin, tmp_path):
 async def test_any_flipped_bit_is_reported_or_harmless(admin, tmp_path):
     await backup.save(admin, tmp_path / "b.zip", quiet)
     data = (tmp_path / "b.zip").read_bytes()
-    good = backup_file.unpack(data, "b.zip")
+    good = backup_file.read(tmp_path / "b.zip")
     refused = 0
     for place in range(len(data)):
         try:
-            contents = backup_file.unpack(
-                data[:place] + bytes([data[place] ^ 4]) + data[place + 1 :], "b.zip"
-            )
+            flipped = data[:place] + bytes([data[place] ^ 4]) + data[place + 1 :]
+            contents = backup_file.contents_of(Archive(io.BytesIO(flipped), "b.zip"))
         except BackupError:
             refused += 1
         else:

@@ -1,0 +1,167 @@
+"""The container of a backup: a ZIP archive whose members are written and read piece by piece.
+
+The archive is written under a hidden name, which only its owner can read, and gets its name when it is whole
+and durable. A backup that is killed leaves that *draft* behind, and the next one in its folder deletes it.
+"""
+
+import fcntl
+import lzma
+import os
+import secrets
+import time
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+from pathlib import Path
+from typing import IO, Final
+from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile, ZipInfo
+
+from consensus.storage.files import Files
+
+PIECE_BYTES: Final = 1 << 20
+_DRAFT_SUFFIX: Final = ".unfinished-backup"
+_OWNER_ONLY: Final = 0o600
+# What zipfile and its decompressors raise, depending on which byte is damaged.
+_DAMAGE: Final = (
+    BadZipFile,
+    zlib.error,
+    lzma.LZMAError,
+    EOFError,
+    RuntimeError,
+    OSError,
+    KeyError,
+    ValueError,
+)
+
+
+class BackupError(Exception):
+    """The backup was not made or not restored; the text says why and what to do."""
+
+
+class Archive:
+    """A backup that is open for reading. The methods raise :class:`BackupError` if it is damaged.
+
+    A member's checksum is compared at its end, so act on a member only after reading all of it.
+    """
+
+    def __init__(self, file: IO[bytes], name: str) -> None:
+        self.name = name
+        with self.reporting_damage():
+            self._zip = ZipFile(file)
+
+    def __contains__(self, member: str) -> bool:
+        return member in self._zip.namelist()
+
+    def size(self, member: str) -> int:
+        with self.reporting_damage():
+            return self._zip.getinfo(member).file_size
+
+    def pieces(self, member: str, piece_bytes: int = PIECE_BYTES) -> Iterator[bytes]:
+        """Each piece but the last has ``piece_bytes``."""
+        with self.reporting_damage(), self._zip.open(member) as file:
+            while piece := file.read(piece_bytes):
+                yield piece
+
+    def lines(self, member: str) -> Iterator[bytes]:
+        with self.reporting_damage(), self._zip.open(member) as file:
+            yield from file
+
+    def read(self, member: str) -> bytes:
+        return b"".join(self.pieces(member))
+
+    def verify(self) -> None:
+        """Compare every member with its checksum."""
+        for member in self._zip.namelist():
+            for _ in self.pieces(member):
+                pass
+
+    @contextmanager
+    def reporting_damage(self) -> Iterator[None]:
+        """Also for the code that decodes a member."""
+        try:
+            yield
+        except _DAMAGE as error:
+            raise BackupError(f"{self.name} is damaged, or is not a backup of a bank: {error}") from error
+
+
+class Draft:
+    """A backup that is being written, one member at a time. The methods raise :class:`BackupError`."""
+
+    def __init__(self, archive: ZipFile, path: Path) -> None:
+        self._zip, self._path = archive, path
+
+    @contextmanager
+    def member(self, name: str) -> Iterator[Callable[[bytes], None]]:
+        """Yields the function that appends to the new member."""
+        info = ZipInfo(name, max(time.localtime()[:6], (1980, 1, 1, 0, 0, 0)))
+        info.compress_type, info.compress_level = ZIP_DEFLATED, 1
+        with _writing(self._path):
+            file = self._zip.open(info, "w", force_zip64=True)
+
+        def append(data: bytes) -> None:
+            with _writing(self._path):
+                file.write(data)
+
+        try:
+            yield append
+        finally:
+            with _writing(self._path):
+                file.close()
+
+    def add(self, name: str, data: bytes) -> None:
+        with self.member(name) as append:
+            append(data)
+
+
+@contextmanager
+def opened(path: Path) -> Iterator[Archive]:
+    with _failing(f"{path} cannot be read"):
+        file = path.open("rb")
+    with file:
+        yield Archive(file, str(path))
+
+
+@contextmanager
+def drafted(path: Path) -> Iterator[Draft]:
+    """The draft takes the place of ``path`` if the block ends without an exception, and it reads back."""
+    hidden = path.with_name(f".{secrets.token_hex(8)}{_DRAFT_SUFFIX}")
+    _delete_abandoned_drafts(path.parent)
+    with _writing(path):
+        file = os.fdopen(os.open(hidden, os.O_RDWR | os.O_CREAT | os.O_EXCL, _OWNER_ONLY), "w+b")
+    archive = ZipFile(file, "w")
+    try:
+        with suppress(OSError):  # where there are no locks, no draft is taken for abandoned
+            fcntl.flock(file, fcntl.LOCK_EX)
+        yield Draft(archive, path)
+        with _writing(path):
+            archive.close()
+            file.flush()
+            Files().sync(file.fileno())
+            Archive(file, f"what was written for {path}").verify()
+            hidden.replace(path)
+            Files().sync_folder(path.parent)
+    finally:
+        for clean_up in (hidden.unlink, archive.close, file.close):
+            with suppress(OSError):  # after a success, nothing is left to do; a failure is on its way
+                clean_up()
+
+
+def _delete_abandoned_drafts(folder: Path) -> None:
+    """A draft is locked from before its first byte until its process ends."""
+    for draft in folder.glob(f".*{_DRAFT_SUFFIX}"):
+        with suppress(OSError), draft.open("r+b") as file:
+            if draft.stat().st_size:
+                fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                draft.unlink()
+
+
+def _writing(path: Path) -> AbstractContextManager[None]:
+    return _failing(f"{path} cannot be written")
+
+
+@contextmanager
+def _failing(text: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise BackupError(f"{text}: {error.strerror or error}") from error
