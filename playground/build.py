@@ -42,7 +42,7 @@ from playground.tools import ROOT, BuildError, node
 
 STAMP: Final = "playground.txt"
 """A folder that has this file may be replaced."""
-UNUSED: Final = ("plotly", "uplot", "htmx.org", "vendor.json")
+UNUSED: Final = ("plotly", "uplot", "vendor.json")
 
 
 def build(out: Path, stories: Iterable[Path] = (), source: str = "") -> list[dict[str, Any]]:

@@ -22,6 +22,8 @@ WAIT_MS = 45_000
 TEST_TIMEOUT_S = 360
 """Both only end a test that has failed, so they leave room for a machine that is several times slower."""
 DOUBLE_CLICK_MS = 550
+HTMX_FETCH_FAILED = "htmx: htmx:error: Failed to fetch"
+"""It repeats the browser's own error, which also names the cause."""
 expect.set_options(timeout=WAIT_MS)
 CONTROL_TRACKER = ControlTracker()
 HAS_FAILED_KEY = pytest.StashKey[bool]()
@@ -156,7 +158,7 @@ class Visitor:
             "console",
             lambda message: (
                 self.page_problems.append(f"{message.type}: {message.text}")
-                if message.type in ("error", "warning")
+                if message.type in ("error", "warning") and not message.text.startswith(HTMX_FETCH_FAILED)
                 else None
             ),
         )

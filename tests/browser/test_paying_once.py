@@ -97,7 +97,7 @@ def test_two_quick_taps_and_a_held_enter_pay_once_each(visit: Visit) -> None:
           "timeStamp", { value: 1000 }));
       tap();
       const part = document.querySelector("#transfer");
-      await new Promise((resolve) => part.addEventListener("htmx:afterSettle", resolve));
+      await new Promise((resolve) => part.addEventListener("htmx:after:settle", resolve));
       tap();
     }""")
     back_to_live(page)

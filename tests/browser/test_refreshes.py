@@ -17,13 +17,14 @@ type Visit = Callable[..., Visitor]
 
 WATCH_JS = """
 const later = setTimeout;
-window.setTimeout = (task, ms, ...rest) => later(task, ms >= 400 && ms < 60_000 ? 100 : ms, ...rest);
+const sooner = (timer) => (task, ms, ...rest) => timer(task, ms >= 400 && ms < 60_000 ? 100 : ms, ...rest);
+Object.assign(window, { setTimeout: sooner(setTimeout), setInterval: sooner(setInterval) });
 window.answers = 0;
 const fetchNow = fetch;
 window.fetch = (url, options) => fetchNow(url, options).finally(() => {
   if (options?.headers?.["X-Refresh"]) later(() => window.answers++, 30);
 });
-addEventListener("htmx:afterOnLoad", () => window.answers++);
+addEventListener("htmx:finally:swap", () => window.answers++);
 addEventListener("click", (event) => {
   if (!window.pressed) return;
   window.clicked = event.target;
@@ -270,7 +271,7 @@ def test_a_refresh_opens_a_section_unless_the_visitor_has_closed_it(visitor: Vis
     page.goto("/partitions/")
     refresh = """async (section) => {
       const { morph } = await import("bank/base/morph.js");
-      morph(section, [Object.assign(section.cloneNode(true), { open: true })], "outerHTML");
+      morph(section, [Object.assign(section.cloneNode(true), { open: true })], "outerMorph");
       return section.open;
     }"""
     section = page.locator("details", has_text="Balance and seed")

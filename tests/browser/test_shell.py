@@ -182,7 +182,7 @@ def test_bar_is_small_and_gives_way_to_a_presentation(visit: Visit) -> None:
 
 
 SHOW_CHECKS_JS = """async (checks) => {
-  const { showChecks } = await import("bank/shell/frame.js");
+  const { showChecks } = await import("bank/shell/checks.js");
   showChecks({ isConnected: true, view: { nodes: {}, clusters: {}, checks } });
   const chip = document.querySelector("[data-checks-chip]");
   return [chip.dataset.state, chip.textContent];

@@ -18,7 +18,7 @@ async def test_a_refusal_replaces_the_last_outcome_and_its_page_plays_nothing(
 ) -> None:
     bank.verdicts = ["refused:no_majority"]
     answer = await send(site)
-    assert 'hx-swap-oob="innerHTML:#outcome"' in answer and 'data-result="refused"' in answer
+    assert 'hx-swap-oob="innerMorph:#outcome"' in answer and 'data-result="refused"' in answer
     [url] = re.findall(r'href="([^"]+)">Details', answer)
     page = (await site.get(url)).text
     assert "nothing to replay" in page

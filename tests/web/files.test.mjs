@@ -58,7 +58,7 @@ test("no two scripts have the same name", () => {
 
 test("no template has htmx replace an element that it could morph", () => {
   for (const path of filesUnder(join(root, "templates"))) {
-    assert.doesNotMatch(readFileSync(path, "utf8"), /hx-swap(-oob)?="(outerHTML|true)|hx-preserve/, path);
+    assert.doesNotMatch(readFileSync(path, "utf8"), /hx-swap(-oob)?="(innerHTML|outerHTML|true)|hx-preserve/, path);
   }
 });
 

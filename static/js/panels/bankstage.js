@@ -9,7 +9,7 @@
 import { VERBS } from "../base/declared.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, show } from "../base/dom.js";
-import { afterPress } from "../base/morph.js";
+import { afterPress } from "../base/press.js";
 import { Paced } from "../base/paced.js";
 import { rangeWords } from "../feed/select.js";
 import { Awaited } from "../stage/awaited.js";

@@ -57,7 +57,7 @@ function start(form) {
       // A file replaces the preset.
       if (filePart.dataset.kind) presetField.value = "";
       // Redraw the file's section only after a change to how the file is read.
-      if (isNewFile || changedField.closest?.("#plan-file :is(select, [name=where])")) morph(find("#plan-file"), [filePart], "outerHTML");
+      if (isNewFile || changedField.closest?.("#plan-file :is(select, [name=where])")) morph(find("#plan-file"), [filePart], "outerMorph");
       showDefaults(form, JSON.parse(plan.dataset.values));
     } catch (error) {
       if (!isSubmitting) text(find("#plan"), `The site did not describe this load: ${error.message}.`);

@@ -6,7 +6,7 @@
 import { FAULTS, RETURNS } from "../base/declared.js";
 import { find, findAll, icon, make, show } from "../base/dom.js";
 import { count, timeOfDay } from "../base/format.js";
-import { afterPress } from "../base/morph.js";
+import { afterPress } from "../base/press.js";
 import { Paced } from "../base/paced.js";
 import { followWordOf } from "../stage/address.js";
 import { markTerms } from "../shell/terms.js";

@@ -14,8 +14,8 @@ export class LinkPicker {
     }
     find("[data-link-close]", dialog).addEventListener("click", () => dialog.close());
     this.form.addEventListener("change", () => this.#showStatus());
-    this.form.addEventListener("htmx:afterRequest", (event) => {
-      if (event.detail.successful) dialog.close();
+    this.form.addEventListener("htmx:after:request", ({ detail }) => {
+      if (detail.ctx.response.raw.ok) dialog.close();
     });
     for (const button of findAll("[data-do=links]")) {
       show(button, true);

@@ -350,7 +350,7 @@ export class LiveMap extends EventTarget {
     if (this.isPlanPage) {
       why.addEventListener("click", (event) => {
         event.preventDefault();
-        globalThis.htmx.ajax("GET", why.href.replace("#why", ""), { target: "#why", swap: "outerMorph show:#why:top" });
+        globalThis.htmx.ajax("GET", why.href.replace("#why", ""), { target: "#why", swap: "outerMorph show:top" });
       });
     }
     const { picture, batches, timeline } = this.content;

@@ -3,7 +3,7 @@
 import { FIGURES } from "../base/declared.js";
 import { attribute, fields, findAll, show, text } from "../base/dom.js";
 import { ballot, count } from "../base/format.js";
-import { afterPress } from "../base/morph.js";
+import { afterPress } from "../base/press.js";
 import { actionsFor, lagOf, leaderSentence, rangeWords, stateWord } from "../feed/select.js";
 
 const ORDER = ["fail", "kill", "pause", "recover", "restart", "resume"];

@@ -39,7 +39,8 @@ export function startStageActions({ store, actions, moves }, stage) {
   startTransferForm(store);
 
   let awaited = null;
-  document.addEventListener("htmx:beforeRequest", ({ target: form }) => {
+  document.addEventListener("htmx:before:request", ({ detail }) => {
+    const form = detail.ctx.sourceElement;
     const expected = store.head.run && expectationOf(form, store.head);
     if (!expected) return;
     closeDrawer();
@@ -49,10 +50,10 @@ export function startStageActions({ store, actions, moves }, stage) {
   });
   // A request that is refused, repeated or never sent has no events to wait for.
   const giveUp = (form) => form === awaited?.form && stage.pending === awaited.pending && stage.close();
-  document.addEventListener("htmx:beforeOnLoad", ({ target: form, detail: { xhr } }) => {
-    if (xhr.status >= 400 || /toast-error|data-repeated/.test(xhr.responseText)) giveUp(form);
+  document.addEventListener("htmx:after:request", ({ detail: { ctx } }) => {
+    if (ctx.response.status >= 400 || /toast-error|data-repeated/.test(ctx.text)) giveUp(ctx.sourceElement);
   });
-  document.addEventListener("htmx:sendError", ({ target: form }) => giveUp(form));
+  document.addEventListener("htmx:error", ({ target: form }) => giveUp(form));
 }
 
 /** Counting the accounts goes through all that have moved, so it is done once for each state of the owners. */

@@ -87,7 +87,10 @@ export class ClusterControls {
       if (newState === "closed" && document.activeElement === document.body) this.opener.focus({ preventScroll: true });
     });
     // The menu names the leader, so it is out of date once a fault has begun or ended.
-    this.menu.addEventListener("htmx:beforeRequest", ({ target }) => target.matches("form") && this.menu.hidePopover());
+    this.menu.addEventListener(
+      "htmx:before:request",
+      ({ target }) => target.matches("form") && this.menu.hidePopover(),
+    );
     if (this.addButton && queryParameter("add")) this.addButton.click();
     writeToUrl({ add: "" });
   }

@@ -1,7 +1,7 @@
 /** One transaction's steps as a waterfall chart, which stays in sync with the page's time bar. */
 
 import { find, show, text } from "../base/dom.js";
-import { afterPress } from "../base/morph.js";
+import { afterPress } from "../base/press.js";
 import { waterfall } from "../charts/lanes.js";
 import { Waterfall } from "../charts/waterfall.js";
 

@@ -27,8 +27,9 @@ function restore() {
   const sent = withStorage("sessionStorage", (storage) => storage.getItem(STORED));
   if (!sent) return;
   const isFilledByLink = new URLSearchParams(location.search).has("sender");
+  const isFilled = isFilledByLink || [...form().elements].some(({ editedAt }) => editedAt);
   for (const [name, value] of new URLSearchParams(sent)) {
-    if (name === "key" || !isFilledByLink) form().elements[name].value = value;
+    if (name === "key" || !isFilled) form().elements[name].value = value;
   }
   showUnanswered(sent);
 }
@@ -38,15 +39,15 @@ export function startTransferForm(store) {
   let sent = "";
   const on = (type, listener) =>
     document.addEventListener(type, (event) => event.target === form() && listener(event.detail));
-  on("htmx:beforeRequest", () => {
+  on("htmx:before:request", () => {
     sent = query();
     withStorage("sessionStorage", (storage) => storage.setItem(STORED, sent));
     dropOutcome();
     dropRefusal();
     for (const remark of findAll(".toast-warning[data-toast=lasting]")) remark.remove();
   });
-  on("htmx:sendError", () => showUnanswered(sent));
-  on("htmx:responseError", ({ xhr }) => xhr.status >= 500 && showUnanswered(sent));
+  on("htmx:error", () => showUnanswered(sent));
+  on("htmx:response:error", ({ ctx }) => ctx.response.status >= 500 && showUnanswered(sent));
   find("#transfer").addEventListener("refreshed", () => form().matches("[data-open]") || forget());
   find("#outcome").addEventListener("refreshed", () => find("#outcome [data-result]:not([hx-get])") && forget());
   document.addEventListener("recovered", dropRefusal);

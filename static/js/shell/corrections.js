@@ -36,6 +36,9 @@ const reveal = (part) =>
 
 export function startCorrections() {
   reveal(document);
-  document.addEventListener("htmx:afterSettle", (event) => isFromUser(event) && reveal(event.target));
+  document.addEventListener("htmx:after:swap", (event) => {
+    const { target } = event.detail.ctx;
+    if (isFromUser(event) && target instanceof Element) reveal(target);
+  });
   document.addEventListener("input", ({ target }) => target.form && dropErrorsOf(target), { capture: true });
 }

@@ -5,6 +5,7 @@
 
 import { find, findAll } from "../base/dom.js";
 import { withStorage } from "../base/storage.js";
+import { isErrorStatus } from "./pending.js";
 
 const STORAGE_KEY = "typed";
 /** Pages shown after a form is rejected. */
@@ -96,7 +97,7 @@ export function startDrafts(isSignedOut, showToast) {
     event.stopImmediatePropagation();
     signInLink.click();
   }, { capture: true });
-  document.addEventListener("htmx:afterRequest", ({ detail }) => {
-    if (detail.successful && detail.requestConfig.verb !== "get") discardDraft();
+  document.addEventListener("htmx:after:request", ({ detail: { ctx } }) => {
+    if (!isErrorStatus(ctx.response.status) && ctx.request.method !== "GET") discardDraft();
   });
 }

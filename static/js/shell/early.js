@@ -52,3 +52,6 @@
     return false;
   });
 })();
+
+// No refresh changes a field that the visitor has edited (base/morph.js), even before the modules had loaded.
+addEventListener("input", ({ target, timeStamp }) => { target.editedAt = timeStamp; }, true);

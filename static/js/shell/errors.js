@@ -5,16 +5,16 @@
 
 import { MAY_BE_DONE } from "../base/rest.js";
 import { activeFaults, leaderOf } from "../feed/select.js";
-import { isFromUser } from "./pending.js";
+import { isErrorStatus, isFromUser, isUnanswered } from "./pending.js";
 import { dropErrors, toast } from "./toasts.js";
 
-const adviceAfter = ({ detail }) => (detail.requestConfig.verb === "get" ? "Try again." : MAY_BE_DONE);
+const adviceAfter = ({ detail }) => (detail.ctx.request.method === "GET" ? "Try again." : MAY_BE_DONE);
 
 /** The site's own errors are problem documents; those of a proxy are not. */
-function causeIn(xhr) {
-  const isProblem = xhr.getResponseHeader("content-type")?.startsWith("application/problem+json");
-  const { title, detail } = isProblem ? JSON.parse(xhr.responseText) : {};
-  if (!detail) return `The site answered ${xhr.status}.`;
+function causeIn({ status, headers }, body) {
+  const isProblem = headers.get("content-type")?.startsWith("application/problem+json");
+  const { title, detail } = isProblem ? JSON.parse(body) : {};
+  if (!detail) return `The site answered ${status}.`;
   return detail.endsWith(".") ? detail : `${title}: ${detail}.`;
 }
 
@@ -31,18 +31,15 @@ export function startErrors() {
     if (isFromUser(event)) toast(`${cause} ${effect}`, "bad");
     else if (!failedUpdate?.isConnected) failedUpdate = toast(`${cause} This page may be out of date.`, "bad");
   };
-  // htmx would log a request that a newer one has replaced as an error. The browser itself logs those that fail.
-  document.addEventListener("htmx:beforeRequest", ({ detail }) => {
-    detail.error = null;
+  document.addEventListener("htmx:after:request", (event) => {
+    const { response, text, hx } = event.detail.ctx;
+    const effect = response.status < 500 ? "Nothing was changed by this click." : adviceAfter(event);
+    if (!isErrorStatus(response.status)) failedUpdate?.remove();
+    else if (!hx.redirect) report(event, causeIn(response, text), effect);
   });
-  document.addEventListener("htmx:responseError", (event) => {
-    const { xhr } = event.detail;
-    report(event, causeIn(xhr), xhr.status < 500 ? "Nothing was changed by this click." : adviceAfter(event));
+  document.addEventListener("htmx:error", (event) => {
+    if (isUnanswered(event)) report(event, "The site cannot be reached.", adviceAfter(event));
   });
-  document.addEventListener("htmx:sendError", (event) => {
-    report(event, "The site cannot be reached.", adviceAfter(event));
-  });
-  document.addEventListener("htmx:afterRequest", ({ detail }) => detail.successful && failedUpdate?.remove());
 }
 
 /** A name for everything that may make a request fail now. */

@@ -9,7 +9,11 @@ const NOTICE = "The site is working on it…";
 /** An htmx request triggered by one of these events comes from the visitor. Other requests are background updates. */
 const USER_EVENTS = new Set(["click", "submit", "change"]);
 
-export const isFromUser = ({ detail }) => USER_EVENTS.has(detail.requestConfig?.triggeringEvent?.type);
+export const isFromUser = ({ detail }) => USER_EVENTS.has(detail.ctx.sourceEvent.type);
+/** With 422, the site sends a form back with its errors, which is shown like any other answer. */
+export const isErrorStatus = (status) => status >= 400 && status !== 422;
+/** "htmx:error" also reports errors of scripts. */
+export const isUnanswered = ({ detail: { ctx } }) => Boolean(ctx) && ctx.text === undefined;
 
 let noticeTimer = 0;
 /** The button that submitted a form. It is disabled until the response arrives. */
@@ -66,8 +70,14 @@ export function startPending() {
     beginWaiting();
     if (event.submitter) disableButton(event.submitter);
   });
-  document.addEventListener("htmx:beforeRequest", (event) => isFromUser(event) && beginWaiting());
-  document.addEventListener("htmx:afterRequest", (event) => isFromUser(event) && endWaiting());
+  // A request that a newer one replaces ends after that one has begun.
+  let newest = null;
+  document.addEventListener("htmx:before:request", (event) => {
+    if (!isFromUser(event)) return;
+    newest = event.detail.ctx;
+    beginWaiting();
+  });
+  document.addEventListener("htmx:finally:request", ({ detail }) => detail.ctx === newest && endWaiting());
   // A page restored from the back/forward cache would still look busy.
   addEventListener("pageshow", endWaiting);
 }

@@ -7,7 +7,7 @@
 
 import { attribute, findAll, iconAddress, make, show, text } from "../base/dom.js";
 import { count, moment, pace, timeOfDay } from "../base/format.js";
-import { afterPress } from "../base/morph.js";
+import { afterPress } from "../base/press.js";
 import { MARK_WORDS } from "../feed/landmarks.js";
 import { speedOf } from "../feed/stretch.js";
 import { axisOf, layOutMarks } from "./timemarks.js";
