@@ -10,6 +10,7 @@ from consensus.net.wire import MALFORMED, UNKNOWN_VERSION, Wire
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello
 
 _CANNOT: Final = " cannot work with "
+_RELEASE_BY_VERSION: Final = {4: "release 0.11"}
 _own_release = cache(project.version)
 
 
@@ -26,7 +27,8 @@ def refusal_of(frame: bytes, receiver: str) -> str:
 
 def mismatch(other: str, version: int, me: str) -> str:
     """It is short enough for the reason in a websocket's close frame."""
-    release = "release 0.10 or earlier" if version < PROTOCOL_VERSION else "a later release"
+    earlier = _RELEASE_BY_VERSION.get(version, "release 0.10 or earlier")
+    release = earlier if version < PROTOCOL_VERSION else "a later release"
     return f"{other} of {release}{_CANNOT}{me} of release {_own_release()}; upgrade the older"
 
 

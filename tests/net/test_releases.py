@@ -31,6 +31,7 @@ HELLOS_OF_0_10 = {
     [
         *((hello, OLDER) for hello in HELLOS_OF_0_10.values()),
         ([120, 2, "peer", 2, 9, "of release 0.1"], OLDER),
+        ([120, 4, "operator", 0, 0, "site"], "release 0.11 cannot"),
         ([120, PROTOCOL_VERSION + 1, "peer", 2, {"any": "fields"}], "a later release"),
     ],
 )

@@ -11,8 +11,8 @@ import msgspec
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import ClusterId, NodeId
 
-PROTOCOL_VERSION = 4
-"""Processes of different versions refuse each other. Releases up to 0.10 have the versions 2 and 3."""
+PROTOCOL_VERSION = 5
+"""Processes of different versions refuse each other. Release 0.11 has 4, and earlier ones 2 or 3."""
 FEATURE_LEVEL = 7
 """Which stored data this release can read. A higher level needs a higher ``PROTOCOL_VERSION`` too.
 
