@@ -190,6 +190,21 @@ class SpentKey(models.Model):
     hash = models.BinaryField(unique=True)
 
 
+class StoredSession(models.Model):
+    """How much this database has of a marked session's payments (:mod:`bankweb.ledger.stored_sessions`)."""
+
+    id = models.CharField(max_length=32, primary_key=True)
+    """The session's id in hex."""
+    last = models.BigIntegerField()
+    """The highest number that was stored, or whose loss was accepted."""
+    lost_from = models.BigIntegerField(default=0)
+    lost_to = models.BigIntegerField(default=0)
+    """The first and the last number whose loss an admin has accepted; 0 if there are none."""
+
+    def __str__(self) -> str:
+        return f"{self.id} up to {self.last}"
+
+
 class Database(models.Model):
     """The one row that identifies this database (:mod:`bankweb.ledger.scope`)."""
 
