@@ -25,11 +25,11 @@ help: ## Show this list
 $(PY):
 	@scripts/setup.sh venv
 
-$(RUN): requirements.txt scripts/setup.sh $(PY)
+$(RUN): requirements.txt .python-version scripts/setup.sh $(PY)
 	@scripts/setup.sh venv requirements.txt
 	@touch $@
 
-$(DEV): requirements-dev.txt scripts/setup.sh $(PY)
+$(DEV): requirements-dev.txt .python-version scripts/setup.sh $(PY)
 	@scripts/setup.sh venv requirements-dev.txt
 	@touch $@ $(RUN)
 
@@ -166,7 +166,7 @@ screenshots: $(DEV) ## Make docs/images anew from a running bank
 	@exec $(PY) scripts/screenshots.py
 
 requirements: $(DEV) ## Compile requirements*.txt from pyproject.toml
-	@exec $(PY) scripts/requirements.py compile
+	@exec $(PY) scripts/requirements.py compile $(ARGS)
 
 clean: ## Remove what was built and installed here; banks (var/) stay
 	rm -rf .venv node_modules dist staticfiles .pytest_cache .mypy_cache .ruff_cache .import_linter_cache .hypothesis

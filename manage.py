@@ -5,6 +5,8 @@ import sys
 
 
 def main() -> None:
+    if sys.version_info < (3, 14):  # an older one would fail with a syntax error
+        raise SystemExit("Paxos Bank needs Python 3.14 or later; run `make setup`, then use .venv/bin/python")
     from bankweb.program import execute, refuse_windows
 
     refuse_windows()

@@ -25,5 +25,5 @@ def run(*command: str | Path, given: str = "") -> str:
 def node(script: str, given: object) -> Any:
     """The JSON that a script of ``node/`` answers to ``given``."""
     if not shutil.which("node"):
-        raise BuildError("The build needs Node.js 20 or later; see https://nodejs.org")
+        raise BuildError("The build needs Node.js 26 or later; see https://nodejs.org")
     return json.loads(run("node", f"playground/node/{script}.mjs", given=json.dumps(given)) or "null")

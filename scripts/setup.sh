@@ -8,10 +8,10 @@ export UV_SYSTEM_CERTS=${UV_SYSTEM_CERTS:-true} UV_NATIVE_TLS=${UV_NATIVE_TLS:-t
 say() { printf '==> %s\n' "$*" >&2; }
 fail() { printf 'setup: %s\n' "$*" >&2; exit 2; }
 
-versions='>=3.11' needed='Python 3.11 or later'
+oldest=$(<.python-version)
+needed="Python $oldest or later"
 case $(uname -sm) in
   MINGW* | MSYS* | CYGWIN*) fail "Paxos Bank needs Unix sockets and signals. On Windows, use WSL 2: wsl --install" ;;
-  'Darwin x86_64') versions='>=3.11,<3.14' needed='Python 3.11 to 3.13 (numba supports no later one on an Intel Mac)' ;;
 esac
 
 have_uv() { command -v uv >/dev/null 2>&1 && uv --version >/dev/null 2>&1; }
@@ -30,24 +30,22 @@ with_pip() { # REQUIREMENTS
   .venv/bin/python -m pip install --quiet --disable-pip-version-check --require-hashes -r "$1"
 }
 
-usable_python() { # it runs, and the requirements exist for it
-  "$1" -c 'import platform, sys
-is_intel_mac = (platform.system(), platform.machine()) == ("Darwin", "x86_64")
-sys.exit(not (3, 11) <= sys.version_info < ((3, 14) if is_intel_mac else (4,)))' >/dev/null 2>&1
+usable_python() { # it runs, and is not too old
+  "$1" -c "import sys; sys.exit(sys.version_info < (${oldest/./, }))" >/dev/null 2>&1
 }
 
-find_python() {
-  local name
-  # Distributions build theirs with every optimisation, version managers mostly do not: the bank is a sixth faster.
-  if [ -z "${PYTHON:-}" ] && usable_python /usr/bin/python3 && /usr/bin/python3 -c 'import ensurepip' 2>/dev/null; then
-    echo /usr/bin/python3
-    return
-  fi
-  for name in "${PYTHON:-}" python3 python3.15 python3.14 python3.13 python3.12 python3.11 python; do
-    if [ -n "$name" ] && command -v "$name" >/dev/null 2>&1 && usable_python "$name"; then
-      command -v "$name"
-      return
-    fi
+find_python() { # the one that the user names, else that of .python-version, else a later one
+  local name folder path
+  for name in "${PYTHON:-}" "python$oldest" python3 $(compgen -c python3. | grep -Ex 'python3\.[0-9]+') python; do
+    name=$(command -v "$name") || continue
+    # In this folder, a version manager such as pyenv offers only the version of .python-version.
+    for folder in . /; do
+      path=$(cd "$folder" && "$name" -c 'import sys; print(sys.executable)' 2>/dev/null) || continue
+      if usable_python "$path"; then
+        echo "$path"
+        return
+      fi
+    done
   done
 }
 
@@ -59,24 +57,24 @@ apt_install() { # root on a Debian only
 }
 
 make_venv() {
-  if [ -e .venv ] && ! usable_python .venv/bin/python; then
-    say "the environment in .venv is incomplete or lacks $needed; making it anew"
-    rm -rf .venv
-  fi
-  [ -e .venv ] && return
+  usable_python .venv/bin/python && return
   local python
   [ -z "${PYTHON:-}" ] || usable_python "$PYTHON" || say "$PYTHON is not $needed; looking for another"
   python=$(find_python)
-  say "making .venv"
+  if [ -z "$python" ] && have_uv; then # uv can download one
+    uv python install --quiet --no-bin "$oldest" || true
+    python=$(uv python find --system --no-project ">=$oldest") || true
+  fi
+  [ -n "$python" ] || fail "$needed is needed and was not found. Install it, or set PYTHON=/path/to/python3"
+  [ ! -e .venv ] || say "the environment in .venv is incomplete or lacks $needed"
+  say "making .venv with $python"
+  rm -rf .venv
   if have_uv; then
-    uv venv --quiet --python "${python:-$versions}" .venv || fail "uv could not make .venv with $needed (see above)"
-  else
-    [ -n "$python" ] || fail "$needed is needed and was not found; set PYTHON=/path/to/python3"
-    if ! "$python" -m venv .venv 2>/dev/null; then
-      rm -rf .venv
-      apt_install python3-venv && "$python" -m venv .venv ||
-        { rm -rf .venv; fail "$python cannot make virtual environments; on Debian: apt-get install python3-venv"; }
-    fi
+    uv venv --quiet --python "$python" .venv || fail "uv could not make .venv (see above)"
+  elif ! "$python" -m venv .venv 2>/dev/null; then
+    rm -rf .venv
+    apt_install "${python##*/}-venv" && "$python" -m venv .venv ||
+      { rm -rf .venv; fail "$python cannot make virtual environments; on Debian: apt-get install ${python##*/}-venv"; }
   fi
 }
 
@@ -100,11 +98,11 @@ install_venv() {
 }
 
 has_node() {
-  command -v npm >/dev/null 2>&1 && node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' 2>/dev/null
+  command -v npm >/dev/null 2>&1 && node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)' 2>/dev/null
 }
 
 install_node() { # linters and tests of static/ only; the site itself needs no Node.js
-  has_node || fail "Node.js 20 or later with npm is needed for the tests and linters of static/; see https://nodejs.org"
+  has_node || fail "Node.js 26 or later with npm is needed for the tests and linters of static/; see https://nodejs.org"
   say "installing node_modules"
   npm ci --no-audit --no-fund --loglevel=error >&2 </dev/null || fail "npm ci failed (see above)"
 }

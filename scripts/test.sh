@@ -86,7 +86,7 @@ javascript() {
   if [ -n "${CI:-}" ] || scripts/setup.sh has-node; then
     phase javascript npm test --silent
   else
-    echo "the JavaScript tests: they need Node.js 20 or later" >"$results/javascript.skipped"
+    echo "the JavaScript tests: they need Node.js 26 or later" >"$results/javascript.skipped"
   fi
 }
 

@@ -21,9 +21,12 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - run: make playground ARGS="--source $GITHUB_SERVER_URL/$GITHUB_REPOSITORY $MORE"
         env:
           MORE: ${{ vars.PLAYGROUND_ARGS }}

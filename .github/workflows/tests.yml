@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.15"]
+        python: ["3.14", "3.15"]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -33,7 +33,7 @@ jobs:
           python-version: ${{ matrix.python }}
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       - run: make setup
         env:
           PYTHON: ${{ steps.python.outputs.python-path }}

@@ -25,10 +25,10 @@ jobs:
       - id: python
         uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
-          node-version: 22
+          node-version: 26
       # As root, make deep installs the servers that it needs, and can make network namespaces.
       - name: make ${{ matrix.target }}
         env:

@@ -50,7 +50,7 @@ make_base() {
   chmod 1777 base/tmp
   rm -rf base/usr/local
   micromamba create -q -y --always-copy -p "$cache/base/usr/local" --relocate-prefix /usr/local \
-    -c conda-forge python=3.12 pip
+    -c conda-forge python=3.14 pip
 }
 
 builder() { # COMMAND ARGUMENT...

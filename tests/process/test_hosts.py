@@ -28,7 +28,7 @@ HOSTS_GUIDE, OPERATIONS_GUIDE = ROOT / "docs" / "howto" / "hosts.md", ROOT / "do
 UPGRADE_GUIDE = ROOT / "docs" / "upgrading.md"
 FIRST, SECOND, THIRD, SPARE, ADDED, DESK = ADDRESSES = [f"10.20.0.{number}" for number in (1, 2, 3, 4, 5, 9)]
 """The five hosts that the guides use, and the operator's computer (``DESK``)."""
-INSTALL_COMMANDS = ("python3 -m venv", "/opt/paxos-bank/bin/pip", "ln -s")
+INSTALL_COMMANDS = ("python3 -m venv", "/opt/paxos-bank", "ln -s")
 """Prefixes of the commands that the tests skip, because :meth:`Hosts.install` installs the program."""
 CREATE_FOLDERS_WITHOUT_TLS = (
     "for to in client 10.20.0.{1,2,3,4,5}; do mkdir -p hosts/$to; cp nodes.yaml secret hosts/$to; done"

@@ -22,6 +22,7 @@ def set_up_checkout(folder):
     for name in ("bankweb", "consensus"):
         (folder / name).symlink_to(ROOT / name)
     shutil.copytree(ROOT / "scripts", folder / "scripts", ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copy(ROOT / ".python-version", folder)
     venv.create(folder / ".venv", symlinks=True)
     (packages,) = folder.glob(".venv/lib/*/site-packages")
     (packages / "borrowed.pth").write_text(sysconfig.get_path("purelib"))

@@ -1,6 +1,5 @@
 """Setting up and testing on machines that lack something."""
 
-import os
 import shutil
 import subprocess
 import sys
@@ -60,17 +59,42 @@ def test_the_summary_names_the_slowest_tests_and_ends_with_the_skips(tmp_path, c
     assert sorted(parts, key=output.index) == parts
 
 
-@pytest.mark.parametrize(("system", "advice"), [("Darwin x86_64", "3.13"), ("MINGW64_NT x86_64", "WSL 2")])
-def test_setup_explains_a_machine_that_it_cannot_use(tmp_path, system, advice):
+def set_up(tmp_path, pythons, system="Linux x86_64"):
+    """Run ``setup.sh venv`` on a machine that has only ``pythons``, a version for each command."""
     (tmp_path / "scripts").mkdir()
-    script = shutil.copy(ROOT / "scripts" / "setup.sh", tmp_path / "scripts")
-    write_program(tmp_path / "uname", f"echo {system}")
-    (tmp_path / "dirname").symlink_to(shutil.which("dirname"))
-    (tmp_path / "sitecustomize.py").write_text(
-        "import platform, sys\n"
-        "platform.system, platform.machine, sys.version_info = lambda: 'Darwin', lambda: 'x86_64', (3, 14, 0)"
-    )
-    environment = {**os.environ, "PATH": tmp_path, "PYTHONPATH": tmp_path, "PYTHON": sys.executable}
-    command = [shutil.which("bash"), script, "venv"]
-    result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    for name in ("scripts/setup.sh", "scripts/paxos-bank", ".python-version"):
+        shutil.copy(ROOT / name, tmp_path / name)
+    write_program(tmp_path / "bin/uname", f"echo {system}")
+    for name in ("dirname", "grep", "install", "mkdir", "rm"):
+        (tmp_path / "bin" / name).symlink_to(shutil.which(name))
+    for name, version in pythons.items():
+        pretence = f"import sys; sys.version_info, sys.executable = {version}, '{tmp_path / name}'"
+        make_venv = '[ "$1" = -m ] && mkdir -p .venv/bin && echo $0 >.venv/maker && exit'
+        write_program(tmp_path / name, f'{make_venv}\nexec {sys.executable} -Sc "{pretence}; $2"')
+    command = [shutil.which("bash"), tmp_path / "scripts/setup.sh", "venv"]
+    environment = {"PATH": tmp_path / "bin"}
+    return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize(
+    ("pythons", "chosen"),
+    [
+        ({"bin/python3": (3, 15), "bin/python3.14": (3, 14)}, "python3.14"),
+        ({"bin/python3": (3, 11), "bin/python3.9": (3, 9), "bin/python3.16": (3, 16)}, "python3.16"),
+        ({"bin/python3": (3, 15), ".venv/bin/python": (3, 11)}, "python3"),
+    ],
+)
+def test_setup_takes_the_projects_python_or_else_a_later_one(tmp_path, pythons, chosen):
+    result = set_up(tmp_path, pythons)
+    assert result.returncode == 0, result.stderr
+    assert (tmp_path / ".venv/maker").read_text() == f"{tmp_path}/bin/{chosen}\n"
+    assert not (tmp_path / ".venv/bin/python").exists()
+
+
+@pytest.mark.parametrize(
+    ("system", "advice"), [("Linux x86_64", "Python 3.14 or later"), ("MINGW64_NT x86_64", "WSL 2")]
+)
+def test_setup_explains_a_machine_that_it_cannot_use_and_keeps_its_environment(tmp_path, system, advice):
+    result = set_up(tmp_path, {"bin/python3": (3, 13), ".venv/bin/python": (3, 13)}, system)
     assert result.returncode == 2 and advice in result.stderr.splitlines()[-1], result.stderr
+    assert (tmp_path / ".venv/bin/python").exists()
