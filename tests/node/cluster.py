@@ -72,6 +72,9 @@ class Bank:
             async with asyncio.timeout(20):
                 statuses[node_id] = await running.task
             running.folder.close()
+            # A stopping node only begins to close its connections. The next call must not take one.
+            if operator := self._operators.pop(node_id, None):
+                await operator.close()
         return statuses
 
     async def close(self) -> None:
