@@ -4,8 +4,8 @@ None of it has a public equivalent. ``pyproject.toml`` bounds the versions of th
 ``tests/site/test_internals.py`` fails when one of them changes the code on which this module relies.
 """
 
-import contextlib
 from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
 from functools import lru_cache
 from typing import Any
 
@@ -79,16 +79,12 @@ class _TokenHandler(ASGIHandler):
         # This is Django's ``handle`` with two parts removed. There is no task that waits for the client to
         # disconnect, because requests run to completion anyway. There is also no switch to a thread to close
         # database connections, because the views use the connections of ``bankweb.store``.
-        try:
-            body = await self.read_body(receive)
-        except RequestAborted:
-            return
-        with contextlib.closing(body):
+        with suppress(RequestAborted), await self.read_body(receive) as body:
             set_script_prefix(get_script_prefix(scope))
             request, error_response = self.create_request(scope, body)
             response = await self.run_get_response(request) if error_response is None else error_response
-            await self.send_response(response, send)
-            response.close()
+            with closing(response):
+                await self.send_response(response, send)
 
 
 _resolve = lru_cache(maxsize=64)(resolve)

@@ -28,6 +28,7 @@ from urllib.parse import unquote
 
 from daphne import cli, http_protocol, server
 from django.conf import settings
+from django.core.exceptions import RequestAborted
 from django.http import parse_cookie
 from twisted.internet import reactor
 from twisted.internet.endpoints import serverFromString
@@ -176,13 +177,6 @@ class BoundedRequest(http_protocol.WebRequest):
             self.registerProducer(self._outflow, streaming=True)
         super().handle_reply(message)
 
-    def handle_exception(self, exception: BaseException) -> None:
-        """A response that has begun cannot become a 500. It is cut off, so the client sees it fail."""
-        if self.startedWriting and not self.finished:
-            self.transport.loseConnection()
-        else:
-            super().handle_exception(exception)
-
     def finish(self) -> None:
         if self.producer is not None:
             self.unregisterProducer()
@@ -192,7 +186,7 @@ class BoundedRequest(http_protocol.WebRequest):
         """Wait until the client has read enough of the response to make room in the send buffer.
 
         Raises:
-            CancelledError: the client has disconnected, or has stalled and is being disconnected, or has
+            RequestAborted: the client has disconnected, or has stalled and is being disconnected, or has
                 asked only for the headers. The rest of the response is not needed.
         """
         if self._outflow is not None and not self._is_lost:
@@ -201,9 +195,9 @@ class BoundedRequest(http_protocol.WebRequest):
             except TimeoutError:
                 _log.info("a client that does not read is disconnected: %s", self.client_addr)
                 self.transport.abortConnection()
-                raise asyncio.CancelledError from None
+                raise RequestAborted from None
         if self._is_lost or self.finished:
-            raise asyncio.CancelledError
+            raise RequestAborted
 
     def connectionLost(self, reason: Any) -> None:
         self._is_lost = True

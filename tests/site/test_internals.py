@@ -13,12 +13,12 @@ import pytest
 from django.utils.module_loading import import_string
 
 REVIEWED = {
-    "django django/core/handlers/asgi.py ASGIHandler.handle": "a7f995e44bd4",
+    "django django/core/handlers/asgi.py ASGIHandler.handle": "045a0e528961",
     "django django/core/handlers/asgi.py ASGIHandler.__call__": "46807d2758fb",
-    "django django/core/handlers/base.py BaseHandler.load_middleware": "66f102d9bc3b",
+    "django django/core/handlers/base.py BaseHandler.load_middleware": "430bac571d4d",
     "django django/core/handlers/base.py BaseHandler.resolve_request": "df4893b47d52",
-    "django django/middleware/csrf.py CsrfViewMiddleware.process_view": "221c1ce59e32",
-    "django django/utils/log.py log_response": "82a9acc0f9ae",
+    "django django/middleware/csrf.py CsrfViewMiddleware.process_view": "105c7f59f625",
+    "django django/utils/log.py log_response": "56310330211c",
     "djangorestframework rest_framework/request.py Request.__init__": "3a96f1e75386",
     "twisted twisted/internet/abstract.py FileDescriptor.write": "bbc63e0f4a92",
     "twisted twisted/web/http.py HTTPChannel.allContentReceived": "55dcafce9096",
