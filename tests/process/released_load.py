@@ -1,6 +1,6 @@
 """``python released_load.py TOPOLOGY``: pays until it is killed, and prints each commit that it is told of.
 
-It runs in the checkout of an earlier release, and so uses the names of 0.1, which all up to 0.10 accept.
+It runs in the checkout of an earlier release, and so uses the names of 0.1, which later ones accept.
 """
 
 import asyncio
@@ -11,9 +11,13 @@ import sys
 from contextlib import suppress
 from itertools import count, cycle
 
-from consensus import topology_file
 from consensus.client.bank import BankClient
 from consensus.client.operator import Operator
+
+try:
+    from consensus.protocol import topology_file
+except ImportError:  # up to 0.10
+    from consensus import topology_file
 
 HUB = 1
 """Half of the transfers pay it, so that they form convoys."""

@@ -1,5 +1,6 @@
 """The current code opens a data folder from each earlier release, and none of the stored data is lost."""
 
+import hashlib
 import json
 import os
 import re
@@ -13,7 +14,7 @@ from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
 from urllib.parse import urlencode
-from urllib.request import HTTPCookieProcessor, build_opener
+from urllib.request import HTTPCookieProcessor, Request, build_opener
 
 import msgspec
 import pytest
@@ -40,6 +41,7 @@ from tests.compatibility.record_bank import (
     send_bulk,
     transfer_many,
 )
+from tests.compatibility.released_files import load_files
 from tests.compatibility.released_payments import check_that_the_rest_is_paid_once, look_up, pay_under_keys
 from tests.process.growing import wait_until_ready
 from tests.process.releases import COMMITS
@@ -71,6 +73,7 @@ def renew_keys(data_dir: Path, has_bulk: bool) -> None:
     """Every release keeps an ``Idempotency-Key`` for 24 hours, and these were stored long ago."""
     with closing(sqlite3.connect(data_dir / "site.sqlite3")) as database, database:
         database.execute("UPDATE ledger_claim SET created = datetime('now')")
+        database.execute("UPDATE django_session SET expire_date = datetime('now', '+1 day')")
         if has_bulk:
             database.execute("UPDATE ledger_bulk SET updated = datetime('now')")
 
@@ -130,6 +133,12 @@ def signs_in(site: str, password: str) -> bool:
         return False
 
 
+def is_signed_in(site: str, data_dir: Path, session: str) -> bool:
+    cookie = f"bank_session_{hashlib.sha256(bytes(data_dir.resolve())).hexdigest()[:8]}={session}"
+    with build_opener().open(Request(f"{site}/tokens/", headers={"Cookie": cookie})) as page:
+        return page.url.endswith("/tokens/") and b"teacher" in page.read()
+
+
 def check_benchmark_pages(bank: RunningBank, runs: list[Any]) -> None:
     """Up to release 0.8, the rates of a run's chart included its aborts."""
     assert "Succeeded a second" in bank.page("/benchmarks/")
@@ -173,6 +182,10 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
             repeated |= {"found": look_up(bank), "keyed": pay_under_keys(bank)}
             status, refusal = bank.rest("POST", "clusters/", None, **{"Idempotency-Key": DISCARDED_KEY})
             assert status == 409, refusal
+        if before.pop("loaded", None):
+            for output in load_files(bank, data_dir):
+                assert "has paid them before: lines 1" in output and "paying 1 transfer " in output, output
+            assert is_signed_in(bank.base, data_dir, before.pop("session"))
         if "statements" in before:
             repeated["statements"] = fetch_statements(bank, before["statements"])
         if "clusters" in before:
@@ -222,7 +235,7 @@ def test_data_of_a_release_is_fully_preserved(release: str, tmp_path: Path) -> N
 
 
 @pytest.mark.timeout(240)
-@pytest.mark.parametrize("release", ["0.9", "0.10"])
+@pytest.mark.parametrize("release", ["0.9", "0.10", "0.11"])
 def test_starting_over_is_completed_if_a_release_has_decided_it(release: str, tmp_path: Path) -> None:
     with tarfile.open(ROOT / f"tests/data/release-{release}.tar.xz") as archive:
         archive.extractall(tmp_path)

@@ -28,6 +28,7 @@ ACCOUNTS, BALANCE = 60, 1_000
 CHECKPOINTING = (2, 5)
 """These keep the state that the earlier release has computed. The others compute it anew, from their logs."""
 LAGGING = (3, 6)
+NEWEST = list(COMMITS)[-2:]
 PATIENT = Timings(heartbeat_ms=200, election_min_ms=1_000, election_max_ms=1_500)
 ENVIRONMENT = os.environ | {"PYTHONPATH": ".", "PAXOS_BANK_SECRET": "shared"}
 
@@ -108,7 +109,7 @@ def journals_and_states(folder):
 
 @pytest.mark.parametrize("ending", [signal.SIGKILL, signal.SIGTERM], ids=["killed", "stopped"])
 @pytest.mark.parametrize(
-    "release", [pytest.param(name, marks=[] if name == "0.10" else pytest.mark.deep) for name in COMMITS]
+    "release", [pytest.param(name, marks=[] if name in NEWEST else pytest.mark.deep) for name in COMMITS]
 )
 async def test_the_folders_open_whole_and_the_release_then_refuses_them(release, ending, tmp_path):
     checkout, folder = unpack_release(COMMITS[release], tmp_path), tmp_path / "bank"
@@ -119,6 +120,8 @@ async def test_the_folders_open_whole_and_the_release_then_refuses_them(release,
     async with LocalBank(topology, folder) as bank:
         await check_whole(bank, acknowledged)
 
+    if release == "0.11":  # it has the present feature level
+        return
     before = journals_and_states(folder / "node-2")
     with running(node_command(topology, 2, folder), checkout, stderr=subprocess.PIPE, text=True) as node:
         complaint = (await asyncio.to_thread(node.communicate, timeout=SETTLE_S))[1]
