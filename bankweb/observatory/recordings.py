@@ -256,7 +256,7 @@ def transaction_steps(path: Path, tx: str) -> schemas.RecordedSteps | None:
         cluster["id"]: cluster["nodes"] for cluster in recording.header["topology"]["clusters"]
     }
     clusters = [schemas.RecordedCluster(id, nodes_by_cluster[id]) for id in transaction.clusters]
-    shared = asdict(transaction_summary(transaction)) | {"clusters": clusters}
+    shared: dict[str, Any] = asdict(transaction_summary(transaction)) | {"clusters": clusters}
     return schemas.RecordedSteps(**shared, steps=steps)
 
 

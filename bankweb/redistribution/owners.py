@@ -7,6 +7,7 @@ the last move, it reads the shard map and emits ``map.moved`` for the moves that
 import asyncio
 import time
 from functools import cache
+from itertools import batched
 from typing import Any, Final
 
 from bankweb.observatory.live import live_feed
@@ -83,8 +84,8 @@ def add_missing_moves() -> None:
         for account, epoch in sorted(traffic.placement.epochs.items())
         if epoch > live_owners.get(str(account), default_entry)[1]  # newer than the live epoch
     ]
-    for start in range(0, len(missing_moves), ROWS_MAX):
-        flat_rows = [value for row in missing_moves[start : start + ROWS_MAX] for value in row]
+    for rows in batched(missing_moves, ROWS_MAX):
+        flat_rows = [value for row in rows for value in row]
         connections().on_event({"k": "map.moved", "n": 0, "inc": traffic.incarnation, "rows": flat_rows})
 
 

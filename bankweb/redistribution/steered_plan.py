@@ -94,7 +94,7 @@ class _Planner:
         if row.purpose != MOVE and sample.count > FEW_MAX:
             before_pct, after_pct = self._trial(sample)
             if expected_pct is not None:
-                has_groups = picture.groups.max() >= 0
+                has_groups = bool(picture.groups.max() >= 0)
                 fit_points = expected_pct - sample.cross_shard_pct(current)
                 before_pct = expected_pct
                 after_pct = _after_earlier_fit(sample, target, after_pct, fit_points, has_groups=has_groups)

@@ -236,9 +236,9 @@ class FloorNode:
     def on_vote(self, number: int) -> None:
         state = self.cross_transfers[number]
         state[1] += 1  # the vote count
-        client, vote_count, transfer, _ = state
+        client, vote_count, (request, sender, receiver, amount), _ = state
         if vote_count == 2:  # this group's PREPARED entry and the other group's vote
-            self.enqueue([(client, (*transfer, DECIDED, number))])
+            self.enqueue([(client, (request, sender, receiver, amount, DECIDED, number))])
 
     def submit(self, client: Outbox, rows: list[tuple[int, int, int, int]]) -> None:
         prepares_by_leader: dict[int, list[Any]] = {}

@@ -6,7 +6,7 @@ It draws the first operations as the load itself will, reads their accounts, and
 import asyncio
 import math
 from collections.abc import Iterable, Sequence
-from itertools import islice
+from itertools import batched, islice
 from typing import Final, NamedTuple
 
 from consensus.benchmark.explain import percent
@@ -131,8 +131,7 @@ def _legs(operation: Operation, states: dict[AccountId, AccountSnapshot]) -> tup
 async def _held_by(cluster: Cluster, accounts: list[AccountId], ask: Ask) -> dict[AccountId, AccountSnapshot]:
     states: dict[AccountId, AccountSnapshot] = {}
     nodes = list(cluster.members)
-    for start in range(0, len(accounts), ACCOUNTS_PER_REQUEST):
-        ids = accounts[start : start + ACCOUNTS_PER_REQUEST]
+    for ids in batched(accounts, ACCOUNTS_PER_REQUEST):
         while nodes and (page := await ask(nodes[0], "accounts", ids=ids)) is None:
             del nodes[0]
         if not nodes:

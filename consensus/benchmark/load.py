@@ -5,6 +5,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from itertools import batched
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -209,8 +210,7 @@ class Load:
     # --- one run -----------------------------------------------------------------------
 
     async def connect(self) -> None:
-        for batch_start in range(0, len(self._streams), CONNECT_AT_ONCE):
-            batch = self._streams[batch_start : batch_start + CONNECT_AT_ONCE]
+        for batch in batched(self._streams, CONNECT_AT_ONCE):
             for stream in batch:
                 await stream.bank_client.start([stream.cluster])
             ready_flags = await asyncio.gather(

@@ -7,8 +7,6 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from consensus.supervisor import capacity
-
 ROOT: Final = Path(__file__).resolve().parents[2]
 
 
@@ -33,7 +31,7 @@ def commit() -> str:
 def facts() -> dict[str, Any]:
     return {
         "processor": _processor_name(),
-        "cores": capacity.cores(),
+        "cores": os.process_cpu_count(),
         "memory_gb": round(os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30, 1),
         "system": f"{platform.system()} {platform.release()}",
         "python": platform.python_version(),

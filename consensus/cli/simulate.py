@@ -86,7 +86,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--jobs",
         type=int,
-        default=os.cpu_count() or 1,
+        default=os.process_cpu_count() or 1,
         help="number of processes (default: one per core)",
     )
     parser.add_argument("--progress", action="store_true", help="print a JSON line per seed on stderr")

@@ -67,8 +67,7 @@ class Canaries:
         """Give ``cluster`` this long to confirm a canary that it is opening."""
         if cluster in self._opening:
             with suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):  # Python 3.11's wait_for can lose a cancellation
-                    await self._opening[cluster].wait()
+                await asyncio.wait_for(self._opening[cluster].wait(), timeout_s)
 
     def new_bids(self, home: ClusterId, owner: ClusterId | None = None) -> bytes:
         """Name a session of bids after the latest canary. See :func:`place_of`.

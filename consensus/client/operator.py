@@ -94,8 +94,7 @@ class Operator:
         while not link.up and not link.failure and time.monotonic() < until_s:
             self._link_changed.clear()
             with suppress(TimeoutError):  # a failed attempt is no event
-                async with asyncio.timeout(_POLL_S):  # Python 3.11's wait_for can lose a cancellation
-                    await self._link_changed.wait()
+                await asyncio.wait_for(self._link_changed.wait(), _POLL_S)
         return link.up
 
     def _opened_link(self) -> NodeLink:

@@ -56,7 +56,7 @@ class _Loader(yaml.SafeLoader):
         self._extent_by_anchor: dict[str, tuple[int, int]] = {}
         """The characters and levels of each anchored value, with its aliases written out."""
 
-    def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
+    def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
         event = self.peek_event()  # type: ignore[no-untyped-call]
         if isinstance(event, yaml.AliasEvent):
             self._count_alias(event)
@@ -67,7 +67,7 @@ class _Loader(yaml.SafeLoader):
         self._reach(self._depth, event)
         node = super().compose_node(parent, index)
         self._depth -= 1
-        if event.anchor and node is not None:
+        if event.anchor:
             chars = node.end_mark.index - node.start_mark.index + self._alias_chars - alias_chars_before
             self._extent_by_anchor[event.anchor] = chars, self._deepest - self._depth
         self._deepest = max(self._deepest, deepest_before)
@@ -94,7 +94,7 @@ class _Loader(yaml.SafeLoader):
         raise RefusedError(problem=problem, problem_mark=event.start_mark)
 
     def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
-        tag = super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
+        tag = super().resolve(kind, value, implicit)
         if kind is yaml.ScalarNode and implicit[0]:  # written without quotes
             if _DECIMAL.fullmatch(value):
                 return f"{_TAG}int"

@@ -7,6 +7,8 @@ transaction locks accounts, but changes no balance before its decision.
 ``Outcome.legs`` and ``DecideRow.legs`` hold the accounts' states, (version, balance, version, ...), not legs.
 """
 
+from itertools import batched
+
 from consensus.protocol.messages.bulk import NOT_RUN, Bulk, BulkEntry, PackedBulk
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import (
@@ -645,7 +647,7 @@ def _pairs(flat: tuple[int, ...]) -> list[tuple[int, int]]:
 
 
 def _triples(conditions: tuple[int, ...]) -> list[tuple[int, int, int]]:
-    return [(conditions[i], conditions[i + 1], conditions[i + 2]) for i in range(0, len(conditions), 3)]
+    return [(account, kind, value) for account, kind, value in batched(conditions, 3)]
 
 
 def _is_well_formed(item: Item | CrossItem) -> bool:

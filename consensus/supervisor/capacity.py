@@ -17,15 +17,10 @@ class Machine(NamedTuple):
     memory: int
 
 
-def cores() -> int:
-    """The number of cores that this process may use. If that is unknown, all cores of the machine."""
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else (os.cpu_count() or 1)
-
-
 def this_machine() -> Machine:
     import psutil  # imported here because most commands do not start a bank and never need it
 
-    return Machine(cores(), psutil.virtual_memory().available)
+    return Machine(os.process_cpu_count() or 1, psutil.virtual_memory().available)
 
 
 def warnings(nodes: int, machine: Machine) -> list[str]:

@@ -132,8 +132,7 @@ class SupervisedProcess:
 
     async def _wait_for_command(self, timeout_s: float) -> None:
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):  # wait_for of Python 3.11 can drop a cancellation
-                await self._command_received.wait()
+            await asyncio.wait_for(self._command_received.wait(), timeout_s)
 
     def kill(self) -> None:
         self.should_run = False

@@ -112,7 +112,7 @@ class _Writer:
         }
 
     def rows(self, events: Iterable[TraceEvent]) -> Iterator[Row]:
-        site_as_cluster = {"id": 0, "nodes": [0]}
+        site_as_cluster: dict[str, Any] = {"id": 0, "nodes": [0]}
         for cluster in [site_as_cluster, *self._topology["clusters"]]:
             name = f"Cluster {cluster['id']}" if cluster["id"] else "Site"
             yield self._metadata_row(cluster["id"], 0, "process_name", name=name)

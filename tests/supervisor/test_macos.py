@@ -13,7 +13,7 @@ from unittest.mock import Mock
 import pytest
 
 from consensus.storage import database, files
-from consensus.supervisor import capacity, control_socket, launcher, ports, process_lifetime
+from consensus.supervisor import control_socket, launcher, ports, process_lifetime
 from tests.supervisor.conftest import ROOT, is_process_alive, small_topology
 from tests.waiting import until_blocking
 
@@ -51,7 +51,6 @@ async def test_bank_runs_without_a_fork_server(tmp_path: Path, monkeypatch: pyte
     monkeypatch.setattr(process_lifetime, "_LIBC", None)
     monkeypatch.setattr(launcher, "CAN_ADOPT_ORPHANS", False)
     monkeypatch.delattr(os, "pidfd_open")
-    monkeypatch.delattr(os, "sched_getaffinity")
     async with launcher.LocalBank(small_topology(clusters=1, nodes=1), tmp_path) as bank:
         bank.restart(1)
         await bank.wait_ready()
@@ -124,8 +123,3 @@ def test_the_copy_to_the_standby_checkpoint_flushes_the_disk_cache(tmp_path, mon
         writer.execute("CREATE TABLE account AS SELECT zeroblob(100000)")
         database.limit_wal_size(writer, path, lambda: False)
     assert database.standby(path).exists() and settings == [(1,)]
-
-
-def test_core_count_falls_back_to_cpu_count_without_affinity(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delattr(os, "sched_getaffinity")
-    assert capacity.cores() == os.cpu_count()

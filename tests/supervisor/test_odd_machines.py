@@ -209,7 +209,6 @@ async def test_unkillable_process_does_not_block_kill_or_stop(
 
 @pytest.mark.parametrize("turns", range(5))
 async def test_watching_ends_when_it_is_cancelled_just_after_a_kill_in_a_back_off(tmp_path, turns):
-    """Before Python 3.12, ``wait_for`` drops a cancellation that coincides with its result."""
     child = Child("node", [sys.executable, "-c", ""], env={}, cwd=tmp_path, log_path=tmp_path / "log")
     crashed = asyncio.Event()
     supervised = SupervisedProcess(child, child.spawn, lambda _: crashed.set())

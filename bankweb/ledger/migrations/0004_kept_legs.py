@@ -1,4 +1,4 @@
-from itertools import islice
+from itertools import batched
 
 import django.db.models.deletion
 from django.db import migrations, models
@@ -10,7 +10,7 @@ def add_legs(apps, schema_editor):
     """Index the accounts of existing transactions; ``touched`` has them as ``,21,700,``."""
     kept, leg = apps.get_model("ledger", "Kept"), apps.get_model("ledger", "KeptLeg")
     rows = kept.objects.order_by("pk").values_list("pk", "touched").iterator(chunk_size=ROWS)
-    while some := list(islice(rows, ROWS)):
+    for some in batched(rows, ROWS):
         leg.objects.bulk_create(
             leg(account=int(account), kept_id=pk)
             for pk, touched in some

@@ -32,7 +32,8 @@ class Record(NamedTuple):
     def write(self, path: Path) -> None:
         """Replace the file in one step, so that a reader finds a whole one."""
         buffer = io.BytesIO()
-        arrays = self._asdict() | {"names": np.frombuffer(msgspec.json.encode(self.names), np.uint8)}
+        arrays = self._asdict()
+        arrays["names"] = np.frombuffer(msgspec.json.encode(self.names), np.uint8)
         np.savez(buffer, **arrays)
         Files().replace_file(path, buffer.getvalue())
 

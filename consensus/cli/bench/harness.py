@@ -15,7 +15,6 @@ from rich.table import Table
 
 from consensus.cli.common.command import EXIT_FAILED, UsageError, print_json, run, table_console
 from consensus.protocol.topology import Topology
-from consensus.supervisor import capacity
 from consensus.supervisor.audit import all_hold
 from consensus.supervisor.temporary_bank import to_stderr, topology_of
 
@@ -162,7 +161,7 @@ class Report:
             "conserved": self.conserved,
             "replicas_agree": self.replicas_agree,
             "load_average": os.getloadavg()[0],
-            "cores": capacity.cores(),
+            "cores": os.process_cpu_count(),
         }
 
     def show(self) -> None:

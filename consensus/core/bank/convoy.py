@@ -144,7 +144,7 @@ def prepare(
     ids = {(member.session, member.number) for member in members}
     are_new = (
         len(ids) == len(members)
-        and (not is_plain or state.cross.unfinished.keys().isdisjoint(ids))
+        and (not is_plain or state.cross.unfinished.keys().isdisjoint(ids))  # type: ignore[arg-type]
         and all([is_new(state, session, number) for session, number in ids])  # noqa: C419  (faster)
     )
     has_conditions = sum(map(len, convoy.shapes)) > len(convoy.shapes)

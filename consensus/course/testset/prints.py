@@ -4,6 +4,7 @@ A node that does not answer is left out. Each query raises OperatorError if a no
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import batched
 from typing import Any, Final, NamedTuple
 
 from consensus.client.admin_client import AdminClient
@@ -32,8 +33,8 @@ async def stored_accounts(
     """PrintBalance. A node lacks an account that moved to its cluster after the node had failed."""
     asked = list(nodes)
     stored: dict[NodeId, dict[AccountId, Stored]] = {}
-    for start in range(0, len(accounts), ASKED_MAX):
-        replies = await admin.ask(asked, "accounts", ids=list(accounts[start : start + ASKED_MAX]))
+    for ids in batched(accounts, ASKED_MAX):
+        replies = await admin.ask(asked, "accounts", ids=list(ids))
         for node, reply in replies.items():
             stored.setdefault(node, {}).update(_accounts_in(reply))
     return stored

@@ -204,7 +204,7 @@ class Busy:
     def _transactions(self, weight: npt.ArrayLike) -> Floats:
         """A weight of ties in transactions of the window."""
         pairs = len(self.window.accounts) - self.window.count
-        return np.asarray(weight) * (2 * pairs / max(int(self.ties.weights.sum()), 1))
+        return np.asarray(weight, np.float64) * (2 * pairs / max(int(self.ties.weights.sum()), 1))
 
     def _cost(self, part: Ints) -> float:
         """In transactions across blocks: those that cross, the price of the moves, and the uneven load."""

@@ -16,7 +16,8 @@ def group_by_group(sample: Sample, current: Ids, target: Ids, groups: Ints) -> I
     moving = moving[np.lexsort((-uses, group, -mean_uses[group], target[moving]))]
     blocks = target[moving]
     place = np.arange(len(moving)) - np.searchsorted(blocks, blocks)
-    return moving[np.argsort(place / np.bincount(blocks)[blocks], kind="stable")]
+    interleaved: Ints = moving[np.argsort(place / np.bincount(blocks)[blocks], kind="stable")]
+    return interleaved
 
 
 def explained(sample: Sample, current: Ids, target: Ids, order: Ints) -> Ints:
@@ -31,7 +32,7 @@ def explained(sample: Sample, current: Ids, target: Ids, order: Ints) -> Ints:
     )
     here, there, is_repeated = np.zeros((3, len(pins)), dtype=np.bool_)
     for step in range(1, int(length.max(initial=0))):  # visit the other accounts of each pin's transaction
-        other_pins = first + (pins - first + step) % length
+        other_pins = first + np.mod(pins - first + step, length)
         other = sample.accounts[other_pins]
         is_repeated |= (other == account) & (other_pins < pins)
         block = np.where(turn[other] < turn[account], target[other], current[other])

@@ -13,7 +13,7 @@ import time
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import batched, pairwise
 from typing import Any, ClassVar, Final, NamedTuple
 
 import msgspec
@@ -140,8 +140,8 @@ class Kafka(Workload):
             if self.findings.anomalies:  # a node that makes up offsets could keep this going for ever
                 return
             has_advanced = False
-            for index in range(0, len(unfinished), FINAL_POLL_KEYS):
-                if await self._poll(ask, positions, unfinished[index : index + FINAL_POLL_KEYS]):
+            for keys in batched(unfinished, FINAL_POLL_KEYS):
+                if await self._poll(ask, positions, list(keys)):
                     has_advanced, give_up_s = True, time.monotonic() + patience_s
                 elif time.monotonic() >= give_up_s:
                     return
