@@ -11,7 +11,6 @@ The mixin :class:`Inline` avoids the switches by calling the hooks on the event 
 import asyncio
 import gzip
 import re
-import secrets
 from collections.abc import Awaitable, Callable
 from functools import lru_cache
 from typing import Any, Final
@@ -23,9 +22,11 @@ from django.contrib.messages.middleware import MessageMiddleware
 from django.contrib.sessions.middleware import SessionMiddleware
 from django.http import HttpRequest, HttpResponse
 from django.middleware.common import CommonMiddleware
+from django.middleware.csp import ContentSecurityPolicyMiddleware
 from django.middleware.csrf import CsrfViewMiddleware
 from django.middleware.gzip import GZipMiddleware, re_accepts_gzip
 from django.utils.cache import get_conditional_response, patch_vary_headers
+from django.utils.csp import build_policy
 from django.utils.http import parse_http_date_safe
 from whitenoise.middleware import WhiteNoiseMiddleware
 from whitenoise.responders import StaticFile
@@ -202,28 +203,15 @@ def _gzipped_file(request: HttpRequest, response: HttpResponse) -> HttpResponse:
     return get_conditional_response(request, etag, last_modified, response)
 
 
-class Nonce:
-    """The Content-Security-Policy nonce of one page: a random string, created when a template uses it."""
-
-    __slots__ = ("_text",)
-
-    def __init__(self) -> None:
-        self._text = ""
-
-    @property
-    def used(self) -> bool:
-        return bool(self._text)
-
-    def __str__(self) -> str:
-        self._text = self._text or secrets.token_urlsafe(16)
-        return self._text
+class ContentSecurityPolicy(Inline, ContentSecurityPolicyMiddleware):
+    pass
 
 
 class SecureHeaders:
     """Adds security headers: pages cannot load content from other sites, or be embedded in them.
 
-    A view may set ``response.csp`` to a dict of Content-Security-Policy directives that override the
-    defaults. Templates mark their inline scripts with ``request.csp_nonce``.
+    Static files and REST calls with a token need no nonce. They skip :class:`ContentSecurityPolicy`, which
+    builds the policy for each response, and get it here.
     """
 
     async_capable = True
@@ -232,39 +220,17 @@ class SecureHeaders:
     def __init__(self, get_response: Handler) -> None:
         assert iscoroutinefunction(get_response)
         self.get_response = get_response
-        self._hsts_seconds = getattr(settings, "SECURE_HSTS_SECONDS", 0)
+        self._hsts_seconds = settings.SECURE_HSTS_SECONDS
+        self._policy = build_policy(settings.SECURE_CSP)
         markcoroutinefunction(self)
 
     async def __call__(self, request: HttpRequest) -> HttpResponse:
-        nonce = Nonce()
-        request.csp_nonce = nonce
         response = await self.get_response(request)
         response.headers["X-Content-Type-Options"] = "nosniff"
         response.headers["Referrer-Policy"] = "same-origin"
         response.headers["Cross-Origin-Opener-Policy"] = "same-origin"
         response.headers["X-Frame-Options"] = "DENY"
-        overrides = getattr(response, "csp", {})
-        needs_custom_policy = nonce.used or overrides
-        policy = _content_security_policy(nonce, overrides) if needs_custom_policy else _DEFAULT_POLICY
-        response.headers["Content-Security-Policy"] = policy
+        response.headers.setdefault("Content-Security-Policy", self._policy)
         if self._hsts_seconds and request.is_secure():
             response.headers["Strict-Transport-Security"] = f"max-age={self._hsts_seconds}"
         return response
-
-
-def _content_security_policy(nonce: Nonce, overrides: dict[str, str]) -> str:
-    directives = {
-        "default-src": "'self'",
-        "script-src": f"'self' 'nonce-{nonce}'" if nonce.used else "'self'",
-        "img-src": "'self' data:",
-        "object-src": "'none'",
-        "base-uri": "'none'",
-        "form-action": "'self'",
-        "frame-ancestors": "'none'",
-        **overrides,
-    }
-    return "; ".join(f"{name} {value}" for name, value in directives.items())
-
-
-_DEFAULT_POLICY: Final = _content_security_policy(Nonce(), {})
-"""The policy for most responses: only content from this site."""

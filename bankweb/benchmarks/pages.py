@@ -4,10 +4,13 @@ import asyncio
 from collections.abc import Collection, Sequence
 from typing import Any, Final
 
+from django.conf import settings
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import reverse
+from django.utils.csp import CSP
+from django.views.decorators.csp import csp_override
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 from msgspec import to_builtins
 from msgspec.structs import asdict
@@ -52,7 +55,7 @@ MEASUREMENTS_LISTED_MAX: Final = 100
 DEFAULT_PRESET: Final = "default"
 FIRST_PAIR: Final = tuple({"duration": 5, "cross_shard": share, "bank": "private"} for share in (0, 100))
 """The runs that the empty list offers."""
-PLOTLY_CSP: Final = {"style-src": "'self' 'unsafe-inline'", "img-src": "'self' data: blob:"}
+PLOTLY_CSP: Final = {"style-src": [CSP.SELF, CSP.UNSAFE_INLINE], "img-src": [CSP.SELF, "data:", "blob:"]}
 """Content-Security-Policy rules for Plotly, which creates style elements and exports PNG files as blobs."""
 TIME_CHARTS: Final = (
     ("rate", "Operations per second", "Operations per second"),
@@ -73,6 +76,7 @@ KINDS: Final = (
 
 
 @require_http_methods(["GET", "HEAD", "POST"])
+@csp_override(settings.SECURE_CSP | PLOTLY_CSP)
 async def benchmarks(request: HttpRequest) -> HttpResponse:
     """``/benchmarks/``: the runs, a comparison of those in ``?run=``, and a form (``benchmarks.html``).
 
@@ -127,9 +131,7 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
     }
     status = 422 if form.errors else 200
     # Render in a thread, because the form's thirty fields take long enough to delay other requests.
-    response = await asyncio.to_thread(render, request, "benchmarks.html", context, status=status)
-    response.csp = PLOTLY_CSP
-    return response
+    return await asyncio.to_thread(render, request, "benchmarks.html", context, status=status)
 
 
 async def _runs_context(request: HttpRequest) -> dict[str, Any]:

@@ -11,12 +11,14 @@ The answers are kept in memory. Whatever must not be repeated after a restart ha
 import asyncio
 import hashlib
 import secrets
+from copy import deepcopy
 from typing import Any, Final, NamedTuple
 
 from asgiref.sync import markcoroutinefunction
 from django.conf import settings
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
+from django.middleware.csp import get_nonce
 
 from bankweb.identity.gate import is_api
 from bankweb.middleware import Handler
@@ -96,7 +98,7 @@ class Repeats:
 
     async def _answer(self, request: HttpRequest) -> Answer:
         response = await self.get_response(request)
-        nonce = str(request.csp_nonce) if request.csp_nonce.used else ""
+        nonce = str(get_nonce(request) or "")  # it is false until a page has used it
         return Answer(response, nonce, list(messages.get_messages(request)) if _is_redirect(response) else [])
 
 
@@ -120,10 +122,7 @@ def _digest(request: HttpRequest) -> bytes:
 
 def _copy(response: HttpResponse, nonce: str, request: HttpRequest) -> HttpResponse:
     """The outer middlewares change a response, so each request gets its own."""
-    content = response.content
+    copy = deepcopy(response)
     if nonce:
-        content = content.replace(nonce.encode(), str(request.csp_nonce).encode())
-    copy = HttpResponse(content, status=response.status_code, headers=dict(response.headers))
-    copy.cookies.update(response.cookies)
-    copy.csp = getattr(response, "csp", {})
+        copy.content = copy.content.replace(nonce.encode(), str(get_nonce(request)).encode())
     return copy

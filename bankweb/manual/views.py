@@ -14,6 +14,7 @@ from django.conf import settings
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import render
 from django.utils.cache import get_conditional_response, set_response_etag
+from django.utils.csp import CSP, build_policy
 from django.views.decorators.http import require_safe
 
 from bankweb.manual.build import SHIPPED
@@ -82,5 +83,6 @@ def _file_response(request: HttpRequest, folder: Path, name: str) -> HttpRespons
     # The theme has inline scripts, and the diagrams have inline styles.
     scripts = _INLINE_SCRIPT.findall(content) if file.suffix == ".html" else []
     hashes = [f"'sha256-{b64encode(sha256(script).digest()).decode()}'" for script in scripts]
-    response.csp = {"script-src": " ".join(["'self'", *hashes]), "style-src": "'self' 'unsafe-inline'"}
+    inline = {"script-src": [CSP.SELF, *hashes], "style-src": [CSP.SELF, CSP.UNSAFE_INLINE]}
+    response["Content-Security-Policy"] = build_policy(settings.SECURE_CSP | inline)
     return response

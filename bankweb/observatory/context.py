@@ -103,7 +103,6 @@ def shell(request: HttpRequest) -> dict[str, Any]:
         "disks": [trouble.text for trouble in disks.troubles()],
         "history_warnings": disks.history_warnings(),
         "experiments": experiments().row(),
-        "csp_nonce": getattr(request, "csp_nonce", ""),
         "live_path": "/ws/live/",
         "actor": getattr(request, "actor", ""),
         "role": getattr(request, "role", Role.NOBODY).name.lower(),

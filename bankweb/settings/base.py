@@ -32,6 +32,7 @@ import re
 from pathlib import Path
 
 from django.core.exceptions import ImproperlyConfigured
+from django.utils.csp import CSP
 
 from consensus import project
 from consensus.protocol.topology_hosts import SEPARATE_NODES_VARIABLE
@@ -120,6 +121,7 @@ INSTALLED_APPS = [
 MIDDLEWARE = [
     "bankweb.middleware.SecureHeaders",
     "bankweb.middleware.StaticFiles",
+    "bankweb.middleware.ContentSecurityPolicy",
     "bankweb.middleware.Compression",
     "bankweb.middleware.Sessions",
     "bankweb.middleware.Common",
@@ -138,6 +140,16 @@ TOKEN_MIDDLEWARE = [
 ]
 """Those of them that a REST request with a token passes."""
 
+SECURE_CSP = {
+    "default-src": [CSP.SELF],
+    "script-src": [CSP.SELF, CSP.NONCE],
+    "img-src": [CSP.SELF, "data:"],
+    "object-src": [CSP.NONE],
+    "base-uri": [CSP.NONE],
+    "form-action": [CSP.SELF],
+    "frame-ancestors": [CSP.NONE],
+}
+
 TEMPLATES = [
     {
         "BACKEND": "django.template.backends.django.DjangoTemplates",
@@ -145,6 +157,7 @@ TEMPLATES = [
         "APP_DIRS": True,
         "OPTIONS": {
             "context_processors": [
+                "django.template.context_processors.csp",
                 "django.template.context_processors.request",
                 "django.contrib.auth.context_processors.auth",
                 "django.contrib.messages.context_processors.messages",
