@@ -83,7 +83,7 @@ async def start_over(request: HttpRequest) -> HttpResponse:
         refusal["HX-Retarget"], refusal["HX-Reswap"] = "#toasts", "beforeend"
         return refusal
     if is_from_htmx:
-        response = render(request, "partials/starting_over.html")
+        response = render(request, "starting_over.html#progress")
         response["HX-Replace-Url"] = reverse("cluster")
     else:
         response = render(request, "starting_over.html")

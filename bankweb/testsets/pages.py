@@ -177,7 +177,7 @@ async def print_text(request: HttpRequest, run: int) -> HttpResponse:
     """``/testsets/<run>/print/?function=&argument=``: the output of a Print function.
 
     The output is passed to ``testset.html`` as ``printed``, with the keys ``title``, ``text`` and ``failed``.
-    An htmx request gets only ``partials/testset_printed.html``.
+    An htmx request gets only ``partials/testset_run.html#printed``.
     """
     test_run = _run_or_404(run)
     form = PrintForm(request.GET)
@@ -194,7 +194,7 @@ async def print_text(request: HttpRequest, run: int) -> HttpResponse:
     else:
         printed["text"] = "; ".join(f"{name}: {' '.join(errors)}" for name, errors in form.errors.items())
     if request.headers.get("HX-Request"):
-        return render(request, "partials/testset_printed.html", {"printed": printed})
+        return render(request, "partials/testset_run.html#printed", {"printed": printed})
     return await _render_run(request, test_run, printed)
 
 
