@@ -16,7 +16,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import bulks, clips, history, keys, references, search, sending
+from bankweb.ledger import bulks, clips, history, keys, references, search, sending, spent_keys
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.forms import BulkForm, FilterForm, TransferForm, form_with_values, resume_url
 from bankweb.ledger.history import look_up
@@ -42,6 +42,7 @@ CLIPS_LISTED: Final = 3
 UNFINISHED_LISTED: Final = 1_000
 REPEATED: Final = "You had sent this transfer already, so it was not sent again."
 UNTOLD: Final = "Its outcome is not known here yet. The payer's statement shows whether it was paid."
+NOT_DONE: Final = "It was refused, and nothing was done."
 OPEN: Final = "This transfer may still commit. Send asks again, and does not pay it twice."
 TOO_OLD: Final = "This was sent before, and its outcome is gone. Read the statement: Send now pays anew."
 _LEVELS: Final = {"committed": messages.SUCCESS, "aborted": messages.WARNING}
@@ -156,9 +157,18 @@ async def _pay(request: HttpRequest, form: TransferForm) -> tuple[KeptTransactio
         except Problem as problem:
             if problem.code != "key_reused":
                 raise
-    messages.warning(request, f"About your earlier transfer: {first.text if first else UNTOLD}", "lasting")
+    earlier = first.text if first else NOT_DONE if await _did_nothing(owner, key) else UNTOLD
+    messages.warning(request, f"About your earlier transfer: {earlier}", "lasting")
     sent = await sending.send_from_form(record, second_key, owner)
     return sent, second is not None and second.id == sent.id
+
+
+async def _did_nothing(owner: str, key: str) -> bool:
+    """Whether a key that a request has used is vacant, which only a refusal leaves it."""
+    with contextlib.suppress(DatabaseError):  # sending reports the error
+        is_taken = keys.is_running(owner, key) or await keys.find(owner, key)
+        return not is_taken and not await read(spent_keys.among, [(owner, key)])
+    return False
 
 
 async def _sent_before(request: HttpRequest) -> KeptTransaction | None:

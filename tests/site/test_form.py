@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from bankweb.ledger.gateway import gateway
 from bankweb.rest.problems import Problem
 from tests.site.fakes import Answer, FakeBank, Site
 
@@ -48,6 +49,25 @@ async def test_a_refused_transfer_can_be_sent_again_or_changed(site: Site, bank:
         answer = await send(site, then | {"key": key_in(refusal)})
         assert 'data-result="committed"' in answer.text and "toast" not in answer.text.replace("#toasts", "")
     assert (bank.balances[2], bank.balances[5]) == (13, 11)
+
+
+@pytest.mark.parametrize("was_submitted", [True, False])
+async def test_a_refused_transfer_is_still_called_refused_when_the_next_has_its_key(
+    site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch, was_submitted: bool
+) -> None:
+    async def never_safe(*_: object, **__: object) -> bool:
+        return False
+
+    with monkeypatch.context() as patch:
+        if was_submitted:  # and the answer with the new key is lost
+            bank.verdicts = ["refused:no_majority"]
+        else:
+            patch.setattr(type(gateway()), "wait_safe_to_store", never_safe)
+        assert "nothing was done" in (await send(site, FIRST)).text
+    for _ in range(2):
+        answer = await send(site, OTHER)
+        assert "It was refused, and nothing was done" in answer.text and "not known" not in answer.text
+    assert (bank.balances[2], bank.balances[5]) == (10, 11)
 
 
 @pytest.mark.parametrize("has_scripts", [True, False])
