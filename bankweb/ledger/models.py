@@ -284,6 +284,15 @@ class BulkPart(models.Model):
         return f"{self.tx} of {self.bulk_id}"
 
 
+class BulkStart(models.Model):
+    """Numbers each start and each continuation of a :class:`Bulk` (:mod:`bankweb.ledger.bulk_starts`)."""
+
+    bulk = models.ForeignKey(Bulk, models.CASCADE)
+
+    def __str__(self) -> str:
+        return f"start {self.pk} of {self.bulk_id}"
+
+
 class BulkChanges(models.Model):
     """What a :class:`Bulk` has changed in one block of accounts (:mod:`bankweb.ledger.change_sources`)."""
 

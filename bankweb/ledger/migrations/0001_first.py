@@ -5,65 +5,88 @@ from django.db import migrations, models
 
 
 class Migration(migrations.Migration):
-
     initial = True
 
-    dependencies = [
-    ]
+    dependencies = []
 
     operations = [
         migrations.CreateModel(
-            name='Batch',
+            name="Batch",
             fields=[
-                ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
-                ('body', models.BinaryField()),
-                ('is_keyed', models.BooleanField()),
-                ('created', models.DateTimeField(db_index=True)),
+                (
+                    "id",
+                    models.BigAutoField(
+                        auto_created=True, primary_key=True, serialize=False, verbose_name="ID"
+                    ),
+                ),
+                ("body", models.BinaryField()),
+                ("is_keyed", models.BooleanField()),
+                ("created", models.DateTimeField(db_index=True)),
             ],
         ),
         migrations.CreateModel(
-            name='Kept',
+            name="Kept",
             fields=[
-                ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
-                ('tx', models.CharField(max_length=64, unique=True)),
-                ('outcome', models.CharField(max_length=16)),
-                ('body', models.BinaryField()),
-                ('legs', models.TextField()),
-                ('touched', models.CharField(max_length=200)),
-                ('source', models.CharField(max_length=8)),
-                ('actor', models.CharField(max_length=150)),
-                ('created', models.DateTimeField()),
+                (
+                    "id",
+                    models.BigAutoField(
+                        auto_created=True, primary_key=True, serialize=False, verbose_name="ID"
+                    ),
+                ),
+                ("tx", models.CharField(max_length=64, unique=True)),
+                ("outcome", models.CharField(max_length=16)),
+                ("body", models.BinaryField()),
+                ("legs", models.TextField()),
+                ("touched", models.CharField(max_length=200)),
+                ("source", models.CharField(max_length=8)),
+                ("actor", models.CharField(max_length=150)),
+                ("created", models.DateTimeField()),
             ],
         ),
         migrations.CreateModel(
-            name='Claim',
+            name="Claim",
             fields=[
-                ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
-                ('actor', models.CharField(max_length=150)),
-                ('key', models.CharField(max_length=200)),
-                ('body_hash', models.CharField(max_length=64)),
-                ('tx_ids', models.TextField()),
-                ('answer', models.BinaryField(null=True)),
-                ('position', models.CharField(default='', max_length=2000)),
-                ('created', models.DateTimeField(db_index=True)),
-                ('batch', models.ForeignKey(null=True, on_delete=django.db.models.deletion.CASCADE, to='ledger.batch')),
+                (
+                    "id",
+                    models.BigAutoField(
+                        auto_created=True, primary_key=True, serialize=False, verbose_name="ID"
+                    ),
+                ),
+                ("actor", models.CharField(max_length=150)),
+                ("key", models.CharField(max_length=200)),
+                ("body_hash", models.CharField(max_length=64)),
+                ("tx_ids", models.TextField()),
+                ("answer", models.BinaryField(null=True)),
+                ("position", models.CharField(default="", max_length=2000)),
+                ("created", models.DateTimeField(db_index=True)),
+                (
+                    "batch",
+                    models.ForeignKey(
+                        null=True, on_delete=django.db.models.deletion.CASCADE, to="ledger.batch"
+                    ),
+                ),
             ],
             options={
-                'constraints': [models.UniqueConstraint(fields=('actor', 'key'), name='claim_actor_key')],
+                "constraints": [models.UniqueConstraint(fields=("actor", "key"), name="claim_actor_key")],
             },
         ),
         migrations.CreateModel(
-            name='Span',
+            name="Span",
             fields=[
-                ('id', models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name='ID')),
-                ('session', models.CharField(max_length=32)),
-                ('first', models.BigIntegerField()),
-                ('last', models.BigIntegerField()),
-                ('offset', models.IntegerField()),
-                ('batch', models.ForeignKey(on_delete=django.db.models.deletion.CASCADE, to='ledger.batch')),
+                (
+                    "id",
+                    models.BigAutoField(
+                        auto_created=True, primary_key=True, serialize=False, verbose_name="ID"
+                    ),
+                ),
+                ("session", models.CharField(max_length=32)),
+                ("first", models.BigIntegerField()),
+                ("last", models.BigIntegerField()),
+                ("offset", models.IntegerField()),
+                ("batch", models.ForeignKey(on_delete=django.db.models.deletion.CASCADE, to="ledger.batch")),
             ],
             options={
-                'indexes': [models.Index(fields=['session', 'first'], name='span_session_first')],
+                "indexes": [models.Index(fields=["session", "first"], name="span_session_first")],
             },
         ),
     ]

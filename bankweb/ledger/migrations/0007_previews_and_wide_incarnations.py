@@ -11,7 +11,10 @@ def unquote_keys(apps, schema_editor):
     for name, owner in (("Claim", "actor"), ("Bulk", "owner")):
         rows = apps.get_model("ledger", name).objects
         for pk, its_owner, key in list(rows.filter(key__startswith='"').values_list("pk", owner, "key")):
-            if re.fullmatch(r'"[^"\\]+"', key) and not rows.filter(key=key[1:-1], **{owner: its_owner}).exists():
+            if (
+                re.fullmatch(r'"[^"\\]+"', key)
+                and not rows.filter(key=key[1:-1], **{owner: its_owner}).exists()
+            ):
                 rows.filter(pk=pk).update(key=key[1:-1])
 
 
@@ -31,7 +34,12 @@ class Migration(migrations.Migration):
         migrations.CreateModel(
             name="BulkChanges",
             fields=[
-                ("id", models.BigAutoField(auto_created=True, primary_key=True, serialize=False, verbose_name="ID")),
+                (
+                    "id",
+                    models.BigAutoField(
+                        auto_created=True, primary_key=True, serialize=False, verbose_name="ID"
+                    ),
+                ),
                 ("bulk", models.ForeignKey(on_delete=django.db.models.deletion.CASCADE, to="ledger.bulk")),
                 ("block", models.BigIntegerField(db_index=True)),
                 ("changes", models.BinaryField()),

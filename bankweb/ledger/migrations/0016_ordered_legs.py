@@ -23,7 +23,9 @@ def place_stored_legs(apps, schema_editor):
                 place = place_key(incarnation, after["version"], is_change)
             highest[account, bank] = max(place, highest.get((account, bank), b""))
             placed.append((outcome, bank, place, pk))
-        cursor.executemany("UPDATE ledger_keptleg SET outcome = %s, bank = %s, place = %s WHERE id = %s", placed)
+        cursor.executemany(
+            "UPDATE ledger_keptleg SET outcome = %s, bank = %s, place = %s WHERE id = %s", placed
+        )
 
 
 class Migration(migrations.Migration):
