@@ -246,12 +246,17 @@ class BankClient:
             raise
         return checks.require_complete(result) if self._raises else result
 
-    async def resolve_many(self, progress: bytes, *, deadline_s: float | None = None) -> BulkResult:
-        """What the bank now holds of a :meth:`transfer_many` of any client. Runs nothing new."""
+    async def resolve_many(
+        self, progress: bytes, *, deadline_s: float | None = None, save: Save | None = None
+    ) -> BulkResult:
+        """What the bank now holds of a :meth:`transfer_many` of any client. Runs nothing new.
+
+        ``save`` gets the progress if it has gained outcomes. The nodes may then delete those of this client.
+        """
         from consensus.client.bulk_call import Call
 
         self.require_running()
-        return await Call(self.dispatcher.bulks, None, progress, deadline_s).run()
+        return await Call(self.dispatcher.bulks, None, progress, deadline_s, save).run()
 
     async def submit(
         self,
@@ -412,6 +417,7 @@ class BankClient:
         deadline = now + timeout_s
         pending = Pending(Item(number, legs, conditions, age_us), session, clusters, on_done, now, deadline)
         session.pending[number] = pending
+        self._sessions.unrecorded.clear()
         channel = self._channels[clusters[0]]
         channel.submit(pending)
         if channel.probing_since_s:
@@ -439,6 +445,20 @@ class BankClient:
         """Release a reserved id that was not used."""
         session, number = self._sessions.find_reserved(check_tx_id(tx_id))
         session.settle(number)
+
+    def guard_outcomes(self) -> None:
+        """Internal: the program will say when it has stored outcomes, and the nodes may delete them then.
+
+        It reserves an id below those that it submits, and drops that id once it has stored their outcomes.
+        An outcome that was ``unknown`` stays open even after :meth:`resolve`, until :meth:`release_resolved`.
+        """
+        self._sessions.are_guarded = True
+
+    def release_resolved(self, tx_id: TxId) -> None:
+        """Internal: the program has stored the final outcome of a transaction that was ``unknown``."""
+        session = self._sessions.get(tx_id.session)
+        if session is not None and tx_id.number in session.unknown:
+            session.settle(tx_id.number)
 
     # --- reads ------------------------------------------------------------
 

@@ -18,7 +18,7 @@ from consensus.client.outage import Outage
 from consensus.client.routing import Leadership
 from consensus.client.session import Pending, Session, Tries
 from consensus.protocol import codec
-from consensus.protocol.messages.bulk import BulkRequest
+from consensus.protocol.messages.bulk import BulkRequest, SubmitBulk
 from consensus.protocol.messages.client import Leads, Open, Opened, Refusal, Refused, Submit, WhoLeads
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import BALLOT_NONE, AccountId, ClusterId, NodeId, SessionId, payer_of
@@ -246,7 +246,7 @@ class ClusterChannel:
                 batch.append(pending)
                 integer_count += 1 + len(item.legs) + len(item.conditions)
             else:
-                self.send_bulk(pending_session, pending.bulk)
+                self._send_bulk(link, pending_session, pending.bulk)
                 pending.on_sent(link.node.id, self._serial)
             pending.queued = False
             pending.sent_to = link.node.id
@@ -273,13 +273,17 @@ class ClusterChannel:
             pending.unanswered += 1
             pending.tries += this_try
             items.append(pending.item)
-        link.send(codec.encode(Submit(session.id, session.settled_below, items, serial, tuple(strayed))))
+        settled_below = session.told_below[self.id] = session.settled_below
+        link.send(codec.encode(Submit(session.id, settled_below, items, serial, tuple(strayed))))
 
-    def send_bulk(self, session: Session, bulk: BulkRequest) -> bool:
-        if (link := self.leader_link) is None:
-            return False
-        request = replace(bulk, settled_below=session.settled_below, serial=self.next_serial())
-        return link.send(codec.encode(request))
+    def _send_bulk(self, link: NodeLink, session: Session, bulk: BulkRequest) -> None:
+        settled_below = session.told_below[self.id] = session.settled_below
+        link.send(codec.encode(replace(bulk, settled_below=settled_below, serial=self.next_serial())))
+
+    def send_settled_below(self, session_id: SessionId, below: int) -> None:
+        """Send a bulk without transfers, if the leader is connected."""
+        if (link := self.leader_link) is not None:
+            link.send(codec.encode(SubmitBulk(session_id, below, 0, self.id, 0, serial=self.next_serial())))
 
     def _send_open(self, link: NodeLink, session: Session, now: float) -> None:
         if now - self._open_sent_at.get(session.id, 0.0) >= RESEND_S:
@@ -348,6 +352,7 @@ class ClusterChannel:
             if message.reason == Refusal.NOT_LEADER:
                 self.on_redirect(link, message.leader)
             return
+        session.told_below.pop(self.id, None)  # a refused request may not have reached the log
         pending_by_number = session.pending
         refused = [p for number in message.numbers if (p := pending_by_number.get(number)) is not None]
         for pending in refused:

@@ -33,6 +33,7 @@ from consensus.client.results import (
 )
 from consensus.client.routing import Directory
 from consensus.client.session import Pending, Session, Sessions, Unsettled, complete_future
+from consensus.client.settling import Settling
 from consensus.protocol.messages.client import (
     Leads,
     Open,
@@ -42,10 +43,11 @@ from consensus.protocol.messages.client import (
     Refusal,
     Refused,
     Replies,
+    Settled,
 )
 from consensus.protocol.messages.control import Place, Welcome
 from consensus.protocol.topology import Node, Topology
-from consensus.protocol.types import AccountId, ClusterId, SessionId, TxId, payer_of
+from consensus.protocol.types import ZERO_PREFIX, AccountId, ClusterId, SessionId, TxId, payer_of
 
 TICK_S: Final = 0.05
 OUTSTANDING_MAX: Final = 16_384
@@ -90,6 +92,7 @@ class Dispatcher:
         self.reads = Reads(self, self.channels)
         self.resolves = Resolves(self, self.channels)
         self.sessions = Sessions()
+        self._settling = Settling(self.sessions, self.channels)
         self.bulks = Bulks(self, self.channels, self.sessions, self.resolves)
         self.rerouting = self.bulks.rerouting
         self._eager_clusters: set[ClusterId] = set()
@@ -115,7 +118,7 @@ class Dispatcher:
             self._timer = None
         self.resolves.reset()
         self.reads.reset()
-        self.bulks.release_outcomes()
+        self._settling.close()
         self._give_up_all(self.sessions.all())
         await asyncio.gather(self.rerouting.close(), self.links.close())
 
@@ -216,6 +219,8 @@ class Dispatcher:
             if reason == refusal_name(0):  # no more specific reason was found
                 reason = "no_answer"
             session.hold_unknown(number, Unsettled.of(pending))
+            if session.prefix == ZERO_PREFIX:  # nobody may ever resolve it, and later outcomes would pile up
+                self.sessions.retire(session)
         else:
             outcome = REFUSED
             session.settle(number)
@@ -243,7 +248,7 @@ class Dispatcher:
         pending = session.pending.get(tx_id.number) if session is not None else None
         if session is not None and unsettled is not None and unsettled.stored is not None:
             # The outcome arrived after the client had given up, so there is no need to ask.
-            session.settle(tx_id.number)
+            self._settle_resolved(session, tx_id.number)
             late = from_outcome(
                 tx_id, unsettled.clusters, unsettled.legs, unsettled.stored, unsettled.epoch, latency_ms=0.0
             )
@@ -274,8 +279,13 @@ class Dispatcher:
         )
         result = await future
         if session is not None and result.stored is not None:  # only now: a cancelled caller may ask again
-            session.settle(tx_id.number)
+            self._settle_resolved(session, tx_id.number)
         return result
+
+    def _settle_resolved(self, session: Session, number: int) -> None:
+        if not (self.sessions.are_guarded and number in session.unknown):
+            session.settle(number)
+            self.sessions.await_recording(session, number)
 
     def _clusters_to_ask(
         self, tx_id: TxId, cluster: ClusterId | None, payer: AccountId | None
@@ -387,6 +397,8 @@ class Dispatcher:
             elif message_type is Opened:
                 self._channel_by_node[link.node.id].on_opened(message)
                 self.resolves.on_opened(message)
+            elif message_type is Settled:
+                self._settling.on_settled(message)
             elif message_type is Welcome:
                 self._update_members(message)
 
@@ -398,6 +410,7 @@ class Dispatcher:
             self.directory.update_all(message.owners)
         self._channel_by_node[link.node.id].leadership.on_outcome()
         resolve_count = len(self.resolves)
+        named_numbers = session.on_outcomes(message.numbers) if session is not None else ()
         for number, outcome in zip(message.numbers, message.outcomes, strict=False):
             if resolve_count:
                 self.resolves.on_outcome(TxId(message.session, number), outcome, epoch)
@@ -420,6 +433,8 @@ class Dispatcher:
                 (now - pending.started_s) * 1e3,
             )
             self._deliver(pending, located(result, self.topology))
+        if session is not None and named_numbers:  # only now, since a callback may have submitted another
+            self.sessions.await_recording(session, min(named_numbers))
 
     # --- changes of the bank ----------------------------------------------
 
@@ -467,6 +482,7 @@ class Dispatcher:
         _log.info("the bank was reset (incarnation %d)", self.incarnation)
         old_sessions = self.sessions.all()
         self.sessions.clear()
+        self._settling.reset()
         self.directory.clear()
         for channel in self.channels.values():
             channel.reset()
@@ -497,6 +513,7 @@ class Dispatcher:
                     self.channels[cluster].resend((pending,))
             for pending in overdue:
                 self.give_up(pending)
+        self._settling.tick(now)
         awaited_since_s = self.rerouting.tick()
         if self.reads:
             self.reads.tick(now, self.rerouting.is_asking)

@@ -22,7 +22,6 @@ from consensus.client.results import (
     refusal_name,
 )
 from consensus.protocol import codec, session_rules
-from consensus.protocol.messages.bulk import SubmitBulk
 from consensus.protocol.messages.client import Open, Opened, Outcome, Refusal, Refused, ResolveRequest
 from consensus.protocol.types import OPEN_NUMBERS_MAX, SCOPED_PREFIX, AccountId, ClusterId, SessionId, TxId
 
@@ -296,8 +295,8 @@ class Resolves:
         session, channel = self._host.session(resolve.tx_id.session), self._channels[resolve.clusters[0]]
         if session is None or not session.settled_below <= resolve.tx_id.number < session.next_number:
             return False
-        settling = SubmitBulk(session.id, 0, 0, channel.id, 0)
-        return channel.leader_link is None or channel.send_bulk(session, settling)
+        channel.send_settled_below(session.id, session.settled_below)
+        return True
 
     def _opening(self, session: SessionId) -> list[PendingResolve]:
         return [each for each in self._pending.values() if each.is_opening and each.tx_id.session == session]

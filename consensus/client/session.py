@@ -107,16 +107,24 @@ class Session:
             from :meth:`reserve` may be added out of order.
         unknown: unresolved transactions whose result was ``unknown``, by number.
         opened: the clusters that have confirmed that they accept transactions of this session.
+        answered_below: the number after the highest whose outcome has arrived.
+        told_below: the latest ``settled_below`` that each cluster was sent.
+        bulks_in: the cluster that gets the session's bulks; 0 if it has none.
+        abandoned: the numbers that a ``transfer_many`` has left open for good, unless it is continued here.
     """
 
     __slots__ = (
         "_reserved_or_unknown",
         "_settled_below_cache",
+        "abandoned",
+        "answered_below",
+        "bulks_in",
         "id",
         "next_number",
         "opened",
         "pending",
         "prefix",
+        "told_below",
         "unknown",
     )
 
@@ -129,6 +137,10 @@ class Session:
         self.pending: dict[int, Pending] = {}
         self.unknown: dict[int, Unsettled] = {}
         self.opened: set[ClusterId] = set()
+        self.answered_below = 1
+        self.told_below: dict[ClusterId, int] = {}
+        self.bulks_in: ClusterId = 0
+        self.abandoned: set[int] = set()
         # The lowest open number is usually the first key of `pending`. These open numbers are the exceptions:
         # they are missing from `pending`, or out of order in it.
         self._reserved_or_unknown: set[int] = set()
@@ -151,6 +163,11 @@ class Session:
         return (
             number in self._reserved_or_unknown and number not in self.pending and number not in self.unknown
         )
+
+    def on_outcomes(self, numbers: list[int]) -> Collection[int]:
+        """Returns those whose ids the program got in advance, and so may have stored without an outcome."""
+        self.answered_below = max(self.answered_below, max(numbers, default=0) + 1)
+        return self._reserved_or_unknown.intersection(numbers) if self._reserved_or_unknown else ()
 
     def hold_unknown(self, number: int, unsettled: Unsettled) -> None:
         """Keep ``number`` open although the client has given up on it."""
@@ -189,6 +206,13 @@ class Session:
         return not self.pending and not self._reserved_or_unknown
 
     @property
+    def is_only_kept_to_resolve(self) -> bool:
+        """Whether it has open numbers, but none that waits for an answer or is yet to be used."""
+        if self.pending or not self._reserved_or_unknown:
+            return False
+        return not self._reserved_or_unknown.difference(self.unknown, self.abandoned)
+
+    @property
     def full(self) -> bool:
         """Whether the session can take no more transactions for now; see :data:`SPAN_MAX`."""
         if self.next_number - self._settled_below_cache < SPAN_MAX:
@@ -202,12 +226,19 @@ class Sessions:
 
     A session id may start with a *prefix* that marks its transactions, such as ``types.KEPT_PREFIX``. The
     client has one session in use for each prefix; the *current* one has none.
+
+    Attributes:
+        are_guarded: whether the program itself keeps a number open until it has stored the outcomes above it.
+        unrecorded: otherwise, it may be killed before it has recorded an outcome under an id that it has
+            stored. It has until its next transaction. This is each session's lowest such number.
     """
 
     def __init__(self) -> None:
         self.current = Session()
         self._by_prefix: dict[bytes, Session] = {}
         self._by_id: dict[SessionId, Session] = {self.current.id: self.current}
+        self.are_guarded = False
+        self.unrecorded: dict[Session, int] = {}
 
     def get(self, session_id: SessionId) -> Session | None:
         return self._by_id.get(session_id)
@@ -231,26 +262,45 @@ class Sessions:
     def begin(self, prefix: bytes, earlier_max: int) -> Session:
         """Replace the session in use for ``prefix`` by a new one.
 
-        Earlier sessions are kept while they have open numbers. If more than ``earlier_max`` are left, the
-        oldest are dropped, except for those in which a transaction is still waiting for an answer.
+        An earlier session is kept until its numbers and outcomes are settled. Of those that are only kept to
+        resolve their unknown outcomes, the oldest are dropped if there are more than ``earlier_max``.
         """
         new_session = Session(prefix=prefix)
         if prefix:
             self._by_prefix[prefix] = new_session
         else:
             self.current = new_session
-        prefixed_in_use = list(self._by_prefix.values())
-        retained_sessions = [
-            session for session in self._by_id.values() if not session.idle or session in prefixed_in_use
-        ]
-        excess_count = len(retained_sessions) - earlier_max
-        droppable_sessions = [
-            session for session in retained_sessions if not session.pending and session not in prefixed_in_use
-        ]
-        for session in droppable_sessions[: max(excess_count, 0)]:
-            retained_sessions.remove(session)
-        self._by_id = {session.id: session for session in [*retained_sessions, self.current, new_session]}
+        self._by_id |= {self.current.id: self.current, new_session.id: new_session}
+        earlier = [session for session in self._by_id.values() if not self._is_in_use(session)]
+        unused = [session for session in earlier if session.idle and session.answered_below == 1]
+        unresolved = [session for session in earlier if session.is_only_kept_to_resolve]
+        for session in unused + unresolved[: max(len(unresolved) - earlier_max, 0)]:
+            del self._by_id[session.id]
         return new_session
+
+    def _is_in_use(self, session: Session) -> bool:
+        return self.in_use_for_prefix(session.prefix) is session
+
+    def drop_if_finished(self, session: Session) -> bool:
+        """Drop ``session`` if it is replaced and has no open number, and return whether it was."""
+        is_finished = session.idle and not self._is_in_use(session)
+        if is_finished:
+            del self._by_id[session.id]
+        return is_finished
+
+    def await_recording(self, session: Session, number: int) -> None:
+        """The program has just got the outcome of an id that it may have stored. Bulks are always guarded."""
+        if not self.are_guarded and not session.bulks_in:
+            self.unrecorded[session] = min(number, self.unrecorded.get(session, number))
+
+    def deletable_below(self, session: Session) -> int:
+        """Below this number, the program has received and recorded every outcome.
+
+        It never passes the highest outcome. A site that found a higher number in the bank than in its
+        database would conclude that it has lost payments.
+        """
+        unrecorded = self.unrecorded.get(session, session.next_number)
+        return min(session.settled_below, session.answered_below, unrecorded)
 
     def retire(self, session: Session) -> None:
         """Stop using a prefixed session for new transactions."""
@@ -274,6 +324,7 @@ class Sessions:
         """Drop all sessions; :meth:`begin` creates the next one."""
         self._by_id.clear()
         self._by_prefix.clear()
+        self.unrecorded.clear()
 
 
 def complete_future[T](future: asyncio.Future[T], result: T) -> None:

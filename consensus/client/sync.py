@@ -162,9 +162,17 @@ class SyncBankClient:
                 self.interrupted = attach_result(error, result)
             raise
 
-    def resolve_many(self, progress: bytes, *, deadline_s: float | None = None) -> BulkResult:
-        """See :meth:`BankClient.resolve_many`."""
-        return self._call(lambda client: client.resolve_many(progress, deadline_s=deadline_s))
+    def resolve_many(
+        self,
+        progress: bytes,
+        *,
+        deadline_s: float | None = None,
+        save: Callable[[bytes], object] | None = None,
+    ) -> BulkResult:
+        """See :meth:`BankClient.resolve_many`. ``save`` may block; it is called in another thread."""
+        return self._call(
+            lambda client: client.resolve_many(progress, deadline_s=deadline_s, save=_in_thread(save))
+        )
 
     def submit(
         self,

@@ -10,6 +10,7 @@ from websockets.asyncio.server import Server, ServerConnection, serve
 from websockets.http11 import Request, Response
 
 from consensus.protocol import codec
+from consensus.protocol.messages.bulk import SubmitBulk
 from consensus.protocol.messages.client import (
     Leads,
     Open,
@@ -22,6 +23,7 @@ from consensus.protocol.messages.client import (
     Refusal,
     Refused,
     Replies,
+    Settled,
     Submit,
     WhoLeads,
 )
@@ -124,6 +126,8 @@ class FakeNode:
             return [Opened(message.session, self.cluster, 1)]
         if isinstance(message, Submit):
             return [self.commit(message, [item.number for item in message.items])]
+        if isinstance(message, SubmitBulk) and not message.size:
+            return [Settled(message.session, self.cluster, message.settled_below)]
         if isinstance(message, Read):
             return [self.values(message)]
         raise AssertionError(f"no answer scripted for {message}")

@@ -6,7 +6,7 @@ import pytest
 
 from consensus.client.bank import BankClient
 from consensus.client.errors import ClientError, ClientSaturatedError
-from consensus.client.session import Sessions
+from consensus.client.session import Sessions, Unsettled
 from consensus.protocol.messages.client import Open, Opened, Refusal, ResolveRequest, Submit
 from consensus.protocol.types import AMBIENT_PREFIX, OPEN_NUMBERS_MAX, TxId
 from tests.client.fake_node import SECRET
@@ -98,13 +98,15 @@ async def test_a_full_or_lost_session_is_replaced_unless_too_much_is_pending(ban
     assert client.new_tx_id(ambient=True).number == 1
 
 
-@pytest.mark.parametrize(("limit", "kept"), [(5, [1, 2, 3]), (4, [1, 2, 3]), (3, [1, 3]), (0, [1])])
-def test_the_oldest_sessions_are_dropped_unless_they_wait_or_are_in_use(limit, kept):
+@pytest.mark.parametrize(("limit", "kept"), [(2, [1, 2, 3, 4]), (1, [1, 3, 4]), (0, [1, 4])])
+def test_the_oldest_sessions_are_dropped_unless_they_wait_or_are_in_use_or_have_reserved_ids(limit, kept):
     sessions = Sessions()
     marked, earlier = sessions.begin(b"mark", 9), [sessions.current]
-    for _ in range(3):
+    for _ in range(4):
         earlier.append(sessions.begin(b"", 9))
-        earlier[-1].reserve()
-    earlier[1].pending[1] = object()
+        earlier[-1].hold_unknown(earlier[-1].take_number(), Unsettled((), ()))
+    earlier[1].pending[2] = object()
+    earlier[2].abandoned.add(earlier[2].reserve())
+    earlier[4].reserve()
     newest = sessions.begin(b"", limit)
     assert set(sessions.all()) == {marked, newest, *(earlier[index] for index in kept)}

@@ -12,10 +12,7 @@ def outcomes_are_released_before_they_are_saved(patch):
     save_progress = Call._save_progress
 
     async def release_and_save(call):
-        for session, number, cluster in call._guards:
-            session.settle(number)
-            call._bulks.release_later(session, cluster, call._incarnation)
-        call._guards.clear()
+        call._release(len(call._guards))
         await save_progress(call)
 
     patch.setattr(Call, "_save_progress", release_and_save)

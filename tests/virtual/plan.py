@@ -20,7 +20,7 @@ THRESHOLDS = {
     "consensus.client.bulk_call:WINDOW": (100, 500),
     "consensus.client.bulk_call:SMALL": (4,),
     "consensus.client.bulk_call:BULK_MAX": (40, 200),
-    "consensus.client.bulks:RELEASE_S": (0.05,),
+    "consensus.client.settling:ROUND_S": (0.05,),
     "consensus.client.canaries:RENEW_S": (0.5,),
     "consensus.core.replica.transfer:CHUNK_STREAM_BYTES": (1_000,),
     "consensus.storage.checkpoint:PIECE_ROWS": (50,),

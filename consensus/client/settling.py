@@ -1,0 +1,105 @@
+"""Lets the clusters delete outcomes that no further request would settle (docs/protocol/sessions.md).
+
+A request carries its session's ``settled_below`` to one cluster. That is not enough for a session that is
+replaced, closed or quiet, nor for a cluster that its payers have left. So the client also sends the number
+by itself, as a bulk without transfers, until the cluster confirms it.
+"""
+
+from collections.abc import Mapping
+from typing import Final
+
+import msgspec
+
+from consensus.client.cluster_channel import ClusterChannel
+from consensus.client.session import Session, Sessions
+from consensus.protocol.messages.client import Settled
+from consensus.protocol.types import ClusterId, SessionId
+
+ROUND_S: Final = 0.25
+"""A request gets this long to carry the number, before the client sends it by itself."""
+FEW: Final = 100
+"""Fewer outcomes of single transactions are not worth a slot of the log, unless their session is replaced."""
+SESSIONS_MAX: Final = 1_000
+"""While a cluster is down, the client remembers what to tell it about this many sessions."""
+_ROUNDS_TO_CONFIRM: Final = 2
+"""In the first, the leader logs the number. In the second, it finds the number in its state."""
+
+
+class _Notice(msgspec.Struct):
+    below: int
+    is_opened: bool
+    rounds: int = 0
+
+
+class Settling:
+    def __init__(self, sessions: Sessions, channels: Mapping[ClusterId, ClusterChannel]) -> None:
+        self._sessions = sessions
+        self._channels = channels
+        self._unconfirmed: dict[SessionId, dict[ClusterId, _Notice]] = {}
+        self._deletable_before: dict[Session, int] = {}
+        """Each session's ``deletable_below`` in the round before."""
+        self._next_round_s = 0.0
+
+    def tick(self, now: float) -> None:
+        if now < self._next_round_s:
+            return
+        self._next_round_s = now + ROUND_S
+        before = self._deletable_before
+        self._deletable_before = {each: self._sessions.deletable_below(each) for each in self._sessions.all()}
+        for session, below in self._deletable_before.items():
+            self._note(session, min(below, before.get(session, 1)))
+        for session_id, notices in self._unconfirmed.items():
+            self._send(session_id, notices)
+
+    def _note(self, session: Session, below: int) -> None:
+        if below == session.answered_below and self._sessions.drop_if_finished(session):
+            clusters = list(self._channels) if below > 1 else []  # a payer may have moved to any of them
+        else:
+            clusters = [each for each in session.opened if _is_worth_telling(session, each, below)]
+        for cluster in clusters:
+            session.told_below[cluster] = below
+            self._unconfirmed.setdefault(session.id, {})[cluster] = _Notice(below, cluster in session.opened)
+        if len(self._unconfirmed) > SESSIONS_MAX:
+            del self._unconfirmed[next(iter(self._unconfirmed))]
+
+    def _send(self, session_id: SessionId, notices: dict[ClusterId, _Notice]) -> None:
+        """A cluster that lacks the session confirms at once, though a move may be bringing it outcomes.
+
+        So such a cluster is told last, when the others have confirmed, and hence have ended their moves.
+        """
+        opened = {cluster: notice for cluster, notice in notices.items() if notice.is_opened}
+        for cluster, notice in (opened or notices).items():
+            channel = self._channels[cluster]
+            channel.send_settled_below(session_id, notice.below)
+            notice.rounds += 1
+            if notice.rounds > _ROUNDS_TO_CONFIRM:  # the leader may be dead, or deposed without knowing it
+                channel.probe()
+
+    def on_settled(self, message: Settled) -> None:
+        notices = self._unconfirmed.get(message.session, {})
+        if (notice := notices.get(message.cluster)) is not None and notice.below <= message.below:
+            del notices[message.cluster]
+            if not notices:
+                del self._unconfirmed[message.session]
+
+    def close(self) -> None:
+        """Tell each leader that is connected, once. A client that closes waits for no cluster."""
+        for session in self._sessions.all():
+            below = self._sessions.deletable_below(session)
+            for cluster, channel in self._channels.items():
+                if _is_worth_telling(session, cluster, below):
+                    channel.send_settled_below(session.id, below)
+        for session_id, notices in self._unconfirmed.items():
+            for cluster, notice in notices.items():
+                self._channels[cluster].send_settled_below(session_id, notice.below)
+        self.reset()
+
+    def reset(self) -> None:
+        """A restored cluster may have other outcomes under the same ids, so it must not be told."""
+        self._unconfirmed.clear()
+        self._deletable_before.clear()
+
+
+def _is_worth_telling(session: Session, cluster: ClusterId, below: int) -> bool:
+    untold = below - session.told_below.get(cluster, 1)
+    return untold >= (1 if cluster == session.bulks_in else FEW)
