@@ -45,6 +45,8 @@ def test_two_followers_die_live_and_the_refusal_goes_with_its_cause(visit: Visit
     expect(page.locator(f"#node-{followers[0]} .act:visible button").first).to_have_text("Restart")
     page.keyboard.press("Escape")
 
+    key = page.locator("#transfer-form [name=key]")
+    refused_key = key.input_value()
     start_transfer(page, "711", "712")
     # The client tries for 20 seconds.
     expect(page.locator("[data-refused]")).to_contain_text("nothing was done")
@@ -60,6 +62,10 @@ def test_two_followers_die_live_and_the_refusal_goes_with_its_cause(visit: Visit
     expect(page.locator(".finding")).to_contain_text("no majority")
     expect(page.locator("#stage, .miniature, #steps, a:has-text('Ask again')")).to_have_count(0)
     heal_and_wait(visitor)
+
+    key.evaluate("(field, key) => { field.value = key; }", refused_key)  # as if the refusal had been lost
+    start_transfer(page, "711", "713")
+    expect(page.locator(".toast-warning")).to_contain_text("earlier transfer: It was refused")
     forget_problems(visitor, "422")
 
 

@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.browser.conftest import Visitor
-from tests.browser.stage import open_view, send_transfer
+from tests.browser.stage import fill_transfer_form, open_view, send_transfer
 from tests.browser.test_consensus import api_get, api_post, auth_headers
 from tests.waiting import until_blocking
 
@@ -143,9 +143,10 @@ def runs(visitor: Visitor) -> Iterator[tuple[int, int, int]]:
 
 
 @pytest.fixture
-def testset(visitor: Visitor) -> Iterator[str]:
+def testset(visitor: Visitor, request: pytest.FixtureRequest) -> Iterator[str]:
     """The page of a run, whose private bank is stopped afterwards."""
-    path = f"/testsets/{api_post(visitor, '/api/testsets/', file='one-node.csv')['id']}/"
+    file = getattr(request, "param", "one-node.csv")
+    path = f"/testsets/{api_post(visitor, '/api/testsets/', file=file)['id']}/"
     yield path
     # It is refused if the set has ended.
     visitor.context.request.post(f"/api{path}stop/", headers=auth_headers(visitor))
@@ -264,6 +265,71 @@ def test_a_refresh_keeps_an_open_section_and_what_is_typed_in_it(visitor: Visito
     expect(field).to_be_visible()
     expect(field).to_be_focused()
     expect(field).to_have_value("1..3")
+
+
+def test_the_next_transfer_is_typed_while_the_last_is_answered(visit: Visit) -> None:
+    page = visit().open_live_page()
+    held: list[Route] = []
+    page.route("**/transactions/", lambda route: held.append(route))
+    fields = [page.locator(f"#transfer-form [name={name}]") for name in ("sender", "amount", "receiver")]
+    key = page.locator("#transfer-form [name=key]")
+    first_key, suggested = key.input_value(), fields[0].input_value()
+    fill_transfer_form(page, "2851", "2852")
+    with page.expect_request("**/transactions/"):
+        fields[2].press("Enter")
+    typed = [suggested, "700", "2854"]  # to type the page's own suggestion is an edit too
+    for field, value in zip(fields, typed, strict=True):
+        field.fill(value)
+    held[0].continue_()
+    page.locator("[data-result=committed]").wait_for(state="attached")
+    assert [field.input_value() for field in fields] == typed
+    assert key.input_value() != first_key
+
+
+FORM_HTML = """<input name="text" value="{0}"><textarea name="area">{0}</textarea>
+  <input type="checkbox" name="box" {1}>
+  <input type="radio" name="radio" value="a" {2}><input type="radio" name="radio" value="b">
+  <input type="radio" name="radio" value="c" {1}>
+  <select name="list">{3}</select>"""
+MORPH_JS = """async (form, html) => {
+  const { morph } = await import("bank/base/morph.js");
+  morph(form, document.createRange().createContextualFragment(html).childNodes);
+  return Object.fromEntries(new FormData(form));
+}"""
+
+
+@pytest.mark.parametrize("is_edited", [True, False])
+def test_a_refresh_changes_only_the_fields_that_were_not_edited(visit: Visit, is_edited: bool) -> None:
+    page = visit().page
+    page.goto("/help/")
+    page.locator("main").evaluate("(main) => main.replaceChildren(document.createElement('form'))")
+    form = page.locator("main form")
+    form.evaluate(MORPH_JS, FORM_HTML.format("old", "", "checked", "<option>a<option>b<option>c"))
+    if is_edited:
+        form.locator("[name=text]").fill("mine")
+        form.locator("[name=area]").fill("mine")
+        form.locator("[name=box]").check()
+        form.locator("[name=box]").uncheck()
+        form.locator("[value=b]").check()
+        form.locator("select").select_option("b")
+    fresh = FORM_HTML.format("new", "checked", "", "<option>b<option>d<option selected>c")
+    assert form.evaluate(MORPH_JS, f"<input name='added' value='1'>{fresh}") == {"added": "1"} | (
+        {"text": "mine", "area": "mine", "radio": "b", "list": "b"}
+        if is_edited
+        else {"text": "new", "area": "new", "box": "on", "radio": "c", "list": "c"}
+    )
+
+
+@pytest.mark.parametrize("testset", ["course-testcases.csv"], indirect=True)
+def test_a_prediction_does_not_pass_to_the_next_set(visitor: Visitor, testset: str) -> None:
+    page = visitor.page
+    page.goto(testset)
+    page.get_by_text("Predict or skip set 1").click()
+    balance = page.locator(".predict-table input").first
+    balance.fill("7")
+    page.locator("#skip-set").click()
+    expect(page.get_by_text("Predict or skip set 2")).to_be_visible()
+    expect(balance).to_have_value("")
 
 
 def test_a_refresh_opens_a_section_unless_the_visitor_has_closed_it(visitor: Visitor) -> None:
