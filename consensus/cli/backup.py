@@ -1,7 +1,6 @@
-"""Save the state of a running bank in one file.
+"""Save a running bank, with its history of transfers, in one file.
 
-The bank keeps serving transfers. A backup does not hold the history of transfers, which the command `history`
-exports.
+The bank keeps serving transfers.
 """
 
 import argparse
@@ -20,6 +19,11 @@ from consensus.supervisor.temporary_bank import to_stderr
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("file", type=Path, help="the backup")
     target_bank.add_arguments(parser)
+    parser.add_argument(
+        "--no-history",
+        action="store_true",
+        help="leave out the history of transfers, which is most of the file",
+    )
 
 
 def main(options: dict[str, Any]) -> int:
@@ -30,9 +34,10 @@ def main(options: dict[str, Any]) -> int:
 async def _save(options: dict[str, Any]) -> int:
     command.require_writable("FILE", options["file"])
     async with target_bank.connected(options, what="backup", title="A backup") as admin:
-        to_stderr(command.naming_bank(command.HISTORY_NOT_SAVED, options))
         try:
-            summary = await backup.save(admin, options["file"], to_stderr)
+            summary = await backup.save(
+                admin, options["file"], to_stderr, history=not options.get("no_history")
+            )
         except (BackupError, CutError) as error:
             command.print_error("backup", error)
             return command.EXIT_FAILED

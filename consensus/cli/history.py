@@ -25,7 +25,8 @@ from consensus.cli.common import command, target_bank
 from consensus.client.admin_client import AdminClient, Status
 from consensus.client.bank import BankClient
 from consensus.client.history import check_files
-from consensus.client.history_export import BEGAN_ANEW, Export, Position
+from consensus.client.history_export import RESET_OR_RESTORED, Export
+from consensus.client.history_position import Position
 from consensus.supervisor.folder import replaced_durably
 from consensus.supervisor.position_file import Piece, PositionError, PositionFile
 
@@ -153,7 +154,9 @@ def _progress_bar() -> Iterator[Callable[[float], None]]:
 
 def _warn(piece: Piece) -> None:
     if piece.began_anew:
-        command.print_error(NAME, f"{BEGAN_ANEW}. Earlier exports may have transfers that are now undone")
+        command.print_error(
+            NAME, f"{RESET_OR_RESTORED}. Earlier exports may have transfers that are now undone"
+        )
     for gap in piece.gaps:
         command.print_error(NAME, gap)
 

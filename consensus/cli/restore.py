@@ -1,7 +1,6 @@
 """Replace a running bank's state with a backup.
 
-All changes since the backup are lost, and so is the whole history of transfers, unless the command `history`
-has exported it.
+All changes since the backup are lost. The backup's history of transfers replaces the bank's.
 """
 
 import argparse
@@ -24,6 +23,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force", action="store_true", help="restore a backup that does not hold a whole bank"
     )
+    parser.add_argument(
+        "--no-history",
+        action="store_true",
+        help="leave out the backup's history, so that statements begin anew",
+    )
 
 
 def main(options: dict[str, Any]) -> int:
@@ -35,10 +39,13 @@ async def _restore(options: dict[str, Any]) -> int:
     if not options["file"].is_file():
         raise command.UsageError(f"there is no file {options['file']}")
     async with target_bank.connected(options, what="restore", title="A restore") as admin:
-        to_stderr(command.naming_bank(command.HISTORY_ENDS, options))
         try:
             summary = await backup.restore(
-                admin, options["file"], to_stderr, force=bool(options.get("force"))
+                admin,
+                options["file"],
+                to_stderr,
+                force=bool(options.get("force")),
+                history=not options.get("no_history"),
             )
         except BackupError as error:
             command.print_error("restore", error)

@@ -64,7 +64,7 @@ class AccountChanges:
         return [each for each in inside if each.first_ms <= each.last_ms] or [Window(first_ms, last_ms)]
 
     async def beginnings_ms(self) -> tuple[int | None, int | None]:
-        """When the incarnation began, and since when the clusters that answer all have a history."""
+        """When the history began, and since when the clusters that answer have all kept it."""
         await self._ask_for_times()
         began = [time_ms for each in self._clusters if (time_ms := each.began_ms()) is not None]
         gap_ends = [each.times_of(gap)[1] for each in self._clusters if (gap := each.oldest_gap())]
@@ -72,6 +72,10 @@ class AccountChanges:
         if None in gap_ends:
             return began_ms, None
         return began_ms, max(filter(None, gap_ends), default=began_ms)
+
+    @property
+    def began_with_bank(self) -> bool:
+        return any(each.began_with_bank for each in self._clusters)
 
     async def _ask_for_times(self) -> None:
         """The search stops once it has all versions, and so may not have heard from every cluster."""

@@ -58,6 +58,10 @@ class AdminClient:
     async def close(self) -> None:
         await asyncio.gather(*(operator.close() for operator in self._operators.values()))
 
+    def operator(self, node: NodeId) -> Operator:
+        """The connection to one node, which this client will close."""
+        return self._operators[node]
+
     async def call(self, node: NodeId, name: str, *, timeout_s: float = CALL_TIMEOUT_S, **args: Any) -> Any:
         """Send the command ``name`` to one node and return the body of its reply.
 

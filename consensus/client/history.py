@@ -4,7 +4,7 @@ import asyncio
 import math
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, Self
 
 import msgspec
@@ -12,6 +12,7 @@ import msgspec
 from consensus.client.connection import BankIdentity
 from consensus.client.errors import OperatorError
 from consensus.client.operator import Operator
+from consensus.core.bank.origin import Origin
 from consensus.history.blocks import Block, Change, Chunk, Damaged, Found, Sealed, checked
 from consensus.history.holdings import (
     BUSY,
@@ -133,6 +134,15 @@ class Replicas:
         if holdings := await self._ask(node, "history_holdings", Holdings):
             self.holdings[node] = holdings
 
+    async def origin(self) -> Origin | None:
+        """What the log has inherited from earlier incarnations; None if no voter says it."""
+        for node in list(self.holdings):
+            with suppress(TimeoutError, ConnectionError, OperatorError):
+                reply = await self._operators[node].call("origin", timeout_s=ASK_TIMEOUT_S)
+                if reply["origin"] is not None and reply["incarnation"] == self.source.incarnation:
+                    return msgspec.convert(reply["origin"], Origin)
+        return None
+
     async def survey_again(self) -> None:
         """Ask the silent nodes too."""
         self.silent, self.busy = set(), set()
@@ -191,8 +201,18 @@ class Replicas:
         return windows
 
     def began_ms(self) -> int | None:
-        """When the incarnation began, or some time after that."""
-        return self.times_of(Span(0, self._excuses.get("restore", 0)))[1]
+        """When the history began, or some time after that. A restore with the history does not change it."""
+        return self.times_of(Span(0, self.restored_without_history))[1]
+
+    @property
+    def restored_without_history(self) -> Slot:
+        """The last slot that came from a backup without its history, or 0."""
+        return self._excuses.get("restore", 0)
+
+    @property
+    def began_with_bank(self) -> bool:
+        """Whether it is known that no reset, and no restore without the history, lies before the history."""
+        return self.source.incarnation == 1 or self._times.began_with_bank
 
     def oldest_gap(self) -> Span | None:
         """The slots before its history begins. A node that is still filling lacks later ones too."""

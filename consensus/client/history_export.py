@@ -3,29 +3,33 @@
 import asyncio
 import heapq
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from datetime import datetime
 from itertools import groupby, islice
 from operator import attrgetter
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from consensus.client.bank import BankClient
 from consensus.client.errors import HistoryError, OperatorError
 from consensus.client.history import PAUSE_S, Missing, Replicas, replicas_of
+from consensus.client.history_position import Bookmark, Position
 from consensus.client.outage import SECRET_REFUSED
 from consensus.client.statement import time_of
+from consensus.core.bank.origin import Origin
 from consensus.history.blocks import Block, Transfer
 from consensus.history.holdings import CAUSES, Cause, Span
-from consensus.protocol.types import ClusterId, Slot
+from consensus.protocol.types import ClusterId
 
 HEADER: Final = b"time,sender,receiver,amount,id\n"
 PATIENCE_S: Final = 10.0
 """How long to wait for a leader, or for nodes that have stopped answering."""
 LINES_MAX: Final = 200
 """A bulk is written in pieces, so that the writer can rest between them."""
-BEGAN_ANEW: Final = "the bank was reset or restored, and its history has begun anew"
+RESET_OR_RESTORED: Final = "the bank was reset or restored"
+BEGAN_ANEW: Final = f"{RESET_OR_RESTORED}, and its history has begun anew"
 
 type Rows = tuple[int, bytes]
 """A time in milliseconds, and some of one cluster's lines of that time."""
@@ -44,33 +48,6 @@ class Gap(msgspec.Struct):
         ends = (("after", self.after), ("before", self.before))
         when = " and".join(f" {word} {_text_of(end)}" for word, end in ends if end)
         return f"transfers of cluster {self.cluster}{when} may be missing: {self.detail}"
-
-
-class Bookmark(msgspec.Struct, frozen=True):
-    """A cluster was read up to ``slot``, and ``last`` is the last of its transfers that was exported.
-
-    Slot numbers do not prove that a log is the same, because a copy that was put back uses them again. So the
-    next export looks for ``last``, and goes on after that. ``slot`` only tells which gaps are new.
-    """
-
-    slot: Slot = 0
-    last: Transfer | None = None
-
-    @property
-    def first_to_read(self) -> Slot:
-        return self.last.slot if self.last else 1
-
-    @property
-    def time(self) -> datetime | None:
-        return time_of(self.last.time_ms) if self.last else None
-
-
-class Position(msgspec.Struct, frozen=True):
-    """How far exports have read. ``bank`` is empty if the bank had no identity yet."""
-
-    bank: str = ""
-    incarnation: int = 0
-    clusters: dict[ClusterId, Bookmark] = {}
 
 
 class Export:
@@ -94,6 +71,8 @@ class Export:
         self._client, self._on_progress, self._partial = client, on_progress, partial
         self._start, self._is_continued = start or Position(), start is not None
         self._slots = self._slots_done = 0
+        self._origins: dict[ClusterId, Origin] = {}
+        self._is_history_new = False
 
     async def write(self, write: Callable[[bytes], object]) -> None:
         """Raises ClientError if the bank is reset meanwhile, does not answer, or does not fit ``start``."""
@@ -101,30 +80,54 @@ class Export:
         await client.ready(PATIENCE_S)  # opening a session shows that a leader still has its majority
         if not client.incarnation:
             raise OperatorError(SECRET_REFUSED if client.secret_refused else "no node of the bank answers")
-        _require_same_bank(self._start, client)
-        self.began_anew = 0 < self._start.incarnation < client.incarnation
-        bookmarks = {} if self.began_anew else dict(self._start.clusters)
-        self.end = Position(client.identity.name, client.incarnation, bookmarks)
+        start, now = self._start, (client.identity.name, client.incarnation)
+        self.began_anew = start.incarnation > 0 and not start.is_in(*now)
+        self.end = start.moved_to(*now)
         async with replicas_of(client) as clusters:
             await asyncio.gather(*(_await_leader(replicas, until_s) for replicas in clusters))
             for replicas in clusters:
-                cluster = replicas.source.cluster
-                bookmarks[cluster] = _fitted(bookmarks.get(cluster, Bookmark()), replicas)
-                self._slots += max(0, replicas.applied - bookmarks[cluster].first_to_read + 1)
+                if origin := await replicas.origin() if self._is_continued else Origin():
+                    self._origins[replicas.source.cluster] = origin
+            _require_same_bank(start, client, self._origins.values())
+            self._is_history_new = self.began_anew and not any(map(self._continues_history, clusters))
+            for replicas in clusters:
+                self._place_bookmark(replicas)
             write(HEADER)
             await _merge([self._rows_of(replicas) for replicas in clusters], write)
+        for cluster, origin in self._origins.items():
+            self.end.note_ancestors(cluster, origin)
         self.gaps.sort(key=attrgetter("cluster"))
+
+    def _continues_history(self, replicas: Replicas) -> bool:
+        """Whether the cluster was restored with a history that earlier exports have begun to read."""
+        cluster = replicas.source.cluster
+        origin = self._origins.get(cluster)
+        if origin is None or self.end.inherited_by(cluster, origin) is None:
+            return False
+        return replicas.restored_without_history < origin.ancestors[0].slot
+
+    def _place_bookmark(self, replicas: Replicas) -> None:
+        """Without the cluster's origin, it is not known where to go on. A later export then does that."""
+        cluster, bookmarks = replicas.source.cluster, self.end.clusters
+        if origin := self._origins.get(cluster):
+            bookmark = bookmarks.get(cluster) or self.end.inherited_by(cluster, origin) or Bookmark()
+            bookmarks[cluster] = _fitted(bookmark, replicas)
+            self._slots += max(0, replicas.applied - bookmarks[cluster].first_to_read + 1)
 
     async def _rows_of(self, replicas: Replicas) -> AsyncIterator[Rows]:
         cluster, open_end = replicas.source.cluster, _open_end(replicas)
+        is_readable = cluster in self._origins
+        if not is_readable:
+            open_end = open_end or Gap(cluster, "unreachable", CAUSES["unreachable"])
         if open_end:
             self._require_acceptable(open_end, replicas)
-        start = reached = self.end.clusters[cluster]
+        start = reached = self.end.clusters.get(cluster, Bookmark())
         open_gaps: list[Gap] = []
-        if self.began_anew:
+        if self._is_history_new:
             earlier = self._start.clusters.get(cluster, Bookmark())
             self._note(Gap(cluster, "restore", BEGAN_ANEW, earlier.time), open_gaps)
-        async for part in replicas.all_blocks(replicas.applied, PATIENCE_S, start.first_to_read):
+        last_slot = replicas.applied if is_readable else 0
+        async for part in replicas.all_blocks(last_slot, PATIENCE_S, start.first_to_read):
             last = reached.last
             if isinstance(part, Missing):
                 gap = Gap(cluster, part.cause, CAUSES[part.cause], reached.time)
@@ -133,7 +136,7 @@ class Export:
                     if self._is_continued:
                         open_end = gap
                         break
-                is_named = part.span.last <= start.slot or (self.began_anew and gap.cause == "restore")
+                is_named = part.span.last <= start.slot or (self._is_history_new and gap.cause == "restore")
                 if not is_named:
                     self._note(gap, open_gaps)
             else:
@@ -147,7 +150,9 @@ class Export:
                         self.transfers, last = self.transfers + len(piece), piece[-1]
                         lines = [f"{when},{t.sender},{t.receiver},{t.amount},{t.id}\n" for t in piece]
                         yield time_ms, "".join(lines).encode()
-            reached = self.end.clusters[cluster] = Bookmark(max(start.slot, part.span.last), last)
+            reached = self.end.clusters[cluster] = replace(
+                start, slot=max(start.slot, part.span.last), last=last
+            )
             self._slots_done += part.span.last - part.span.first + 1
             self._on_progress(self._slots_done / self._slots)
         if open_end:
@@ -164,13 +169,16 @@ class Export:
         """After a reset, the nodes refuse to answer about the earlier history."""
         client, source = self._client, replicas.source
         if client.incarnation != source.incarnation or source.bank not in (None, client.identity.name):
-            raise HistoryError(BEGAN_ANEW, "reset")
+            raise HistoryError(RESET_OR_RESTORED, "reset")
         if not self._partial:
             raise OperatorError(f"cluster {gap.cluster}: {gap.detail}. To export the rest, add --partial")
 
 
-def _require_same_bank(start: Position, client: BankClient) -> None:
+def _require_same_bank(start: Position, client: BankClient, origins: Iterable[Origin]) -> None:
+    """A bank that was restored from the position's bank takes its place."""
     if start.bank not in ("", client.identity.name):
+        if any(map(start.knows_ancestor, origins)):
+            return
         this = client.identity.name or "a bank that has no identity yet"
         raise OperatorError(f"the position is of bank {start.bank}, but this is {this}; each needs its own")
     if client.incarnation < start.incarnation:
@@ -188,7 +196,7 @@ def _fitted(bookmark: Bookmark, replicas: Replicas) -> Bookmark:
         return bookmark
     if bookmark.last and bookmark.last.slot > replicas.applied:
         raise _undone(bookmark.last, replicas.source.cluster)
-    return Bookmark(replicas.applied, bookmark.last)
+    return replace(bookmark, slot=replicas.applied)
 
 
 def _after(last: Transfer | None, block: Block, cluster: ClusterId) -> Block:

@@ -42,14 +42,14 @@ async def read_statement(client: Client, request: Request, read: Read) -> Statem
     _require_incarnation(client, cursor)
     if page.next is None:
         page = period.with_opening(page, start.cursor.floor)
-        if cursor.incarnation > 1 and not start.cursor.floor and page.opening_known:
+        if not changes.began_with_bank and not start.cursor.floor and page.opening_known:
             page = period.before_reset(page, began_ms)
     return replace(page, history_begins=None if begins_ms is None else time_of(begins_ms))
 
 
 def _require_incarnation(client: Client, cursor: Cursor) -> None:
     if cursor.incarnation != client.incarnation:
-        raise HistoryError("the bank was reset or restored, and its history has begun anew", "reset")
+        raise HistoryError("the bank was reset or restored since the first page", "reset")
 
 
 async def _checked(changes: AccountChanges, cursor: Cursor, request: Request, read: Read) -> Start:

@@ -81,7 +81,7 @@ class Period(NamedTuple):
         return page if is_known else replace(page, opening_known=False, opening_time=gap.after)
 
     def before_reset(self, page: Statement, began_ms: int | None) -> Statement:
-        """For a page that opens with version 0, in a bank that was reset or restored at ``began_ms``.
+        """For a page that opens with version 0, of a history that began anew at ``began_ms``.
 
         Before that time the account may have had any balance, and transfers that no version tells of.
         """

@@ -16,4 +16,10 @@ A commit travels through these modules::
     client/statement_call.py    makes a page of them, with its gaps
     client/history_export.py    merges all clusters into one table
     supervisor/position_file.py remembers how far exports have read
+
+A backup takes it further::
+
+    supervisor/backup_history.py copies the blocks into a backup, and uploads them for a restore
+    history/parcels.py           is the form in which they travel
+    node/restored_history.py     stores them for the incarnation that the restore begins
 """

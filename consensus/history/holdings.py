@@ -13,7 +13,7 @@ type Cause = Literal["restore", "upgrade", "retention", "lost", "unreachable"]
 type Excuses = dict[Cause, Slot]
 """For each cause, the last slot whose absence it explains."""
 CAUSES: Final[dict[Cause, str]] = {
-    "restore": "the bank was restored from a backup, and backups hold no history",
+    "restore": "the bank was restored from a backup without its history",
     "upgrade": "the nodes ran an earlier release, which kept no history",
     "retention": "the nodes have dropped their oldest history to make room",
     "lost": "every copy of this history was lost or damaged",

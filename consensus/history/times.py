@@ -16,10 +16,13 @@ class Times(msgspec.Struct, frozen=True):
 
     :func:`merged` sorts the ``stamps``, which the methods rely on. ``restored_bulks_ms`` is when the last
     bulk committed that was prepared in a backup. Its slot is no gap, but its transfers are missing.
+    ``began_with_bank`` says that restores have carried this history on from a bank's first incarnation, so
+    that no reset lies before it.
     """
 
     stamps: list[Stamp] = []
     restored_bulks_ms: int = 0
+    began_with_bank: bool = False
 
     def stamp_before(self, slot: Slot) -> Stamp | None:
         """The latest stamp that precedes the commits of ``slot``."""
@@ -39,10 +42,14 @@ class Times(msgspec.Struct, frozen=True):
     def near(self, edges: Iterable[Slot]) -> Times:
         """Only the nearest stamps on both sides of each edge. An edge is the end of that slot."""
         nearest = {stamp for edge in edges for stamp in (self.stamp_before(edge + 1), self.stamp_after(edge))}
-        return Times(sorted(filter(None, nearest)), self.restored_bulks_ms)
+        return Times(sorted(filter(None, nearest)), self.restored_bulks_ms, self.began_with_bank)
 
 
 def merged(*all_times: Times) -> Times:
     """Of several stamps for one slot, the earliest is kept."""
     stamps = dict(sorted((stamp for times in all_times for stamp in times.stamps), reverse=True))
-    return Times(sorted(stamps.items()), max((times.restored_bulks_ms for times in all_times), default=0))
+    return Times(
+        sorted(stamps.items()),
+        max((times.restored_bulks_ms for times in all_times), default=0),
+        any(times.began_with_bank for times in all_times),
+    )

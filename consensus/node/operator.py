@@ -27,6 +27,7 @@ from consensus.node.clock import read_us
 from consensus.node.engine import Engine
 from consensus.node.faults import Faults
 from consensus.node.history import History, Refused
+from consensus.node.restored_history import RestoredHistory
 from consensus.node.telemetry import Telemetry
 from consensus.protocol import codec, topology_hosts
 from consensus.protocol.faults import LINK_ARGUMENTS, NODE_ACTIONS, LinkFault, Tampering
@@ -47,7 +48,9 @@ HOLD_MS_MAX: Final = 60_000
 
 REPLY_BYTES_MAX: Final = codec.FRAME_BYTES_MAX - 1_024
 """Maximum size of an encoded reply, chosen so that it fits into one websocket frame."""
-CLAIMED_COMMANDS: Final = frozenset(("snapshot", "snapshot_rows", "restore", "seal", "stop"))
+CLAIMED_COMMANDS: Final = frozenset(
+    ("snapshot", "snapshot_rows", "restore", "restore_history", "seal", "stop")
+)
 """While the node is claimed, only the claim's connection may send these."""
 _log = logging.getLogger(__name__)
 
@@ -165,6 +168,13 @@ class _RestoreArgs(_Args):
     rows: bytes
 
 
+class _RestoreHistoryArgs(_Args):
+    id: CommandId
+    offset: Count
+    data: bytes
+    last: bool  # whether this is the final chunk of a parcel
+
+
 class _CutArgs(_Args):
     number: Annotated[int, msgspec.Meta(ge=1, lt=2**53)]
 
@@ -246,6 +256,7 @@ class CommandHandler:
     def __init__(self, node: Operated) -> None:
         self._node = node
         self._upload: tuple[str, StateReader] | None = None
+        self._restored_history = RestoredHistory()
         self._claim: _Claim | None = None
         self._answering: set[asyncio.Task[None]] = set()
         self._commands: dict[str, tuple[type[msgspec.Struct], Callable[[Any, Wire], Any]]] = {
@@ -286,6 +297,7 @@ class CommandHandler:
             "snapshot": (_SnapshotArgs, lambda args, _: node.replica.snapshot.expect(args.number, read_us())),
             "snapshot_rows": (_SnapshotRowsArgs, self._snapshot_rows),
             "restore": (_RestoreArgs, self._restore),
+            "restore_history": (_RestoreHistoryArgs, self._restore_history),
             "move": (_MoveArgs, self._move),
             "held": (_HeldArgs, self._held),
             "move_room": (_Args, self._move_room),
@@ -330,7 +342,7 @@ class CommandHandler:
 
     def forget(self, wire: Wire) -> None:
         if self._claim is not None and self._claim.wire is wire:
-            self._claim = None
+            self._end_claim()
 
     def _answer(self, wire: Wire, command: Command) -> CommandReply:
         definition = self._commands.get(command.name)
@@ -387,7 +399,11 @@ class CommandHandler:
 
     def _drop_claim(self, args: _UnclaimArgs, wire: Wire) -> None:
         if self._claim is not None and self._claim.owner == args.owner:
-            self._claim = None
+            self._end_claim()
+
+    def _end_claim(self) -> None:
+        self._claim, self._upload, self._restored_history = None, None, RestoredHistory()
+        self._node.folder.discard_uploads()
 
     # --- formation, reset, backup and restore ------------------------------------------
 
@@ -461,6 +477,12 @@ class CommandHandler:
                 self._node.folder.restore(id, reader.rows)
         except ValueError as error:
             raise CommandError(f"the state is damaged: {error}") from error
+
+    def _restore_history(self, args: _RestoreHistoryArgs, wire: Wire) -> object:
+        node = self._node
+        return self._restored_history.receive(
+            node.folder, node.topology, args.id, args.offset, args.data, args.last
+        )
 
     # --- faults ------------------------------------------------------------------------
 

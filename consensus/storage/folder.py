@@ -15,6 +15,7 @@ Layout::
       incarnation-<n>/id                    the id of the command that began it, if one did
       incarnation-<n>/seals.json            the seals that stop it (protocol/seals.py), if any do
       restored-<id>/checkpoint.sqlite3      a state from a backup, with which that command will begin
+      restored-<id>/history*                the history of that backup; see history.py
 """
 
 import logging
@@ -146,6 +147,7 @@ class NodeFolder:
             self._read_id_and_seals(self._incarnation_folder(max(incarnations, default=UNKNOWN_INCARNATION)))
             if shape is not None:  # a seal entitles even an empty node to vote, so it fixes the shape too
                 self._record_shape(shape, has_data=any(incarnations) or bool(self.seals))
+            self.discard_uploads()
             if incarnations:
                 if self._before_opening is not None:
                     self._before_opening(self._incarnation_folder(max(incarnations)))
@@ -242,7 +244,7 @@ class NodeFolder:
         Raises:
             StorageError: the disk fails.
         """
-        files, restored_folder = self.files, self._restored_folder(id)
+        files, restored_folder = self.files, self.upload_folder(id)
         # If a backup was restored for this incarnation, use the backup's folder: it has the first checkpoint.
         uses_backup = restored_folder.exists() and not learner
         staging_folder = restored_folder if uses_backup else self.path / "incarnation.new"
@@ -284,15 +286,22 @@ class NodeFolder:
             (staging_folder / "journal").mkdir()
             segments.begin_after(self.files, staging_folder / "journal", checkpoint.slot_in(rows))
             self.files.sync_folder(staging_folder)
-            self.files.rename(staging_folder, self._restored_folder(id))
+            self.files.rename(staging_folder, self.upload_folder(id))
             self.files.sync_folder(self.path)
         except OSError as error:
             raise storage_error("restoring into", self.path, error) from error
 
     def has_upload(self, id: str) -> bool:
-        return self._restored_folder(id).exists()
+        return self.upload_folder(id).exists()
 
-    def _restored_folder(self, id: str) -> Path:
+    def discard_uploads(self) -> None:
+        """Free the room that an abandoned restore has taken. An upload with a seal stays."""
+        try:
+            self._remove_restored_folders()
+        except OSError as error:
+            _log.warning("the upload of a restore cannot be removed from %s yet: %s", self.path, error)
+
+    def upload_folder(self, id: str) -> Path:
         return self.path / f"restored-{id}"
 
     def _remove_restored_folders(self) -> None:
@@ -300,7 +309,7 @@ class NodeFolder:
         discarded = self.path / "restored.new"
         if discarded.exists():
             shutil.rmtree(discarded)
-        sealed = {self._restored_folder(seal.id).name for seal in self.seals}
+        sealed = {self.upload_folder(seal.id).name for seal in self.seals}
         for name in sorted(set(filter(_RESTORED_NAME.fullmatch, self.files.names(self.path))) - sealed):
             self.files.rename(self.path / name, discarded)
             self.files.sync_folder(self.path)

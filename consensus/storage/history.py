@@ -69,10 +69,17 @@ def make_room_for_start(files: Files, topology: Topology, incarnation: Path) -> 
 class HistoryFiles:
     """Its attributes are replaced and never changed, so any thread may read them.
 
-    ``first_excuses`` hold if the history is new. From now on, ``files`` asks this history for room.
+    ``first_excuses`` hold if the history is new. If it ``is_in_use``, ``files`` asks it for room from now on.
     """
 
-    def __init__(self, files: Files, incarnation: Path, topology: Topology, first_excuses: Excuses) -> None:
+    def __init__(
+        self,
+        files: Files,
+        incarnation: Path,
+        topology: Topology,
+        first_excuses: Excuses,
+        is_in_use: bool = True,
+    ) -> None:
         self._set_files([], [])
         self.marks = Marks(first_excuses)
         self.room = Room(files, incarnation, topology.limits)
@@ -89,7 +96,8 @@ class HistoryFiles:
             self.marks = self._written_marks = msgspec.msgpack.decode(checked(data), type=Marks)
         with self._surviving("listing", self._folder), suppress(FileNotFoundError):
             self._list()
-        files.room_maker = self.make_room
+        if is_in_use:
+            files.room_maker = self.make_room
 
     def _list(self) -> None:
         found: dict[str, list[File]] = {"blocks": [], "aside": []}

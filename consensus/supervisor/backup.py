@@ -1,10 +1,11 @@
 """Backs up a running bank into one file, and restores it.
 
 A backup holds each cluster's state at one cut (``core/replica/snapshot.py``), so money that was moving
-between clusters is counted once, and a restore aborts the transactions that are undecided there.
+between clusters is counted once, and a restore aborts the transactions that are undecided there. It
+also holds the history up to that cut (``backup_history.py``).
 
-A restore uploads to each node the state of its cluster, and then begins an incarnation with these states, as
-a reset does (``client/sealing.py``). A cluster that the backup lacks gets an empty state.
+A restore uploads to each node the state and the history of its cluster, and then begins an incarnation with
+them, as a reset does (``client/sealing.py``). A cluster that the backup lacks gets an empty state.
 """
 
 import asyncio
@@ -22,11 +23,12 @@ from consensus.core.bank.machine import Machine
 from consensus.core.bank.origin import Ancestor, Origin
 from consensus.core.replica.recovery import genesis
 from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, OutgoingTransfer
+from consensus.history.parcels import Inventory
 from consensus.protocol import topology_hosts
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
-from consensus.supervisor import backup_archive, backup_file
-from consensus.supervisor.backup_archive import Draft
+from consensus.supervisor import backup_archive, backup_file, backup_history
+from consensus.supervisor.backup_archive import Archive, Draft
 from consensus.supervisor.backup_file import Backup, BackupError, Contents, Cut
 from consensus.supervisor.consistent_cut import POLL_S, CutError, take_cut
 from consensus.wording import numbered
@@ -54,6 +56,7 @@ async def save(
     path: Path,
     report: Report,
     *,
+    history: bool = True,
     add_members: Callable[[Draft], Awaitable[None]] | None = None,
 ) -> Backup:
     """Write the state of the running bank into ``path``, which is replaced only by a proven backup.
@@ -75,6 +78,9 @@ async def save(
             metadata = Backup(made_at, accounts * balance, accounts, balance, _account_ranges(topology))
             await asyncio.to_thread(_prove, path, metadata, cut, streams)
             backup_file.write(draft, metadata, cut, streams)
+            del streams
+            if history:
+                await backup_history.save(fleet, cut, draft, report)
             if add_members is not None:
                 await add_members(draft)
     return metadata
@@ -196,30 +202,62 @@ async def _download_state(fleet: AdminClient, node: NodeId, cut_number: int) -> 
             await asyncio.sleep(POLL_S)  # this node has not applied the cut yet
 
 
-async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool = False) -> Backup:
+async def restore(
+    fleet: AdminClient,
+    path: Path,
+    report: Report,
+    *,
+    force: bool = False,
+    history: bool = True,
+    before_upload: Callable[[], Awaitable[None]] | None = None,
+) -> Backup:
     """Replace the state of the running bank with the backup in ``path``.
 
-    ``force`` accepts a torn backup. The result's ``total`` is the money that the bank now holds. After any
-    error but :class:`UnconfirmedError`, the bank is unchanged.
+    ``force`` accepts a torn backup. ``before_upload`` is called after all checks, before a node is changed.
+    The result's ``total`` is the money that the bank now holds. After any error but
+    :class:`UnconfirmedError`, the bank is unchanged.
 
     Raises:
         BackupError: the file is damaged, torn or of another bank, or the topology is not the bank's.
         OperatorError: a node refused the state, or another operator's command is using the bank.
         TimeoutError, ConnectionError: a node does not answer.
     """
-    contents = await asyncio.to_thread(backup_file.read, path)
+    with backup_archive.opened(path) as archive:
+        return await _restore(fleet, archive, report, force, history, before_upload)
+
+
+async def _restore(
+    fleet: AdminClient,
+    archive: Archive,
+    report: Report,
+    force: bool,
+    history: bool,
+    before_upload: Callable[[], Awaitable[None]] | None,
+) -> Backup:
+    contents = await asyncio.to_thread(backup_file.contents_of, archive)
     _require_same_accounts(contents.metadata, fleet.topology)
     if faults := await asyncio.to_thread(contents.faults):
         if not force:
-            raise TornError(f"{path} is torn: {'; '.join(faults)}. To restore it as it is, add --force")
+            raise TornError(
+                f"{archive.name} is torn: {'; '.join(faults)}. To restore it as it is, add --force"
+            )
         report(f"The backup is torn: {'; '.join(faults)}.")
+    # The history would not add up to the balances of a torn backup.
+    inventories = await asyncio.to_thread(_check_other_members, archive, history and not faults)
+    if not inventories:
+        report("No history is restored, so statements will begin with the restored balances.")
     async with fleet.exclusive("A restore"):
         command = sealing.Sealing(fleet.topology, fleet.call, f"`{project.command('restore')}`")
         await _require_this_bank(fleet.topology, command)
+        if before_upload is not None:
+            await before_upload()
         clusters = fleet.topology.clusters
         for number, cluster in enumerate(clusters, 1):
             report(f"The nodes of cluster {cluster.id} receive their state ({number} of {len(clusters)}).")
             await _upload_state(fleet, contents, cluster.id, command)
+            if inventory := inventories.get(cluster.id):
+                nodes = [node for node in cluster.members if node in command.nodes]
+                await backup_history.upload(fleet, archive, cluster.id, inventory, command.id, nodes, report)
         report("The bank is reset to the restored state.")
         try:
             timeout_s = RESET_TIMEOUT_S + contents.metadata.accounts / 10_000
@@ -238,6 +276,11 @@ async def restore(fleet: AdminClient, path: Path, report: Report, *, force: bool
     if not faults and cut.total != contents.metadata.total:
         raise UnconfirmedError(f"the bank has {cut.total:,}, the backup had {contents.metadata.total:,}")
     return contents.metadata._replace(total=cut.total)
+
+
+def _check_other_members(archive: Archive, history: bool) -> dict[ClusterId, Inventory]:
+    archive.verify(lambda member: not member.startswith(backup_history.PREFIX))
+    return backup_history.inventories_in(archive) if history else {}
 
 
 async def _require_this_bank(topology: Topology, command: sealing.Sealing) -> None:

@@ -19,6 +19,8 @@ from zipfile import ZIP_DEFLATED, BadZipFile, ZipFile, ZipInfo
 from consensus.storage.files import Files
 
 PIECE_BYTES: Final = 1 << 20
+SYNC_BYTES: Final = 1 << 20
+"""Syncing a large file at once would stall the journals of nodes on the same disk."""
 _DRAFT_SUFFIX: Final = ".unfinished-backup"
 _OWNER_ONLY: Final = 0o600
 # What zipfile and its decompressors raise, depending on which byte is damaged.
@@ -69,9 +71,9 @@ class Archive:
     def read(self, member: str) -> bytes:
         return b"".join(self.pieces(member))
 
-    def verify(self) -> None:
-        """Compare every member with its checksum."""
-        for member in self._zip.namelist():
+    def verify(self, is_wanted: Callable[[str], bool] = lambda member: True) -> None:
+        """Compare the members with their checksums."""
+        for member in filter(is_wanted, self._zip.namelist()):
             for _ in self.pieces(member):
                 pass
 
@@ -87,8 +89,9 @@ class Archive:
 class Draft:
     """A backup that is being written, one member at a time. The methods raise :class:`BackupError`."""
 
-    def __init__(self, archive: ZipFile, path: Path) -> None:
-        self._zip, self._path = archive, path
+    def __init__(self, archive: ZipFile, file: IO[bytes], path: Path) -> None:
+        self._zip, self._file, self._path = archive, file, path
+        self._synced_bytes = 0
 
     @contextmanager
     def member(self, name: str) -> Iterator[Callable[[bytes], None]]:
@@ -101,6 +104,10 @@ class Draft:
         def append(data: bytes) -> None:
             with _writing(self._path):
                 file.write(data)
+                if self._file.tell() - self._synced_bytes >= SYNC_BYTES:
+                    self._file.flush()
+                    os.fsync(self._file.fileno())
+                    self._synced_bytes = self._file.tell()
 
         try:
             yield append
@@ -132,7 +139,7 @@ def drafted(path: Path) -> Iterator[Draft]:
     try:
         with suppress(OSError):  # where there are no locks, no draft is taken for abandoned
             fcntl.flock(file, fcntl.LOCK_EX)
-        yield Draft(archive, path)
+        yield Draft(archive, file, path)
         with _writing(path):
             archive.close()
             file.flush()
@@ -142,7 +149,7 @@ def drafted(path: Path) -> Iterator[Draft]:
             Files().sync_folder(path.parent)
     finally:
         for clean_up in (hidden.unlink, archive.close, file.close):
-            with suppress(OSError):  # after a success, nothing is left to do; a failure is on its way
+            with suppress(OSError, ValueError):  # these can only follow from an error that is on its way
                 clean_up()
 
 

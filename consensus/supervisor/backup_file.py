@@ -2,7 +2,7 @@
 
 The file is a ZIP archive (``backup_archive.py``). ``bank.json`` describes the bank. ``cluster-<id>`` holds a
 cluster's state, in the encoding that nodes use for state transfers. ``cut.json``, which release 0.2 did not
-write, names the cut at which the states were taken.
+write, names the cut at which the states were taken. ``backup_history.py`` describes the history's members.
 """
 
 from collections import Counter

@@ -21,11 +21,12 @@ from typing import BinaryIO, Final, Literal, Self
 
 import msgspec
 
-from consensus.client.history_export import Export, Gap, Position
+from consensus.client.history_export import Export, Gap
+from consensus.client.history_position import Position
 from consensus.storage.files import Files
 from consensus.supervisor.folder import write_durably
 
-VERSION: Final = 1
+VERSION: Final = 2
 BYTES_MAX: Final = 16 << 20
 _HIDDEN_NAME: Final = re.compile(r"\..+\.[0-9a-f]{8}\.new", re.DOTALL)
 

@@ -46,13 +46,20 @@ async def test_a_replay_reads_the_file_with_its_accounts_and_times(bank, tmp_pat
     assert trace.first == [(7, 15, 3), (15, 2, 40)] and trace.columns["time"] == "time"
 
 
-async def test_backup_and_restore_name_the_export_and_it_names_the_restore(bank, tmp_path):
+@pytest.mark.parametrize("without", [None, "backup", "restore"])
+async def test_a_backup_has_the_history_unless_either_command_leaves_it_out(bank, tmp_path, without):
     for command in ("backup", "restore"):
-        status, _, err = await run(bank, command, tmp_path / "bank.zip")
-        assert status == 0 and "history FILE" in err.splitlines()[0]
+        status, _, err = await run(
+            bank, command, tmp_path / "bank.zip", *["--no-history"] * (command == without)
+        )
+        assert status == 0
+    assert ("No history" in err) == bool(without)
     status, out, err = await run(bank, "history", tmp_path / "all.csv", "--json")
-    assert (status, [gap["cause"] for gap in json.loads(out)["gaps"]]) == (0, ["restore"] * 2)
-    assert err.count("restored") == 2
+    causes = [gap["cause"] for gap in json.loads(out)["gaps"]]
+    assert (status, json.loads(out)["transfers"], causes) == (
+        (0, 0, ["restore"] * 2) if without else (0, 2, [])
+    )
+    assert err.count("restored") == len(causes)
 
 
 async def test_a_full_disk_or_a_signal_leaves_the_earlier_file_alone(bank, tmp_path):

@@ -14,7 +14,6 @@ from django.utils.html import strip_tags
 from bankweb.lab import service
 from bankweb.redistribution import partitions
 from consensus.cli import backup as backup_command
-from consensus.cli import restore
 from consensus.cli.common import judged_program, topology_edit
 from consensus.cli.common.command import UsageError
 
@@ -55,14 +54,13 @@ def test_interpreter(tmp_path):
 
 
 @pytest.mark.parametrize("flag", ["--bank", "--data-dir", "--topology"])
-async def test_backup_and_restore_hint_at_their_own_bank(tmp_path, monkeypatch, capsys, flag):
-    async def save(admin, file, say, force=False):
+async def test_backup_hints_at_its_own_bank(tmp_path, monkeypatch, capsys, flag):
+    async def save(admin, file, say, **options):
         file.write_bytes(bytes(4_200))
         return SimpleNamespace(total=1, accounts=1, made_at="")
 
     monkeypatch.setattr(backup_command.target_bank, "connected", lambda *_, **__: contextlib.nullcontext())
     monkeypatch.setattr(backup_command.backup, "save", save)
-    monkeypatch.setattr(backup_command.backup, "restore", save)
     backup_command.add_arguments(parser := argparse.ArgumentParser())
     options = vars(parser.parse_args([str(tmp_path / NAME), flag, NAME]))
     bank = [flag.replace("--data-dir", "--bank"), NAME]
@@ -70,9 +68,6 @@ async def test_backup_and_restore_hint_at_their_own_bank(tmp_path, monkeypatch, 
     saved = capsys.readouterr()
     assert words(saved.out.partition("state: ")[2])[-4:] == ["restore", str(tmp_path / NAME), *bank]
     assert "4.2 kB" in saved.out
-    await restore._restore(options)
-    for notice in (saved.err, capsys.readouterr().err):
-        assert words(notice.split("`")[1])[-4:] == ["history", "FILE", *bank]
 
 
 def test_history_on_a_page(settings, tmp_path):

@@ -1,6 +1,7 @@
 """A restore into a bank of another shape is refused with steps that lead to one that fits."""
 
 import re
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -8,7 +9,7 @@ from msgspec.structs import replace
 
 from consensus.protocol.topology_file import generate
 from consensus.protocol.topology_hosts import with_new_cluster
-from consensus.supervisor import backup, backup_file
+from consensus.supervisor import backup, backup_archive, backup_file
 from consensus.supervisor.backup_file import Backup, BackupError
 
 
@@ -23,7 +24,8 @@ async def refusal(source, target, monkeypatch):
     ranges = {str(each.id): [each.first_account, each.last_account] for each in source.clusters}
     metadata = Backup("", 0, source.accounts, source.initial_balance, ranges)
     contents = SimpleNamespace(metadata=metadata, faults=lambda: ["the next check"])
-    monkeypatch.setattr(backup_file, "read", lambda _: contents)
+    monkeypatch.setattr(backup_archive, "opened", lambda path: nullcontext(SimpleNamespace(name=path)))
+    monkeypatch.setattr(backup_file, "contents_of", lambda _: contents)
     with pytest.raises(BackupError) as caught:
         await backup.restore(SimpleNamespace(topology=target), "backup.zip", print)
     return "" if caught.type is backup.TornError else str(caught.value)

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from consensus.client.history_export import Bookmark, Position
+from consensus.client.history_position import Bookmark, Position
 from consensus.supervisor.position_file import PositionError, PositionFile
 
 CALLS = ("fsync", "link", "rename", "replace", "unlink")
@@ -136,7 +136,7 @@ def test_a_position_of_version_1_is_read(tmp_path):
         (b"time,sender\n\xff", "damaged"),
         (b'{"version": 1}', "damaged"),
         (json.dumps(VERSION_1).encode()[:-30], "damaged"),
-        (json.dumps(VERSION_1 | {"version": 2, "reached": 0}).encode(), "later release"),
+        (json.dumps(VERSION_1 | {"version": 3, "reached": 0}).encode(), "later release"),
     ],
 )
 def test_another_file_is_refused_and_left_alone(tmp_path, content, reason):

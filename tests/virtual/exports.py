@@ -60,7 +60,7 @@ class Archive:
         return rows
 
     async def check(self):
-        """Add the last piece, and compare those of this incarnation with an export of the whole."""
+        """Add the last piece, and compare all with an export of the whole. Earlier ones have undone rows."""
         last, chunks = await self.add(), []
         async with self.bank.client() as client:
             await (whole := Export(client, lambda share: None, False)).write(chunks.append)
@@ -70,8 +70,13 @@ class Archive:
         assert sum(piece.began_anew for piece in pieces) == (len(pieces) < len(self.reported))
         in_pieces = Counter(row for piece in pieces for row in self.rows(piece))
         in_whole = Counter(b"".join(chunks[1:]).splitlines(keepends=True))
+        earlier = [piece for piece in self.reported.values() if piece not in pieces]
+        in_pieces.update(row for piece in earlier for row in self.rows(piece) if row in in_whole)
         lost = {gap.cause for piece in pieces for gap in piece.gaps} - {"restore", "unreachable"}
-        assert lost or not (lacking := in_whole - in_pieces), f"the pieces lack {list(lacking)[:3]}"
+        lost_earlier = {gap.cause for piece in earlier for gap in piece.gaps} - {"restore", "unreachable"}
+        assert lost or lost_earlier or not (lacking := in_whole - in_pieces), (
+            f"the pieces lack {list(lacking)[:3]}"
+        )
         if all(gap.cause == "restore" for gap in whole.gaps):
             assert not (extra := in_pieces - in_whole), f"the pieces have too much: {list(extra)[:3]}"
             assert not lost, f"the pieces name gaps that the whole does not have: {lost}"

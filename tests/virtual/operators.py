@@ -9,9 +9,10 @@ from functools import partial
 from consensus.client.errors import OperatorError
 from consensus.client.results import UNKNOWN
 from consensus.client.sealing import Sealing
+from consensus.history.holdings import Span, without
 from consensus.protocol.seals import is_void
 from consensus.redistribution.mover import AccountMove, BankResetError, Mover
-from consensus.supervisor import backup, backup_file
+from consensus.supervisor import backup, backup_archive, backup_file, backup_history
 from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from consensus.verification.checker.history import AUDIT, BACKUP
@@ -34,6 +35,9 @@ class Operators:
         self.backups = []
         self.saved_ns = {RESET: 0}
         """When each backup was complete."""
+        self.lacked = {RESET: {}}
+        """The slots of each cluster that each backup's history lacks."""
+        self.restored = None
         self._last_backup = None
         self._last_cut = 0
         self._folder = self._bank.folder / "backups"
@@ -141,7 +145,15 @@ class Operators:
         self._bank.platter.cut_power(self._folder)
         self.backups.append(path)
         self.saved_ns[path] = time.monotonic_ns()
-        rows = backup_file.read(path).accounts()
+        with backup_archive.opened(path) as archive:
+            contents, inventories = backup_file.contents_of(archive), backup_history.inventories_in(archive)
+        self.lacked[path] = {
+            own: without(Span(1, slot), inventories[own].parts) for own, slot in contents.cut.slots.items()
+        }
+        has_dropped = any("retention" in inventory.excuses for inventory in inventories.values())
+        if not self._world.plan.faults and not has_dropped:
+            assert not any(self.lacked[path].values()), f"the backup lacks {self.lacked[path]}"
+        rows = contents.accounts()
         values = {account: (version, balance) for account, balance, version in rows}
         self._world.books.saw(BACKUP, began_ns, values)
 
@@ -167,6 +179,7 @@ class Operators:
 
     async def restore(self, saved):
         """Repeat the command until it succeeds, as its errors advise."""
+        self.restored = saved
         async with self._bank.admin() as admin:
             admin.call = partial(self._call_or_break, admin.call)
             while True:

@@ -171,22 +171,29 @@ async def _whole_since(bank, client):
     return max(ends, default=None)
 
 
-async def check_after_restore(bank, balances, random, only_copies):
-    """The history has begun anew, and has everything since."""
+async def check_after_restore(bank, balances, random, only_copies, lacked, follows_reset):
+    """The history has all that the bank has committed, but for the slots that the backup has ``lacked``."""
     await filled(bank)
     await check_replicas_agree(bank)
     async with bank.client() as client:
         await client.ready()
         _, missing = await exported(client)
-        assert all(each[2] == "restore" or _is_wiped(*each, only_copies) for each in missing), missing
+        for cluster, span, cause in missing:
+            parts = without(span, lacked.get(cluster, ()))
+            assert all(_is_wiped(cluster, part, cause, only_copies) for part in parts), missing
+        _check_every_change(bank, is_whole=not missing)
         for account in random.sample(sorted(balances), 4):
             lines, gaps = await read_in_pages(client, account, None, balances[account])
             assert {gap.cause for gap in gaps} <= {cause for *_, cause in missing}, gaps
-            if all(each[2] == "restore" for each in missing) and all(gap.brought_forward for gap in gaps):
+            if missing:
+                continue
+            whole_since = None
+            if follows_reset:
                 await check_discarded_period(bank, client, account)
-                opening = balances[account] - sum(line.amount for line in lines)
                 whole_since = lines[-1].time if lines else now(bank)
-                await check_periods(bank, client, account, lines, opening, random, whole_since)
+            await check_periods(
+                bank, client, account, lines, bank.topology.initial_balance, random, whole_since
+            )
 
 
 def _compare(found, certain, possible, what, is_whole):

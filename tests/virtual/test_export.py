@@ -136,10 +136,10 @@ async def test_a_reset_fails_even_a_partial_export(bank):
 
 
 @on_virtual_bank(TWO)
-async def test_a_restore_is_named_with_the_time_of_the_next_transfer(bank):
+async def test_a_restore_without_history_is_named_with_the_time_of_the_next_transfer(bank):
     await pay(bank)
     async with bank.admin() as admin:
-        await backup.save(admin, bank.folder / "backup", lambda _: None)
+        await backup.save(admin, bank.folder / "backup", lambda _: None, history=False)
         await backup.restore(admin, bank.folder / "backup", lambda _: None)
     await pay(bank, [(1, 2, 9)])
     [row], gaps = await export(bank)

@@ -7,8 +7,10 @@ import pytest
 
 from consensus.client.errors import OperatorError
 from consensus.client.history import Replicas
-from consensus.client.history_export import Bookmark, Export, Position
+from consensus.client.history_export import Export
+from consensus.client.history_position import Bookmark, Position
 from consensus.redistribution.mover import AccountMove, Mover
+from consensus.storage.history_room import Room
 from consensus.supervisor import backup
 from tests.virtual.bank import Setup, on_virtual_bank
 from tests.virtual.exports import STEPS, Archive, Killed
@@ -98,7 +100,7 @@ async def test_what_an_export_reads_does_not_grow_with_the_history(bank, monkeyp
 
 
 @on_virtual_bank(FORGETFUL)
-async def test_only_what_was_dropped_unexported_is_a_gap_and_only_once(bank):
+async def test_only_what_was_dropped_unexported_is_a_gap_and_only_once(bank, monkeypatch):
     archive = Archive(bank)
     for _ in range(10):
         await pay(bank, TO_AND_FRO * 8)
@@ -106,6 +108,7 @@ async def test_only_what_was_dropped_unexported_is_a_gap_and_only_once(bank):
         assert (piece.transfers, piece.gaps) == (16, [])
     assert bank.leader(1).engine.history.excuses["retention"]
     await pay(bank, TO_AND_FRO * 125)
+    monkeypatch.setattr(Room, "bound", lambda *_: 2**30)  # a drop during the export would be a second gap
     later = await archive.add()
     [gap] = later.gaps
     assert (gap.cluster, gap.cause) == (1, "retention") and 0 < later.transfers < 250
@@ -152,12 +155,12 @@ async def test_a_silent_clusters_transfers_come_in_a_later_export(bank, when):
 
 @pytest.mark.parametrize("how", ["reset", "restore"])
 @on_virtual_bank(TWO)
-async def test_after_a_reset_or_a_restore_the_export_says_so_once(bank, how):
+async def test_after_a_reset_or_a_restore_without_history_the_export_says_so_once(bank, how):
     archive = Archive(bank)
     await pay(bank)
     first = await archive.add()
     async with bank.admin() as admin:
-        await backup.save(admin, bank.folder / "backup", lambda _: None)
+        await backup.save(admin, bank.folder / "backup", lambda _: None, history=False)
         await (admin.reset() if how == "reset" else backup.restore(admin, bank.folder / "backup", len))
     await pay(bank, [(1, 2, 9)])
     piece = await archive.add()

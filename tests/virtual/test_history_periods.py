@@ -41,9 +41,9 @@ def ends_of(page):
     )
 
 
-async def back_up_and_restore(bank, client):
+async def restore_without_history(bank, client):
     async with bank.admin() as admin:
-        await backup.save(admin, bank.folder / "backup", report=lambda line: None)
+        await backup.save(admin, bank.folder / "backup", report=lambda line: None, history=False)
         await backup.restore(admin, bank.folder / "backup", report=lambda line: None)
     await bank.healthy()
     await client.wait_for_incarnation(bank.nodes[1].incarnation)
@@ -94,7 +94,7 @@ async def test_a_period_after_a_restore_is_complete_also_for_a_quiet_account_and
     async with bank.client() as client:
         await pay(client, 3)
         before = await a_moment(bank)
-        await back_up_and_restore(bank, client)
+        await restore_without_history(bank, client)
         after = await a_moment(bank)
         for replaced in ((), (1, 2, 3)):
             for node in replaced:
@@ -177,7 +177,7 @@ async def test_a_folder_of_0_7_takes_the_times_from_its_transfers_and_its_nodes_
 ):
     async with bank.client() as client:
         await pay(client, 3)
-        await back_up_and_restore(bank, client)
+        await restore_without_history(bank, client)
         unknown = await a_moment(bank)
         await pay(client, 25, 5, 6)
         await pay(client, 25, 105, 106)
@@ -226,7 +226,7 @@ async def test_a_bulk_that_was_prepared_in_the_backup_is_a_gap_until_it_commits(
 async def test_an_edited_cursor_is_not_believed(bank):
     async with bank.client() as client:
         await pay(client, 3)
-        await back_up_and_restore(bank, client)
+        await restore_without_history(bank, client)
         await pay(client, 2)
         at_line, at_gap = [Cursor.parse((await client.statement(1, limit=n)).next, 1) for n in (1, 2)]
         assert lines_of(await client.statement(1, cursor=str(at_line))) == [(-1, 2)]

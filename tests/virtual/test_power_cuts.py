@@ -84,7 +84,7 @@ async def dies_during(change, count, cuts_power, bank):
         async with bank.client() as client:
             assert await client.balance(2) == ALONE.balance + received + 100
             for account in (2, 4):
-                assert {gap.cause for gap in (await client.statement(account)).gaps} <= {"restore"}
+                assert (await client.statement(account)).complete
     return has_died
 
 

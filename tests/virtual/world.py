@@ -101,9 +101,11 @@ class World:
             await self._resume_again()
             await self._check()
             self.waits.is_healthy, self._faults.has_resets = False, True
+            self._follows_reset = False
             self._first_incarnation = self.bank.leader(1).replica.incarnation
             backups = [*self._operators.backups, RESET] if self.plan.backups else []
             for saved in self.random("restores").sample(backups, min(2, len(backups))):
+                self._follows_reset = saved is RESET
                 await self._restore(saved, partial(self._operators.restore, saved))
                 self._check_undone(saved)
             if self.plan.restores_past_unsent_frames:
@@ -215,7 +217,10 @@ class World:
             outcomes = await self._singles_after_restore(client, admin)
             balances = await self._balances_at_rest(admin)
         self.books.check_balances(balances, lambda single: outcomes[single.id])
-        await check_after_restore(self.bank, balances, self.random("statements"), self._faults.only_copies)
+        random, lacked = self.random("statements"), self._operators.lacked[self._operators.restored]
+        await check_after_restore(
+            self.bank, balances, random, self._faults.only_copies, lacked, self._follows_reset
+        )
         await self._exports.check()
 
     def _check_undone(self, saved):

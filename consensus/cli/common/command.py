@@ -33,7 +33,6 @@ PIPE_WIDTH: Final = 10_000
 """The console width when output is piped: large enough that no line is wrapped."""
 _SOME_BANK: Final = "--bank DIR"
 _HISTORY_EXPORT: Final = f"`{project.command('history FILE')} {_SOME_BANK}` exports it"
-HISTORY_NOT_SAVED: Final = f"A backup does not hold the history of transfers; {_HISTORY_EXPORT}."
 HISTORY_ENDS: Final = f"This discards the bank's history of transfers; {_HISTORY_EXPORT} beforehand."
 HISTORY_DISPLACED: Final = (
     f"A benchmark can push the bank's history of transfers out within minutes; {_HISTORY_EXPORT} beforehand."

@@ -1,0 +1,108 @@
+"""How far exports have read each cluster's log, also across restores. Internal.
+
+A restored log shares its first slots with the log of the backup's incarnation, and with those from which that
+one was restored. So a position keeps a bookmark for every incarnation of which exports have read something.
+After a restore, the export goes on from the furthest bookmark within the shared slots.
+"""
+
+from datetime import datetime
+
+import msgspec
+
+from consensus.client.statement import time_of
+from consensus.core.bank.origin import ANCESTORS_MAX, Origin
+from consensus.history.blocks import Transfer
+from consensus.protocol.types import ClusterId, Slot
+
+
+class Bookmark(msgspec.Struct, frozen=True):
+    """A cluster was read up to ``slot``, and ``last`` is the last of its transfers that was exported.
+
+    Slot numbers do not prove that a log is the same, because a copy that was put back uses them again. So the
+    next export looks for ``last``, and goes on after that. ``slot`` only tells which gaps are new.
+
+    If a restore has undone the last transfer, ``last`` is None, and the export goes on after ``inherited``.
+    """
+
+    slot: Slot = 0
+    last: Transfer | None = None
+    inherited: Slot = 0
+
+    @property
+    def first_to_read(self) -> Slot:
+        return self.last.slot if self.last else self.inherited + 1
+
+    @property
+    def time(self) -> datetime | None:
+        return time_of(self.last.time_ms) if self.last else None
+
+    @property
+    def reach(self) -> tuple[Slot, Slot]:
+        """The higher, the further exports have come."""
+        return self.last.slot if self.last else self.inherited, self.slot
+
+    def up_to(self, limit: Slot) -> Bookmark:
+        """The bookmark in a log that shares the slots up to ``limit``."""
+        if self.reach[0] > limit:
+            return Bookmark(limit, None, limit)
+        return Bookmark(min(self.slot, limit), self.last, self.inherited)
+
+
+class Earlier(msgspec.Struct, frozen=True):
+    """A bookmark in an earlier incarnation, which a restore may bring back."""
+
+    bank: str
+    incarnation: int
+    cluster: ClusterId
+    bookmark: Bookmark
+
+    def is_in(self, bank: str, incarnation: int, cluster: ClusterId) -> bool:
+        is_same_bank = self.bank == bank or not self.bank or not bank
+        return is_same_bank and (self.incarnation, self.cluster) == (incarnation, cluster)
+
+
+class Position(msgspec.Struct, frozen=True):
+    """``bank`` is empty if the bank had no identity yet. ``clusters`` lacks those that were not read yet."""
+
+    bank: str = ""
+    incarnation: int = 0
+    clusters: dict[ClusterId, Bookmark] = {}
+    earlier: list[Earlier] = []
+
+    def is_in(self, bank: str, incarnation: int) -> bool:
+        return self.bank in ("", bank) and self.incarnation == incarnation
+
+    def knows_ancestor(self, origin: Origin) -> bool:
+        """Whether the log descends from a bank of which exports have read something."""
+        return any(map(origin.descends_from, {self.bank, *(each.bank for each in self.earlier)}))
+
+    def moved_to(self, bank: str, incarnation: int) -> Position:
+        """A copy for an export of that incarnation, which updates it in place."""
+        if self.is_in(bank, incarnation):
+            return Position(bank, incarnation, dict(self.clusters), list(self.earlier))
+        left = (Earlier(self.bank, self.incarnation, *each) for each in self.clusters.items())
+        return Position(bank, incarnation, {}, [*self.earlier, *left])
+
+    def inherited_by(self, cluster: ClusterId, origin: Origin) -> Bookmark | None:
+        """What exports of earlier incarnations have read of this log; None if it shares nothing with them."""
+        own = [each for each in self.earlier if each.cluster == cluster]
+        shared = [
+            each.bookmark.up_to(ancestor.slot)
+            for ancestor in origin.ancestors
+            for each in own
+            if each.is_in(ancestor.bank, ancestor.incarnation, cluster)
+        ]
+        if own and not shared and len(origin.ancestors) == ANCESTORS_MAX and not origin.complete:
+            return own[-1].bookmark  # the log has forgotten its oldest ancestors, so ``last`` must prove it
+        return max(shared, key=lambda bookmark: bookmark.reach, default=None)
+
+    def note_ancestors(self, cluster: ClusterId, origin: Origin) -> None:
+        """What was read of this log was also read of its ancestors, whose backups may be restored again."""
+        for ancestor in origin.ancestors:
+            log = (ancestor.bank, ancestor.incarnation, cluster)
+            known = [each.bookmark for each in self.earlier if each.is_in(*log)]
+            furthest = max([*known, self.clusters[cluster].up_to(ancestor.slot)], key=lambda each: each.reach)
+            self.earlier[:] = [
+                *(each for each in self.earlier if not each.is_in(*log)),
+                Earlier(*log, furthest),
+            ]

@@ -1,0 +1,59 @@
+"""Receives the history of a backup, and stores it beside the state that a restore has uploaded.
+
+That folder becomes the new incarnation's by one rename, so a node begins with both or with neither.
+"""
+
+from collections.abc import Coroutine
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from consensus.history.parcels import Parcel
+from consensus.node.history import Refused, on_a_thread
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import Slot
+from consensus.storage.files import Files
+from consensus.storage.folder import NodeFolder
+from consensus.storage.history import HistoryFiles
+
+
+class RestoredHistory:
+    """Has the chunks of one :class:`Parcel` at a time."""
+
+    def __init__(self) -> None:
+        self._id, self._received = "", bytearray()
+
+    def receive(
+        self, folder: NodeFolder, topology: Topology, id: str, offset: int, data: bytes, last: bool
+    ) -> Coroutine[Any, Any, dict[str, Slot]] | None:
+        """The reply to a parcel's last chunk comes when it is durable. Raises :class:`Refused`."""
+        if offset == 0:
+            self._id, self._received = id, bytearray()
+        if (self._id, len(self._received)) != (id, offset) or not folder.has_upload(id):
+            raise Refused("a part of the upload is missing; start again")
+        self._received += data
+        if not last:
+            return None
+        received, self._received = self._received, bytearray()
+        return on_a_thread(partial(_store, folder.files, folder.upload_folder(id), topology, received))
+
+
+def _store(files: Files, folder: Path, topology: Topology, received: bytearray) -> dict[str, Slot]:
+    """Returns the last slot that is dropped. The bound may drop slots as always, but a full disk may not."""
+    try:
+        parcel = msgspec.msgpack.decode(received, type=Parcel)
+    except msgspec.DecodeError as error:
+        raise Refused(f"the history is damaged: {error}") from error
+    inventory, history = parcel.inventory, HistoryFiles(files, folder, topology, {}, is_in_use=False)
+    # What the backup's nodes had dropped, this node must not look for.
+    dropped = min([inventory.excuses.get("retention", 0), *(part.first - 1 for part in inventory.parts)])
+    dropped = max(dropped, history.marks.dropped)
+    history.marks = replace(history.marks, dropped=dropped)
+    if history.trouble or not history.write(parcel.blocks, inventory.excuses, inventory.times):
+        raise Refused(history.trouble)
+    if history.room.gives_way and history.marks.dropped > dropped:
+        raise Refused(f"the disk of {folder.parent} has no room for the history")
+    return {"dropped": history.marks.dropped}

@@ -1,0 +1,194 @@
+"""Copies the history from the nodes into a backup, and back. docs/protocol/history.md has the rules.
+
+``history.json`` has each cluster's ``Inventory``, and ``history/<cluster>/<first>-<last>`` the blocks of one
+of its parts. One part of each cluster is in memory at a time.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable, Collection
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from consensus.client.admin_client import AdminClient
+from consensus.client.errors import OperatorError
+from consensus.client.history import Missing, Replicas, Source
+from consensus.history.blocks import Sealed
+from consensus.history.holdings import CAUSES, Cause, Holdings, Span, common, widest
+from consensus.history.parcels import Inventory, Parcel
+from consensus.history.times import merged
+from consensus.protocol.topology import Cluster
+from consensus.protocol.types import ClusterId, NodeId, Slot, majority
+from consensus.storage.history import FILE_BYTES_MAX
+from consensus.supervisor.backup_archive import Archive, BackupError, Draft
+from consensus.supervisor.backup_file import Cut
+
+PREFIX: Final = "history"
+"""The names of all its members begin with this."""
+INVENTORY_FILE: Final = f"{PREFIX}.json"
+PART_BYTES = FILE_BYTES_MAX
+CHUNK_BYTES = 200_000
+PATIENCE_S: Final = 10.0
+"""How long a backup waits for nodes that may have the only copy of some slots."""
+STORE_TIMEOUT_S: Final = 120.0
+PROGRESS_S: Final = 2.0
+LEAVE_OUT: Final = "To do without the history, add --no-history"
+
+type Report = Callable[[str], None]
+
+
+class _Progress:
+    """Reports the share that is done, every few seconds."""
+
+    def __init__(self, report: Report, text: str, total: int) -> None:
+        self._report, self._text, self._total = report, text, total
+        self._done, self._reported_s = 0, time.monotonic()
+
+    def advance(self, amount: int) -> None:
+        self._done += amount
+        if time.monotonic() - self._reported_s >= PROGRESS_S:
+            self._reported_s = time.monotonic()
+            self._report(f"{self._text}: {100 * self._done // max(1, self._total)} %.")
+
+
+def _member(cluster: ClusterId, part: Span) -> str:
+    return f"{PREFIX}/{cluster}/{part.first}-{part.last}"
+
+
+# --- backup --------------------------------------------------------------------------------------
+
+
+async def save(fleet: AdminClient, cut: Cut, draft: Draft, report: Report) -> None:
+    """Add the slots up to the cut. All clusters are read at once, since each goes on dropping its oldest."""
+    report("The clusters send their history.")
+    progress = _Progress(report, "The history is being saved", sum(cut.slots.values()))
+    copies = {
+        cluster.id: asyncio.create_task(_save_cluster(fleet, cluster, cut, draft, progress, report))
+        for cluster in fleet.topology.clusters
+    }
+    try:
+        await asyncio.gather(*copies.values())
+    finally:
+        for copy in copies.values():
+            copy.cancel()
+    draft.add(INVENTORY_FILE, msgspec.json.encode({own: copy.result() for own, copy in copies.items()}))
+
+
+async def _save_cluster(
+    fleet: AdminClient, cluster: Cluster, cut: Cut, draft: Draft, progress: _Progress, report: Report
+) -> Inventory:
+    # The connections are the fleet's, and hold its claim, so they are not closed here.
+    replicas = Replicas(
+        Source(cut.bank or None, cut.incarnation, cluster.id), cluster.members, fleet.operator
+    )
+    await replicas.survey()
+    at_first, last = list(replicas.holdings.values()), cut.slots[cluster.id]
+    parts: list[Span] = []
+    blocks: list[Sealed] = []
+    causes: set[Cause] = set()
+    size = 0
+
+    def end_part() -> None:
+        nonlocal size
+        if blocks:
+            parts.append(Span(blocks[0].span.first, blocks[-1].span.last))
+            draft.add(_member(cluster.id, parts[-1]), msgspec.msgpack.encode(blocks))
+        blocks.clear()
+        size = 0
+
+    async for each in replicas.all_blocks(last, PATIENCE_S):
+        if isinstance(each, Missing):
+            _require_lasting(each, replicas, at_first)
+            causes.add(each.cause)
+        else:
+            blocks.append(Sealed.of(each))
+            size += len(blocks[-1].data)
+        if size >= PART_BYTES or isinstance(each, Missing):
+            end_part()
+        progress.advance(each.span.last - each.span.first + 1)
+    end_part()
+    for cause in sorted(causes):
+        report(f"The history of cluster {cluster.id} has a gap: {CAUSES[cause]}.")
+    return _inventory(parts, [*at_first, *replicas.holdings.values()], last, cut.incarnation)
+
+
+def _require_lasting(gap: Missing, replicas: Replicas, at_first: list[Holdings]) -> None:
+    """A backup needs only a majority. But it must not lack slots because nodes went away while it ran."""
+    if gap.cause != "unreachable":
+        return
+    has_majority = len(replicas.holdings) >= majority(len(replicas.nodes))
+    was_held = any(common(holdings.spans, [gap.span]) for holdings in at_first)
+    if was_held or not has_majority or replicas.applied < gap.span.last:
+        raise BackupError(
+            f"nodes of cluster {replicas.source.cluster} stopped answering while they sent their history; "
+            f"repeat the command. {LEAVE_OUT}"
+        )
+
+
+def _inventory(parts: list[Span], heard: list[Holdings], last: Slot, incarnation: int) -> Inventory:
+    """A restored log uses the slots after ``last`` anew, so nothing may be said of them."""
+    excuses = widest(*(holdings.excuses for holdings in heard))
+    times = merged(*(holdings.times for holdings in heard))
+    return Inventory(
+        parts,
+        {cause: min(slot, last) for cause, slot in excuses.items()},
+        replace(
+            times,
+            stamps=[stamp for stamp in times.stamps if stamp[0] <= last],
+            began_with_bank=times.began_with_bank or incarnation == 1,
+        ),
+    )
+
+
+# --- restore -------------------------------------------------------------------------------------
+
+
+def inventories_in(archive: Archive) -> dict[ClusterId, Inventory]:
+    """Check the whole history against its checksums. The result is empty if the backup has no history."""
+    try:
+        archive.verify(lambda member: member.startswith(PREFIX))
+        if INVENTORY_FILE not in archive:
+            return {}
+        with archive.reporting_damage():
+            return msgspec.json.decode(archive.read(INVENTORY_FILE), type=dict[ClusterId, Inventory])
+    except BackupError as error:
+        raise BackupError(f"{error}. {LEAVE_OUT}") from error
+
+
+async def upload(
+    fleet: AdminClient,
+    archive: Archive,
+    own: ClusterId,
+    inventory: Inventory,
+    id: str,
+    nodes: Collection[NodeId],
+    report: Report,
+) -> None:
+    """Send one cluster's history to ``nodes``, which have its state under the command's ``id``."""
+
+    async def send(blocks: list[Sealed]) -> Slot:
+        data = msgspec.msgpack.encode(Parcel(inventory, blocks))
+        for offset in range(0, len(data), CHUNK_BYTES):
+            end = offset + CHUNK_BYTES
+            chunk = {"id": id, "offset": offset, "data": data[offset:end], "last": end >= len(data)}
+            replies = await asyncio.gather(
+                *(fleet.call(node, "restore_history", timeout_s=STORE_TIMEOUT_S, **chunk) for node in nodes)
+            )
+        return min(int(reply["dropped"]) for reply in replies)
+
+    progress = _Progress(report, f"The nodes of cluster {own} receive their history", len(inventory.parts))
+    try:
+        dropped = await send([])
+        for part in inventory.parts:
+            with archive.reporting_damage():
+                blocks = msgspec.msgpack.decode(archive.read(_member(own, part)), type=list[Sealed])
+            dropped = await send(blocks)
+            progress.advance(1)
+    except OperatorError as error:
+        raise BackupError(
+            f"cluster {own} has not stored its history, and nothing was changed: {error}. {LEAVE_OUT}"
+        ) from error
+    if inventory.parts and dropped >= inventory.parts[0].first:
+        report(f"Cluster {own} drops the oldest part of this history, which exceeds its `history_bytes`.")
