@@ -257,10 +257,11 @@ class Ambient(Listener):
             result = await gateway().submit_ambient(legs)
             self._own_traffic.add(1)
             if result.outcome == UNKNOWN:
-                # Until the client learns this outcome, the bank must also keep the outcomes of all later
-                # transactions in the same client session. So try once to learn it.
+                # Until the client learns this outcome, the bank must keep it. So try once to learn it.
                 self._back_off(result)
                 result = await gateway().resolve(result.id, legs)
+                if result.final:
+                    gateway().release_resolved([result.id])
         except Problem as problem:
             _log.info("ambient: %s", problem)
             self._skipped_until = dict.fromkeys(topology().cluster_by_id, time.monotonic() + BACKOFF_S)

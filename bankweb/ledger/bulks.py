@@ -300,7 +300,7 @@ async def _settle(row: Bulk) -> None:
             await asyncio.sleep(wait_s)
             wait_s = min(2 * wait_s, resolver.WAIT_MAX_S)
             client = await gateway().client()
-            result = await client.resolve_many(progress_of(row) or b"")
+            result = await client.resolve_many(progress_of(row) or b"", save=partial(_save, row))
             await _save(row, result.progress)
             is_lost = result.reason == SESSION_EXPIRED
             reason, detail = (result.reason, result.detail) if is_lost else (row.reason, row.detail)

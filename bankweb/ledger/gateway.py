@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import datetime
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cache, partial
 from typing import Any, Final
 
@@ -109,6 +109,7 @@ class Gateway:
     async def client(self) -> BankClient:
         if self._client is None:
             self._client = client_factory()
+            self._client.guard_outcomes()
             await self._client.start()
         return self._client
 
@@ -239,6 +240,12 @@ class Gateway:
             else:
                 involved_clusters = clusters
         return msgspec.structs.replace(result, legs=legs or result.legs, clusters=involved_clusters)
+
+    def release_resolved(self, tx_ids: Iterable[TxId]) -> None:
+        """Let the bank delete outcomes that were unknown; call this once the site has stored them."""
+        if self._client is not None:
+            for tx_id in tx_ids:
+                self._client.release_resolved(tx_id)
 
     async def read(
         self, account: AccountId, level: Level, bound_ms: int, versions: tuple[int, ...]

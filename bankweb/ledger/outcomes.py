@@ -2,12 +2,13 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from msgspec.structs import asdict, replace
 
 from bankweb.ledger import keys, stored, undone
-from bankweb.ledger.gateway import incarnation, mapped
+from bankweb.ledger.gateway import gateway, incarnation, mapped
 from bankweb.ledger.records import (
     UNKNOWN_OUTCOME_JSON,
     BatchEnded,
@@ -23,7 +24,7 @@ from bankweb.rest import retry
 from bankweb.rest.problems import Problem
 from bankweb.rest.retry import NEW_KEY, NO, SAME_KEY, Retry
 from consensus.client.results import SESSION_EXPIRED
-from consensus.protocol.types import TxId
+from consensus.protocol.types import TxId, parse_tx_id
 
 
 class Told(NamedTuple):
@@ -124,10 +125,16 @@ async def resolve(
             records = await stored.with_later_outcomes(records)  # the bank deletes what a site has stored
     learned = [records[index] for index in asked]
     if claim is None:
-        await asyncio.gather(*(unstored().store(record) for record in learned if record.is_final))
+        final = [record for record in learned if record.is_final]
+        await asyncio.gather(*(unstored().store(record, partial(_release, [record])) for record in final))
     elif claim.answer is None or UNKNOWN_OUTCOME_JSON in claim.answer:
-        await store(records, tx_ids_of(claim.tx_ids), replace(claim, answer=None), learned)
+        on_stored = partial(_release, learned)
+        await store(records, tx_ids_of(claim.tx_ids), replace(claim, answer=None), learned, on_stored)
     return records
+
+
+def _release(learned: list[Record]) -> None:
+    gateway().release_resolved(parse_tx_id(record.tx) for record in learned if record.is_final)
 
 
 async def store(

@@ -5,7 +5,8 @@ The queries run on the reader and writer threads of :mod:`bankweb.store`.
 
 import datetime
 import zlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import cached_property
 from typing import Any, Final, NamedTuple, cast
 
@@ -24,7 +25,7 @@ from bankweb.ledger.references import IDS_PER_QUERY_MAX, Announcement
 from bankweb.ledger.schemas import AccountVersion, Kind, Outcome, Position, Source, StoredResult
 from bankweb.ledger.search_keys import place_key
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, TxResult
-from consensus.protocol.types import TxId
+from consensus.protocol.types import TxId, parse_tx_id
 
 PRUNE_EVERY: Final = 250
 BATCHES_PER_PRUNE: Final = 10
@@ -420,8 +421,32 @@ def store_transactions(ended: list[Record]) -> list[None]:
             if record.reference
         ]
     )
+    _complete_items([record for record in ended if record.is_item and record.is_final])
     _prune_if_due(len(ended))
     return [None] * len(ended)
+
+
+def _complete_items(items: list[Record]) -> None:
+    """Put outcomes that were unknown into their batches, which outlive the items' own rows."""
+    body_by_id = {parse_tx_id(item.tx): item.body for item in items}
+    for session in sorted({tx_id.session for tx_id in body_by_id}):
+        bodies = {tx_id.number: body for tx_id, body in body_by_id.items() if tx_id.session == session}
+        spans = Span.objects.filter(session=session.hex(), first__lte=max(bodies), last__gte=min(bodies))
+        for span in spans.order_by("first"):
+            if numbers := [number for number in bodies if span.first <= number <= span.last]:
+                with _changing_results(span.batch_id) as stored:
+                    for number in numbers:
+                        if UNKNOWN_OUTCOME_JSON in stored[index := span.offset + number - span.first]:
+                            stored[index] = bodies[number]
+
+
+@contextmanager
+def _changing_results(batch_id: int) -> Iterator[list[bytes]]:
+    row = Batch.objects.filter(pk=batch_id)
+    body = row.select_for_update().values_list("body", flat=True).get()
+    results = split_batch_results(zlib.decompress(body))
+    yield results
+    row.update(body=zlib.compress(join_batch_results(results), level=1))
 
 
 def store_steps(found: list[Steps]) -> list[bool]:
@@ -471,16 +496,14 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
 
 def _complete_batch(batch_id: int, body: bytes) -> None:
     """The bank deletes an outcome once one site has stored it, and then tells any other ``unknown``."""
-    row = Batch.objects.filter(pk=batch_id)
-    stored = split_batch_results(zlib.decompress(row.values_list("body", flat=True).get()))
     learned = {}
-    for index, new in enumerate(split_batch_results(body)):
-        was_unknown = UNKNOWN_OUTCOME_JSON in stored[index]
-        if was_unknown:
-            stored[index] = new
-        if was_unknown != (UNKNOWN_OUTCOME_JSON in new):
-            learned[decode_result(stored[index]).id] = stored[index]
-    row.update(body=zlib.compress(join_batch_results(stored), level=1))
+    with _changing_results(batch_id) as stored:
+        for index, new in enumerate(split_batch_results(body)):
+            was_unknown = UNKNOWN_OUTCOME_JSON in stored[index]
+            if was_unknown:
+                stored[index] = new
+            if was_unknown != (UNKNOWN_OUTCOME_JSON in new):
+                learned[decode_result(stored[index]).id] = stored[index]
     singles = Kept.objects.filter(outcome=UNKNOWN).defer("steps").in_bulk(list(learned), field_name="tx")
     if singles:
         store_transactions([replace(record_from_row(singles[tx]), body=learned[tx]) for tx in singles])

@@ -217,6 +217,12 @@ class FakeBank:
         self.reserved.remove(tx_id)
         self._close_number(tx_id)
 
+    def guard_outcomes(self) -> None:
+        pass
+
+    def release_resolved(self, tx_id: TxId) -> None:
+        self._close_number(tx_id)
+
     def _close_number(self, tx_id: TxId) -> None:
         if tx_id.session in self._current_sessions:
             self._open_numbers_by_session[tx_id.session].pop(tx_id.number, None)
@@ -325,7 +331,6 @@ class FakeBank:
             return TxResult(tx_id, "unknown", "no_payer", (queried_cluster,), (), None, 0, 2.0)
         if outcome is None:
             outcome = self.stored[tx_id] = timeout_abort
-        self._close_number(tx_id)
         result = from_outcome(tx_id, (queried_cluster,), (), outcome, len(self.moved), 2.0)
         return msgspec.structs.replace(result, resolved_in=self.incarnation)
 
@@ -355,7 +360,7 @@ class FakeBank:
             self.drop_tx_id(guard)
         return BulkResult(codes_of(data), reason, "", data, runs)
 
-    async def resolve_many(self, data: bytes) -> BulkResult:
+    async def resolve_many(self, data: bytes, save: Any = None) -> BulkResult:
         def ask(flight: Flight) -> Any:
             return self.resolve(flight.id, payer=flight.payer)
 
@@ -365,6 +370,8 @@ class FakeBank:
         flights, progress = progress.flights, progress._replace(flights=[])
         for flight in flights:
             outcome = await ask(flight)
+            if outcome.stored is not None:
+                self._close_number(flight.id)
             progress = _after(progress, flight, outcome)
             reason = outcome.reason if outcome.stored is None else reason
         data = encode_progress(progress)

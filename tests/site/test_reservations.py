@@ -1,10 +1,20 @@
 """The bank holds the outcomes of all reserved ids until the site has stored them."""
 
+import asyncio
 from functools import partial
+
+import pytest
 
 from bankweb.ledger import gateway
 from consensus.client import BankClient
 from consensus.protocol.topology_file import generate
+from consensus.protocol.types import parse_tx_id
+from tests.virtual.bank import Setup, on_virtual_bank
+from tests.virtual.test_settling import held_later
+
+URL = "/api/transactions/"
+TRANSFER = {"sender": 1, "receiver": 2, "amount": 3}
+KEY = {"Idempotency-Key": "k"}
 
 
 async def test_ids_that_do_not_fit_their_session_are_held_in_the_next(monkeypatch):
@@ -18,4 +28,62 @@ async def test_ids_that_do_not_fit_their_session_are_held_in_the_next(monkeypatc
     for tx_id in second.tx_ids:
         client.drop_tx_id(tx_id)  # as its answer does
     assert all(client.dispatcher.session(tx.session).settled_below < tx.number for tx in second.tx_ids)
+    await site.close()
+
+
+@pytest.mark.parametrize("is_keyed", [False, True])
+@pytest.mark.parametrize("path", ["", "batch/"])
+async def test_a_resolved_outcome_stays_in_the_bank_until_the_database_has_it(
+    site, bank, monkeypatch, path, is_keyed
+):
+    from bankweb.ledger import outcomes, stored
+    from bankweb.ledger.unstored import unstored
+
+    monkeypatch.setattr("bankweb.ledger.resolver.FIRST_WAIT_S", 60)
+    bank.verdicts, send = ["unknown"], partial(site.post, URL + path, headers=KEY if is_keyed else {})
+    answer = (await send([TRANSFER] if path else TRANSFER)).json
+    tx_id = parse_tx_id((answer["results"][0] if path else answer)["id"])
+    writes, store = [], unstored().store
+
+    async def store_later(*write):
+        writes.append(write)
+        return True
+
+    monkeypatch.setattr(unstored(), "store", store_later)
+    if is_keyed:
+        await send([TRANSFER] if path else TRANSFER)
+    else:
+        await outcomes.resolve([(await stored.find(str(tx_id)))[0]])
+    assert not bank.has_forgotten(tx_id)
+    [write] = writes
+    await store(*write)
+    assert bank.has_forgotten(tx_id)
+
+
+async def test_a_key_answers_with_a_resolved_item_after_the_bank_and_the_list_have_dropped_it(site, bank):
+    from bankweb.ledger.models import Kept
+
+    bank.verdicts, send = (
+        ["commit", "unknown"],
+        partial(site.post, f"{URL}batch/", [TRANSFER] * 2, headers=KEY),
+    )
+    tx = (await send()).json["results"][1]["id"]
+    assert (await site.get(f"{URL}{tx}/")).json["outcome"] == "committed"
+    assert bank.has_forgotten(parse_tx_id(tx))
+    await Kept.objects.all().adelete()
+    assert [each["outcome"] for each in (await send()).json["results"]] == ["committed"] * 2
+
+
+@on_virtual_bank(Setup(clusters=1, nodes=1, constants={"consensus.client.session:SPAN_MAX": 8}))
+async def test_twenty_batches_at_once_run_and_their_outcomes_go_once_they_are_stored(bank, monkeypatch):
+    monkeypatch.setattr(gateway, "client_factory", bank.client)
+    site, batch = gateway.Gateway(), [(1, -1, 2, 1)] * 4
+    await (await site.client()).ready()
+    reservations = [await site.reserve(len(batch)) for _ in range(20)]
+    answers = await asyncio.gather(*(site.submit_all(batch, each.tx_ids) for each in reservations))
+    assert {result.outcome for answer in answers for result in answer} == {"committed"}
+    assert await held_later(bank) == 80
+    for each in reservations:
+        each.release()
+    assert await held_later(bank) == len(batch)  # of the session in use, whose next request deletes them
     await site.close()
