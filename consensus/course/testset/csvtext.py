@@ -17,6 +17,8 @@ from consensus.files.text import Decoded, plain_forms, read_text
 from consensus.files.transfer_table import rank_of_header
 
 BYTES_MAX: Final = 16 << 20
+ROWS_MAX: Final = 500_000
+"""It bounds the time for rows without a command, such as comments."""
 
 _LOOK_ALIKES: Final = str.maketrans(
     {
@@ -58,7 +60,7 @@ class Table:
 
     In a cell without quotes, a separator between brackets is part of the cell: ``1,(1, 2, 3),[n1, n2]`` has
     three cells. Iteration raises :class:`FaultError` if a quote is never closed, or if text follows a
-    closing quote.
+    closing quote. Consecutive empty rows, of which a spreadsheet may save a million, come as one.
     """
 
     def __init__(self, text: str) -> None:
@@ -66,6 +68,8 @@ class Table:
         self.separator, self.offset = find_separator(self.text, partial(rank_of_header, self.text))
         self.line = 2 if self.offset else 1  # a first line like "sep=;" is skipped
         self._find_cells = _cell_pattern(self.separator).finditer
+        self._match_empty_rows = re.compile(rf"(?:[ \t{re.escape(self.separator)}]*+\n){{2,}}+").match
+        self._row_count = 0
 
     def __iter__(self) -> Iterator[Row]:
         return self
@@ -74,6 +78,10 @@ class Table:
         text, line, line_start = self.text, self.line, self.offset
         if line_start >= len(text):
             raise StopIteration
+        self._row_count += 1
+        if self._row_count > ROWS_MAX:
+            raise FaultError(line, 1, f"more than {ROWS_MAX:,} rows; split the file")
+        empty_rows = self._match_empty_rows(text, line_start)
         row: Row = []
         for match in self._find_cells(text, line_start):
             quoted_text, unquoted_text, terminator = match.groups()
@@ -87,7 +95,8 @@ class Table:
             else:
                 row.append(Cell(unquoted_text, line, match.start() - line_start + 1))
             if terminator != self.separator:
-                self.offset, self.line = match.end(), line + 1
+                self.offset = (empty_rows or match).end()
+                self.line = line + (empty_rows[0].count("\n") if empty_rows else 1)
                 break
             if len(row) == COLUMNS_MAX:
                 raise FaultError(line, row[-1].column, f"the row has more than {COLUMNS_MAX:,} cells")

@@ -9,7 +9,7 @@ parses the commands.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import chain, islice
 from pathlib import Path
@@ -136,10 +136,17 @@ def _first_rows_and_others(text: str) -> tuple[list[Row], Table]:
     if all(len(row) == 1 for row in first_rows):
         # If a spreadsheet opened the file with the wrong separator and saved it, each row is one quoted cell.
         # Parse the contents of these cells as the real rows.
-        padding = "\n" * (first_rows[0][0].line - 1)  # keeps the line numbers in errors right
-        table = Table(padding + "\n".join(row[0].text for row in chain(first_rows, table)))
+        table = Table("".join(_on_their_lines(row[0] for row in chain(first_rows, table))))
         first_rows = list(islice(table, HEAD_ROWS))
     return first_rows, table
+
+
+def _on_their_lines(cells: Iterable[Cell]) -> Iterator[str]:
+    """The texts of the cells, with the line breaks that keep the line numbers in errors right."""
+    line = 1
+    for cell in cells:
+        yield "\n" * (cell.line - line) + cell.text
+        line = cell.line + cell.text.count("\n")
 
 
 def _plain_set(data: bytes, first_rows: list[Row], other_rows: Table, error_as_sets: FaultError) -> TestSet:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from consensus.course.testset import commands
+from consensus.course.testset import commands, csvtext
 from consensus.course.testset.errors import FaultError, slice_cell
 from consensus.course.testset.parser import parse
 from tests.site.loop_watch import count_lines
@@ -65,3 +65,25 @@ def test_a_cell_beyond_a_limit_is_not_read_to_its_end(data: bytes, passed: list[
     with pytest.raises(FaultError, match=r"more than|not 20001"):
         parse(data)
     assert len(passed) < 2_000
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("empty_row", [b" \n", b",,\r\n"])
+@pytest.mark.parametrize("start", [HEADER + b'1,"(1, 2, 3)",[n1]\n', b"(1, 2, 3)\n"])
+def test_empty_rows_cost_no_work_and_keep_the_numbers_of_lines(start, empty_row) -> None:
+    def lines_to_refuse(count):
+        def refuse():
+            with pytest.raises(FaultError) as refusal:
+                parse(start + empty_row * count + b"," * (HEADER in start) + b'"(1, 2, -x)"\n')
+            assert refusal.value.line == start.count(b"\n") + count + 1
+
+        return count_lines(refuse)
+
+    lines_to_refuse(1)
+    assert lines_to_refuse(200_000) < 2 * lines_to_refuse(20_000)  # both exceed the sample for the separator
+
+
+def test_rows_without_commands_have_a_limit_too(monkeypatch) -> None:
+    monkeypatch.setattr(csvtext, "ROWS_MAX", 1_000)
+    with pytest.raises(FaultError, match="more than 1,000 rows"):
+        parse(b"(1, 2, 3)\n" + b"# a comment\n" * 1_000)
