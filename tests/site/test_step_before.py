@@ -27,14 +27,12 @@ def fresh_players(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Give each test new players (subprocesses that replay the steps), and kill them afterwards."""
     from bankweb.lab import step_pages
 
-    players = stepping.Player(timeout_s=100), stepping.Player(timeout_s=100)
+    players = [stepping.Player(stepping.BOARD_COMMAND, at_once=1) for _ in range(2)]
     monkeypatch.setattr(step_pages, "player", players[0])
     monkeypatch.setattr(step_pages, "failed_run_player", players[1])
     yield
     for player in players:
-        if player._process is not None:
-            player._process.kill()
-            player._process.communicate()
+        player.close()
 
 
 async def simulate(**options: Any) -> str:

@@ -18,29 +18,25 @@ from bankweb.rest.problems import Problem
 from consensus.sandbox import play as sandbox
 from consensus.sandbox.boards.process import Request
 
+ENDLESS_BOARD = """
+from consensus.sandbox.boards import process
 
-@pytest.fixture
-def player():
-    new_player = stepping.Player()
-    yield new_player
-    if new_player._process is not None:
-        new_player._process.kill()
-        new_player._process.communicate()
+def play(request, real=process._play):
+    while request.moves == ["endless"]:
+        pass
+    return real(request)
+
+process._play, process.LONGEST_S = play, 0.5
+process.serve(process._converse)
+"""
 
 
 @pytest.mark.long
-def test_player_starts_a_new_process_after_its_process_is_killed(player):
-    first_view = player.play(Request(["stand 2"]))
-    player._process.kill()
-    assert player.play(Request(["stand 2"])) == first_view
-
-
-def test_moves_that_take_too_long_are_refused(player, monkeypatch):
-    monkeypatch.setattr(stepping, "TIMEOUT_S", 0.001)
-    with pytest.raises(Problem, match="could not be played"):
-        player.play(Request(["stand 2"]))
-    monkeypatch.undo()
-    assert player.play(Request(["stand 2"])).end == ""
+async def test_a_board_that_takes_too_long_is_refused_and_the_next_is_played():
+    with closing(stepping.Player((sys.executable, "-c", ENDLESS_BOARD))) as player:
+        with pytest.raises(Problem, match="could not be played"):
+            await player.answer(Request(["endless"]))
+        assert msgspec.json.decode(await player.answer(Request(["stand 2"])))["end"] == ""
 
 
 def beats_url(**fields):
@@ -65,16 +61,17 @@ async def test_thirty_visitors_get_their_own_beats_whatever_rules_the_others_swi
 
 
 async def test_a_class_that_asks_the_same_has_it_played_once_unless_that_fails(monkeypatch):
-    player, asked = stepping.SandboxPlayer(), []
+    monkeypatch.setattr(stepping, "REMEMBERED_MAX", 2)
+    player, asked = stepping.Player(stepping.SANDBOX_COMMAND), []
 
-    def ask(request):
+    def ask(line):
+        request = msgspec.json.decode(line, type=sandbox.Request)
         asked.append(request.bank)
         if len(asked) == 1:
             raise Problem("unavailable", "no process")
         return request.bank.encode()
 
     monkeypatch.setattr(player, "_ask", ask)
-    monkeypatch.setattr(stepping, "REMEMBERED_MAX", 2)
     with pytest.raises(Problem):
         await player.answer(sandbox.Request("1x3"))
     banks = ["1x3", "2x3"] * 15 + ["3x3", "2x3", "1x3"]
@@ -94,17 +91,16 @@ def play(line):
         pass
     return b"%d" % os.getpid()
 
-process.play_json, process.SHORT_S, process.LONGEST_S = play, 0.05, 0.05
+process.play_json, process.SHORT_S, process.LONGEST_S = play, 0.05, 0.1
 process.main()
 """
 
 
 @pytest.fixture
-def stand_in(monkeypatch, tmp_path):
+def stand_in(tmp_path):
     """A player that answers with its child's pid. The bank "held" takes as long as the pipe is open."""
     os.mkfifo(tmp_path / "pipe")
-    monkeypatch.setattr(stepping, "SANDBOX_COMMAND", (sys.executable, "-c", STAND_IN, tmp_path / "pipe"))
-    with closing(stepping.SandboxPlayer()) as player:
+    with closing(stepping.Player((sys.executable, "-c", STAND_IN, tmp_path / "pipe"))) as player:
         yield player
 
 

@@ -1,19 +1,11 @@
-"""The subprocess that plays moves for the site's stepping page.
-
-It runs as ``python -m consensus.sandbox.boards.process``. It reads a :class:`Request` and writes a
-:class:`~consensus.sandbox.boards.view.View`, each as a line of JSON. The process exits at the end of its
-input, or after :data:`IDLE_S` seconds without a request.
-
-The site cannot play the moves itself, because switching off a safety rule patches the replica code for the
-whole process.
+"""The subprocess that plays boards for the site. It answers a :class:`Request` with a ``View``.
 
 A request may also continue a failed simulated run, from just before its invariant violation. Replaying the
-run to that point can take seconds. So the process replays it once, pauses there, and forks for each request
-about that run. The child makes the moves, answers, and exits.
+run to that point can take seconds. So a process replays it once, pauses there, and forks for each request
+about that run. Its child makes the moves, answers, and exits.
 """
 
 import os
-import select
 import sys
 from typing import Final
 
@@ -22,11 +14,14 @@ import msgspec
 from consensus.sandbox.boards.failed_run import FailedRun, play_run
 from consensus.sandbox.boards.play import play, play_with_rule_on
 from consensus.sandbox.boards.view import View
+from consensus.sandbox.fork_server import IDLE_S, Connection, serve
 from consensus.simulation.config import Config
 from consensus.simulation.run import config_of
 from consensus.simulation.tracing import Tracer
 
-IDLE_S: Final = 600.0
+LONGEST_S: Final = 10.0
+FAILED_RUN_LONGEST_S: Final = 120.0
+"""A failed simulation may have up to 200,000 steps before its violation."""
 
 
 class Request(msgspec.Struct):
@@ -50,14 +45,14 @@ class _NoMoreRequestsError(Exception):
     """Raised to leave the paused run when the next request is not for it, or there is no next request."""
 
 
-def main() -> None:
-    request = _read_request()
+def _converse(site: Connection) -> None:
+    request = _read_request(site)
     while request is not None:
         if request.run is not None and not request.filmed:
-            request = _answer_requests_about(request.run, request)
+            request = _answer_requests_about(site, request.run, request)
         else:
-            _write_view(_play(request))
-            request = _read_request()
+            site.answer(msgspec.json.encode(_play(request)))
+            request = _read_request(site)
 
 
 def _play(request: Request) -> View:
@@ -76,7 +71,7 @@ def _play_with_trace(run: FailedRun, moves: list[str]) -> View:
     return view
 
 
-def _answer_requests_about(run: FailedRun, request: Request | None) -> Request | None:
+def _answer_requests_about(site: Connection, run: FailedRun, request: Request | None) -> Request | None:
     """Answer consecutive requests about ``run``. Returns the first request that is not handled here.
 
     ``play_run`` replays the run, and then calls ``fork_for_moves``. The parent stays inside that call, while
@@ -90,36 +85,32 @@ def _answer_requests_about(run: FailedRun, request: Request | None) -> Request |
         while request is not None and request.run == run and not request.filmed:
             child_pid = os.fork()
             if child_pid == 0:
+                site.allow(FAILED_RUN_LONGEST_S)  # a child inherits no timer
                 return request.moves
             _, wait_status = os.waitpid(child_pid, 0)
             if wait_status != 0:
                 sys.exit(1)  # the child failed; exit too, so that the site does not wait for an answer
-            request = _read_request()
+            request = _read_request(site)
         raise _NoMoreRequestsError
 
     try:
         view = play_run(run, fork_for_moves)
     except _NoMoreRequestsError:
         return request
-    _write_view(view)
+    site.answer(msgspec.json.encode(view))
     if os.getpid() != parent_pid:
         os._exit(0)  # this is a child, and it has answered its request
-    return _read_request()  # the run did not reach its violation, so no child was forked
+    return _read_request(site)  # the run did not reach its violation, so no child was forked
 
 
-def _read_request() -> Request | None:
-    """The next request; None at the end of the input, or after the idle timeout."""
-    stdin = sys.stdin.buffer
-    readable_files, _, _ = select.select([stdin], [], [], IDLE_S)
-    line = stdin.readline() if readable_files else b""
-    return msgspec.json.decode(line, type=Request) if line else None
-
-
-def _write_view(view: View) -> None:
-    stdout = sys.stdout.buffer
-    stdout.write(msgspec.json.encode(view) + b"\n")
-    stdout.flush()
+def _read_request(site: Connection) -> Request | None:
+    """Wait for the next request, and start to limit its time. None if there is none."""
+    if not (line := site.next_request(IDLE_S)):
+        return None
+    request = msgspec.json.decode(line, type=Request)
+    site.allow(FAILED_RUN_LONGEST_S if request.run else LONGEST_S)
+    return request
 
 
 if __name__ == "__main__":
-    main()
+    serve(_converse)
