@@ -15,6 +15,7 @@ from copy import deepcopy
 from typing import Any, Final, NamedTuple
 
 from asgiref.sync import markcoroutinefunction
+from cachetools import LRUCache
 from django.conf import settings
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
@@ -56,7 +57,7 @@ class Repeats:
 
     def __init__(self, get_response: Handler) -> None:
         self.get_response = get_response
-        self._submissions: dict[bytes, Submission] = {}
+        self._submissions: LRUCache[bytes, Submission] = LRUCache(KEPT_MAX)
         markcoroutinefunction(self)
 
     async def __call__(self, request: HttpRequest) -> HttpResponse:
@@ -80,13 +81,11 @@ class Repeats:
 
     async def _once(self, request: HttpRequest, cookie: str) -> HttpResponse:
         digest = await asyncio.to_thread(_digest, request)
-        first = self._submissions.pop(digest, None)
+        first = self._submissions.get(digest)
         if first is None or not first.is_repeated_with(cookie):
             first = None
         # As a task, it outlives a browser that hangs up in order to send the form again.
         submission = self._submissions[digest] = first or Submission(cookie, start(self._answer(request)))
-        if len(self._submissions) > KEPT_MAX:
-            del self._submissions[next(iter(self._submissions))]
         response, nonce, said = await asyncio.shield(submission.answer)
         if response.streaming:  # a download, which can be read only once
             return response if first is None else await self.get_response(request)

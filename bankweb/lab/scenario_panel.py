@@ -6,12 +6,12 @@
 import json
 import re
 import zlib
-from collections import OrderedDict
 from functools import cache
 from itertools import pairwise
 from typing import Any, Final
 from urllib.parse import urlencode
 
+from cachetools import FIFOCache
 from django.http import HttpRequest
 from django.urls import reverse
 
@@ -205,7 +205,7 @@ class Guesses:
     """The visitors' predictions, by run, browser session and step. They are only in memory."""
 
     def __init__(self) -> None:
-        self._guesses_by_run: OrderedDict[int, dict[tuple[str, int], str]] = OrderedDict()
+        self._guesses_by_run: FIFOCache[int, dict[tuple[str, int], str]] = FIFOCache(RUNS_MAX)
 
     def store_guess(self, run: int, visitor: str, step: int, value: str) -> None:
         """Store a guess unless it is empty. Only the guesses of the newest ``RUNS_MAX`` runs are retained."""
@@ -214,8 +214,6 @@ class Guesses:
         has_room = len(run_guesses) < GUESSES_MAX or (visitor, step) in run_guesses
         if value and visitor and has_room:
             run_guesses[visitor, step] = value[:CHARS_MAX]
-        while len(self._guesses_by_run) > RUNS_MAX:
-            self._guesses_by_run.popitem(last=False)
 
     def of_visitor(self, run: int, visitor: str) -> dict[int, str]:
         run_guesses = self._guesses_by_run.get(run, {})

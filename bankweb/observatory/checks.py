@@ -24,6 +24,8 @@ from math import inf
 from operator import itemgetter
 from typing import Any, Final
 
+from cachetools import FIFOCache
+
 from bankweb.orchestration import cuts, disks
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
@@ -163,7 +165,7 @@ def leaders() -> dict[ClusterId, NodeId]:
 
 class Atomic:
     def __init__(self) -> None:
-        self._counted_ids: dict[str, None] = {}
+        self._counted_ids: FIFOCache[str, None] = FIFOCache(REMEMBERED_MAX)
         """The ids of the transactions that were counted, oldest first. The dict serves as an ordered set."""
         self._compared_count = 0
         self._previous_mismatches: set[tuple[str, ClusterId]] = set()
@@ -212,8 +214,6 @@ class Atomic:
             return
         self._compared_count += 1
         self._counted_ids[tx] = None
-        if len(self._counted_ids) > REMEMBERED_MAX:
-            del self._counted_ids[next(iter(self._counted_ids))]
 
 
 def with_next_convoys(outcomes: Sequence[dict[str, Any]]) -> Iterator[dict[str, Any]]:

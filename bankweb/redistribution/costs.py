@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager
 from typing import Any, Final
 
 import msgspec
+from cachetools import FIFOCache
 
 from bankweb.benchmarks.marks import Marker
 from bankweb.benchmarks.schemas import MarkKind
@@ -57,7 +58,7 @@ class CostMeter:
         self._counts = _stored(row)
         self._is_paused = is_paused
         self._began_us, self._ended_us = 0, math.inf
-        self._reason_by_transfer: dict[int, str] = {}
+        self._reason_by_transfer: FIFOCache[int, str] = FIFOCache(REMEMBERED_MAX)
         self._accounts_by_frozen_ms: Counter[float] = Counter()
         self._batches_by_phase: Counter[str] = Counter()
         for batch in batches:
@@ -135,8 +136,6 @@ class CostMeter:
                 totals[earlier] -= 1
             known[transfer] = reason
             totals[reason] = totals.get(reason, 0) + 1
-            if len(known) > REMEMBERED_MAX:
-                del known[next(iter(known))]
 
     def fields(self) -> dict[str, Any]:
         """The row's ``costs`` and ``timeline``."""

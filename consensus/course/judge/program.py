@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 import psutil
+from cachetools import FIFOCache
 
 from consensus.course.judge.answers import Allowed
 from consensus.course.judge.descendants import Descendants
@@ -87,8 +88,8 @@ class Program:
         self._on_line = on_line
         self._ids = itertools.count(1)
         self._pending: dict[int, tuple[str, asyncio.Future[Reply]]] = {}
-        self._answered_ids: dict[int, None] = {}
-        self._timed_out_ids: dict[int, None] = {}
+        self._answered_ids: FIFOCache[int, None] = FIFOCache(_RECENT_IDS_MAX)
+        self._timed_out_ids: FIFOCache[int, None] = FIFOCache(_RECENT_IDS_MAX)
         self._stray_lines = self._stray_bytes = 0
         self._stderr_tail = bytearray()
         self._failure_reason = ""
@@ -120,7 +121,7 @@ class Program:
 
         def time_out() -> None:
             if not answer_future.done():
-                _remember_id(self._timed_out_ids, request_id)
+                self._timed_out_ids[request_id] = None
                 answer_future.set_result(Reply(error=LATE, text=f"no answer to {op} within {timeout_s:g} s"))
 
         def start_grace_period() -> None:
@@ -216,7 +217,7 @@ class Program:
             return
         pending_request = self._pending.pop(header.id, None)
         if pending_request is not None:
-            _remember_id(self._answered_ids, header.id)
+            self._answered_ids[header.id] = None
             op, answer_future = pending_request
             if not answer_future.done():
                 answer_future.set_result(read_reply(op, line, header))
@@ -308,12 +309,6 @@ async def discard_output(process: asyncio.subprocess.Process) -> None:
 
 def how_ended(status: int) -> str:
     return f"ended by {signal.Signals(-status).name}" if status < 0 else f"ended with exit status {status}"
-
-
-def _remember_id(ids: dict[int, None], request_id: int) -> None:
-    ids[request_id] = None
-    if len(ids) > _RECENT_IDS_MAX:
-        del ids[next(iter(ids))]
 
 
 @contextlib.asynccontextmanager
