@@ -17,7 +17,7 @@ from django.conf import settings
 
 from bankweb.file_ages import newest_first, own_files, surplus
 from bankweb.ledger import steps
-from bankweb.observatory import recordings
+from bankweb.observatory import recording_exports, recordings
 from bankweb.store import StoreError
 from consensus.atomic import replacing
 from consensus.trace.events import TraceError
@@ -71,11 +71,11 @@ def cut(tx: str, recording_path: Path, first_us: int, last_us: int) -> None:
     recording = Recording(recording_path)
     start_us = first_us - LEAD_US
     clip = {
-        "state": recordings.state_before(recording, start_us),
+        "state": recording_exports.state_before(recording, start_us),
         "events": list(islice(recording.between(start_us, last_us + AFTERMATH_US), EVENTS_MAX)),
     }
     _folder().mkdir(exist_ok=True)
     with replacing(path_of(tx), path_of(tx).with_suffix(".part")) as draft:
-        draft.write_bytes(gzip.compress(msgspec.json.encode(clip), recordings.COMPRESSION_LEVEL))
+        draft.write_bytes(gzip.compress(msgspec.json.encode(clip), recording_exports.COMPRESSION_LEVEL))
     for path in surplus(_paths(), CLIPS_MAX, BYTES_MAX):
         path.unlink(missing_ok=True)

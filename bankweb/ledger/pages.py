@@ -24,7 +24,7 @@ from bankweb.ledger.models import UNFINISHED, Batch
 from bankweb.ledger.records import Record
 from bankweb.ledger.schemas import KeptTransaction
 from bankweb.ledger.steps import steps
-from bankweb.observatory import recording_pages, recordings
+from bankweb.observatory import recorded_transactions, recording_pages, recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import hosts, processes
 from bankweb.orchestration.nodes import cluster_rows
@@ -250,7 +250,7 @@ async def shelf(request: HttpRequest) -> HttpResponse:
 def _is_recorded(recording_id: str, tx: str) -> bool:
     path = recordings.find(recording_id)
     try:
-        return path is not None and recordings.has_transaction(path, tx)
+        return path is not None and recorded_transactions.has_transaction(path, tx)
     except TraceError:  # nothing is recorded yet, or the recording is being deleted
         return False
 

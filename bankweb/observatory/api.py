@@ -12,7 +12,14 @@ from drf_spectacular.types import OpenApiTypes
 
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
-from bankweb.observatory import labels, recordings, schemas
+from bankweb.observatory import (
+    labels,
+    recorded_transactions,
+    recording_exports,
+    recording_summaries,
+    recordings,
+    schemas,
+)
 from bankweb.observatory.live import live_feed
 from bankweb.observatory.recording_pages import context_with_clusters
 from bankweb.observatory.recordings import UPLOAD_MEDIA_TYPES
@@ -73,7 +80,7 @@ async def path_of(recording_id: str) -> Path:
 
 
 async def described(path: Path) -> schemas.Recording:
-    return await _read_in_thread(recordings.read_summary, path)
+    return await _read_in_thread(recording_summaries.read_summary, path)
 
 
 async def _read_in_thread[Result](function: Callable[..., Result], *arguments: Any) -> Result:
@@ -88,7 +95,7 @@ class RecordingList(BankView):
     @documented("List recordings")
     async def get(self, request: HttpRequest) -> schemas.RecordingPage:
         """All recordings, newest first: those that the site makes automatically, saved ones and uploads."""
-        return schemas.RecordingPage(await asyncio.to_thread(recordings.list_summaries))
+        return schemas.RecordingPage(await asyncio.to_thread(recording_summaries.list_summaries))
 
     @documented(
         "Save or upload a recording",
@@ -225,7 +232,9 @@ class RecordingTransactions(BankView):
         transactions, it records a sample.
         """
         query = read_query(request, _OUTCOME, _ACCOUNT, _AMBIENT, _BEFORE, _TRANSACTIONS_LIMIT)
-        rows, left_out_count = await _read_in_thread(recordings.transaction_rows, await path_of(recording))
+        rows, left_out_count = await _read_in_thread(
+            recorded_transactions.transaction_rows, await path_of(recording)
+        )
         matching_rows = (
             row
             for row in reversed(rows)
@@ -234,7 +243,10 @@ class RecordingTransactions(BankView):
             and (query["account"] is None or query["account"] in row.accounts)
             and (query["ambient"] or not row.json_fields["ambient"])
         )
-        page = [recordings.transaction_summary(row) for row in islice(matching_rows, query["limit"] + 1)]
+        page = [
+            recorded_transactions.transaction_summary(row)
+            for row in islice(matching_rows, query["limit"] + 1)
+        ]
         has_more = len(page) > query["limit"]
         page = page[: query["limit"]]
         return schemas.RecordedTransactions(
@@ -246,7 +258,9 @@ class RecordingTransaction(BankView):
     @documented("A transaction of a recording", errors=(404, 409))
     async def get(self, request: HttpRequest, recording: str, tx_id: str) -> schemas.RecordedSteps:
         """The transaction's recorded events from all nodes. Its waterfall chart is drawn from them."""
-        steps = await _read_in_thread(recordings.transaction_steps, await path_of(recording), tx_id)
+        steps = await _read_in_thread(
+            recorded_transactions.transaction_steps, await path_of(recording), tx_id
+        )
         if steps is None:
             raise Problem("not_found", "this recording has no event of a transaction with this id")
         return steps
@@ -256,7 +270,7 @@ class RecordingDownload(BankView):
     @documented("Download a recording", {(200, "application/gzip"): OpenApiTypes.BINARY}, errors=(404, 409))
     async def get(self, request: HttpRequest, recording: str) -> HttpResponse:
         """A gzip file of JSON lines: the header, the events and the keyframes (snapshots of the state)."""
-        pieces = recordings.gzip_pieces(await path_of(recording))
+        pieces = recording_exports.gzip_pieces(await path_of(recording))
         return await _download(pieces, "application/gzip", f"{recording}.ndjson.gz")
 
 
@@ -280,7 +294,7 @@ class RecordingExport(BankView):
         if query["format"] == PAGE:
             return await _html_export_response(request, recording, path, query["from"], query["to"])
         export_format = EXPORT_FORMATS[query["format"]]
-        pieces = recordings.export_pieces(path, query["format"], query["from"], query["to"])
+        pieces = recording_exports.export_pieces(path, query["format"], query["from"], query["to"])
         return await _download(pieces, export_format.media_type, f"{recording}.{export_format.suffix}")
 
 

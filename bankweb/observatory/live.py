@@ -52,9 +52,9 @@ from typing import Any, Final
 import msgspec
 
 from bankweb.observatory import bank_identity, checks
+from bankweb.observatory.always_on import AlwaysOn
 from bankweb.observatory.backpressure import Backpressure
 from bankweb.observatory.browser import Browser
-from bankweb.observatory.recordings import AlwaysOn
 from bankweb.orchestration import disks, growth, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.clocks import clocks

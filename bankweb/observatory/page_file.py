@@ -18,7 +18,7 @@ def write_page(recording: Path, page: Path) -> None:
     # These modules are imported here because importing them loads the Django apps.
     from bankweb.observatory import labels
     from bankweb.observatory.recording_pages import cluster_rows, context_from_description
-    from bankweb.observatory.recordings import read_summary
+    from bankweb.observatory.recording_summaries import read_summary
     from bankweb.observatory.saved_page import saved_page
 
     # Work on a copy, because reading a recording creates an index file next to it.

@@ -20,7 +20,7 @@ from msgspec.structs import asdict
 
 from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
-from bankweb.observatory import labels, recordings, schemas
+from bankweb.observatory import labels, recording_summaries, recordings, schemas
 from bankweb.observatory.live import live_feed
 from bankweb.observatory.recordings import UPLOAD_MEDIA_TYPES
 from bankweb.observatory.saved_page import EXPORTS
@@ -57,7 +57,7 @@ def drawn_as_hit(label: labels.Label) -> list[int]:
 
 def _list_rows() -> list[dict[str, Any]]:
     rows = []
-    for row in sorted(recordings.list_summaries(), key=lambda row: row.id != live_feed().run):
+    for row in sorted(recording_summaries.list_summaries(), key=lambda row: row.id != live_feed().run):
         path = recordings.find(row.id)
         if path is None:  # it was deleted just now
             continue
@@ -209,7 +209,7 @@ def _name_of(recording: str) -> str:
     """As the list shows it. A recording that cannot be read has no name."""
     with contextlib.suppress(TraceError):
         if path := recordings.find(recording):
-            return f"“{without_ids(recordings.read_summary(path).name)}”"
+            return f"“{without_ids(recording_summaries.read_summary(path).name)}”"
     return "The recording"
 
 
@@ -244,7 +244,7 @@ async def recording_context(recording: str) -> dict[str, Any]:
     try:
         # The first summary of a large recording takes seconds, so wait only briefly for it.
         await asyncio.wait({start(_summarize(path))}, timeout=SUMMARY_TIMEOUT_S)
-        description = await asyncio.to_thread(recordings.read_summary, path)
+        description = await asyncio.to_thread(recording_summaries.read_summary, path)
         topology = (await asyncio.to_thread(Recording, path)).header["topology"]
     except TraceError as error:
         raise Http404(str(error)) from error

@@ -18,7 +18,7 @@ from django.dispatch import Signal
 from django.http import HttpRequest
 from django.template.loader import render_to_string
 
-from bankweb.observatory.recordings import state_before
+from bankweb.observatory.recording_exports import state_before
 from bankweb.rest.problems import Problem
 from consensus.trace.events import TraceEvent
 from consensus.trace.export import EXPORT_FORMATS

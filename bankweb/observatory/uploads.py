@@ -16,7 +16,7 @@ from typing import IO, Any, Final
 from django.http import UnreadablePostError
 
 from bankweb.identity import action_log
-from bankweb.observatory import labels, recordings
+from bankweb.observatory import labels, recording_exports, recordings
 from bankweb.runs.jobs import Jobs
 from consensus.trace.events import TraceError
 
@@ -132,7 +132,7 @@ def _copy_to_temporary_file(body: IO[bytes]) -> IO[bytes]:
     recordings.folder().mkdir(parents=True, exist_ok=True)
     file = tempfile.TemporaryFile(dir=recordings.folder())  # noqa: SIM115  (_save_recording closes it)
     try:
-        shutil.copyfileobj(body, file, recordings.PIECE_BYTES)
+        shutil.copyfileobj(body, file, recording_exports.PIECE_BYTES)
     except BaseException:
         file.close()
         raise

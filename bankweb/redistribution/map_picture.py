@@ -11,7 +11,7 @@ from django.dispatch import receiver
 from django.http import Http404, HttpRequest, HttpResponse
 from django.views.decorators.http import require_safe
 
-from bankweb.observatory import recordings
+from bankweb.observatory import recording_summaries, recordings
 from bankweb.observatory.saved_page import saving
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution import pictures, records
@@ -33,7 +33,7 @@ def _micros(time: datetime.datetime) -> int:
 
 def _recorded(path: Path, rows: list[Redistribution], last_us: int | None) -> list[Redistribution]:
     """Those of ``rows`` that the recording's events name. Another bank's recording of the time names none."""
-    summary, recording = recordings.read_summary(path), Recording(path)
+    summary, recording = recording_summaries.read_summary(path), Recording(path)
 
     def is_named(row: Redistribution) -> bool:
         first = max(summary.start, _micros(row.started or row.created))

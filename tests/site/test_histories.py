@@ -142,8 +142,8 @@ async def test_higher_incarnation_is_reported_as_a_reset(site: Site, workers: Wo
 async def test_recording_stopped_by_a_full_disk_restarts_when_there_is_room(
     site: Site, workers: Workers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    from bankweb.observatory import always_on, recordings
     from bankweb.observatory import live as live_module
-    from bankweb.observatory import recordings
     from bankweb.orchestration import disks
 
     def raise_disk_full(*args: Any) -> None:
@@ -153,7 +153,7 @@ async def test_recording_stopped_by_a_full_disk_restarts_when_there_is_room(
     monkeypatch.setattr(disks, "troubles", lambda: disk_troubles)
     monkeypatch.setattr(live_module, "RECORD_AGAIN_S", 0.0)
     with monkeypatch.context() as patch:
-        patch.setattr(recordings, "Recorder", raise_disk_full)
+        patch.setattr(always_on, "Recorder", raise_disk_full)
         await live_module.live_feed().record()
         first_recording = live_module.live_feed().recording
         assert first_recording is not None

@@ -57,13 +57,13 @@ async def test_seek_returns_the_state_that_the_live_feed_had_at_that_time(site: 
 async def test_slow_disk_causes_a_gap_but_the_state_after_it_is_correct(
     site: Site, live_id: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.observatory import recordings
+    from bankweb.observatory import always_on
     from bankweb.observatory.live import live_feed
 
     feed = live_feed()
     await feed.close()
-    monkeypatch.setattr(recordings, "QUEUE_BATCHES_MAX", 3)
-    feed.recording = slow_recorder = recordings.AlwaysOn({**feed.header, "run": "live-slow"})
+    monkeypatch.setattr(always_on, "QUEUE_BATCHES_MAX", 3)
+    feed.recording = slow_recorder = always_on.AlwaysOn({**feed.header, "run": "live-slow"})
     # The recorder has not begun to write, so its queue holds three events and drops the other four.
     for number in range(1, 8):
         feed.on_event({"k": "node.down", "n": 1 if number < 4 else 2, "ts": 10**16 + number})
