@@ -38,7 +38,6 @@ msgspec, Beautiful Soup, Soup Sieve, typing_extensions and NumPy, under these li
 def write_engine(folder: Path) -> None:
     info = json.loads((PYODIDE / "pyodide-lock.json").read_bytes())["info"]
     requirements = (ROOT / "requirements.txt").read_text(encoding="utf-8")
-    # Of two versions for different Pythons, the later one is for Pyodide's.
     pinned = re.findall(r"^(([\w-]+)==\S+).*\n((?: +--hash.*\n)+)", requirements, re.MULTILINE)
     pins = {name: f"{version} \\\n{hashes}" for version, name, hashes in pinned}
     platform = f"pyemscripten_{info['abi_version']}_wasm32"
