@@ -398,7 +398,7 @@ class CommandHandler:
         }
 
     def _drop_claim(self, args: _UnclaimArgs, wire: Wire) -> None:
-        if self._claim is not None and self._claim.owner == args.owner:
+        if self._claim is None or self._claim.owner == args.owner:  # a restart has ended the claim
             self._end_claim()
 
     def _end_claim(self) -> None:
