@@ -10,6 +10,11 @@ def is_bank_token(text: str) -> bool:
     return hmac.compare_digest(text.encode(errors="replace"), settings.BANK_TOKEN.encode())
 
 
+def has_bank_secret(header: str) -> bool:
+    """Whether an ``Authorization`` header has the secret of the nodes and of the operator's commands."""
+    return hmac.compare_digest(header.encode(errors="replace"), f"Bearer {settings.BANK_SECRET}".encode())
+
+
 def is_personal(text: str) -> bool:
     """Whether ``text`` looks like a personal token. This check saves a database query for other strings."""
     return text.startswith(settings.REST_KNOX["TOKEN_PREFIX"])

@@ -35,6 +35,7 @@ from twisted.internet.endpoints import serverFromString
 from twisted.internet.error import CannotListenError
 from twisted.web import http
 
+from bankweb.authorization import has_bank_secret
 from bankweb.identity import sign_in, tokens
 from bankweb.identity.request_keys import SIMILAR_NAME
 from bankweb.internals import write_now
@@ -119,10 +120,11 @@ class BoundedRequest(http_protocol.WebRequest):
     def _authenticate_sender(self) -> None:
         """Refuse the body unless its sender has signed in. Reading pauses during the database lookup."""
         self._has_auth_started = True
-        token = tokens.from_header(" ".join(self._header_values(b"authorization")))
+        header = " ".join(self._header_values(b"authorization"))
+        token = tokens.from_header(header)
         cookies = parse_cookie("; ".join(self._header_values(b"cookie")))
-        if token is not None and tokens.is_bank_token(token):
-            return  # the bank's shared token, unlike a personal one, needs no database lookup
+        if has_bank_secret(header) or (token is not None and tokens.is_bank_token(token)):
+            return  # these, unlike a personal token, need no database lookup
         if token is None and settings.SESSION_COOKIE_NAME not in cookies:
             self._refuse_body(self._anonymous_bytes_max, LINGER_ANONYMOUS_BYTES)
             return

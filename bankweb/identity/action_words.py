@@ -11,6 +11,7 @@ _DEEDS: Final = {
     "sign-out": "signed out",
     "person": "added {name} as {role}",
     "person-change": "changed {name}, who is now {role}",
+    "person-restored": "brought {name} back, without access",
     "token": "made the token “{name}”",
     "token-revoke": "revoked the token “{name}”",
     "batch": "sent a batch of {transactions} transactions",

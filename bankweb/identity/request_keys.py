@@ -13,6 +13,8 @@ from bankweb.rest.problems import brief, invalid
 HEADER: Final = "Idempotency-Key"
 SIMILAR_NAME: Final = b"idempoten"
 KEY_BYTES_MAX: Final = 200
+USER_MARK: Final = "#"
+"""Followed by a user's id, this is the owner of that user's keys."""
 _STRING: Final = r'"(?:[^"\\]|\\["\\])*"'
 _QUOTED: Final = re.compile(rf'({_STRING})(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:{_STRING}|[^ ",;]+))?)*')
 """The IETF draft's form of the header: a string of RFC 8941, whose parameters mean nothing here."""
@@ -56,4 +58,4 @@ def owner_of(request: HttpRequest) -> str:
     The bank's own token has a fixed name, and no row until it signs in.
     """
     actor = action_log.actor_of(request)
-    return actor if actor == settings.BANK_ACTOR else f"#{request.user.pk}"
+    return actor if actor == settings.BANK_ACTOR else f"{USER_MARK}{request.user.pk}"

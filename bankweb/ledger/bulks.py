@@ -242,6 +242,10 @@ async def drop_rest(row: Bulk, actor: str) -> Bulk:
     return row
 
 
+def forgotten_key(bulk_id: str) -> str:
+    return _FORGOTTEN + bulk_id
+
+
 async def forget_keys(since_reset: Q) -> None:
     """End all requests but those that ``since_reset`` selects, and free their keys."""
     await store.writer().write(_forget_keys, since_reset)

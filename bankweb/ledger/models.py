@@ -213,6 +213,25 @@ class Database(models.Model):
     """The URL of the bank's first site, if that site uses this database."""
 
 
+class FormerOwner(models.Model):
+    """A user's id in a database whose keys came with a backup (:mod:`bankweb.ledger.books.owners`).
+
+    Each such database also has a row with empty owners. It stands for those that are no user, and so are the
+    same everywhere.
+    """
+
+    database = models.CharField(max_length=64)
+    """Its ``random_id``. After a slash follows what tells it from a copy with other users."""
+    former = models.CharField(max_length=150)
+    owner = models.CharField(max_length=150, db_index=True)
+
+    class Meta:
+        constraints = (models.UniqueConstraint(fields=("database", "former"), name="former_owner"),)
+
+    def __str__(self) -> str:
+        return f"{self.owner} was {self.former} in {self.database}"
+
+
 class Switch(models.Model):
     """A stored on/off setting, such as whether the site sends background (ambient) traffic."""
 

@@ -9,7 +9,8 @@ import secrets
 
 from django.db import connection
 
-from bankweb.ledger.models import Database
+from bankweb.identity.request_keys import USER_MARK
+from bankweb.ledger.models import Database, FormerOwner
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Extra, Problem
@@ -42,11 +43,23 @@ async def identify_database() -> None:
 async def of(owner: str) -> str:
     if not _database.random_id:
         await identify_database()
-    return hashlib.sha256(f"{_database.random_id}\n{owner}".encode()).hexdigest()[:8]
+    return _scope(_database.random_id, owner)
+
+
+def _scope(database: str, owner: str) -> str:
+    return hashlib.sha256(f"{database}\n{owner}".encode()).hexdigest()[:8]
+
+
+def _former_scopes(owner: str) -> list[str]:
+    """Those that ``owner`` had in the databases whose keys a restore has brought."""
+    rows = FormerOwner.objects.filter(owner=owner if owner.startswith(USER_MARK) else "")
+    return [_scope(row.database.partition("/")[0], row.former or owner) for row in rows]
 
 
 async def refuse_if_foreign(owner: str, key: str) -> None:
-    if (named := scope_in(key)) and named != (own := await of(owner)):
+    if not (named := scope_in(key)) or named == (own := await of(owner)):
+        return
+    if named not in await read(_former_scopes, owner):
         detail = "this id or progress is of another user, or of a site with another database"
         extra: Extra = {"reason": OTHER_SCOPE, "retry": NO, "scope": own}
         raise Problem("conflict", f"{detail}; nothing was sent now", "Idempotency-Key", extra=extra)

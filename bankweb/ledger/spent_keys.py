@@ -1,15 +1,20 @@
 """Remembers a hash of each Idempotency-Key whose answer has been deleted, so that the key never pays again.
 
 A key is stored with its answer for a day. The transaction that deletes that row adds the hash.
+
+A hash includes the owner's id. So one that a backup has brought from another database has a prefix that names
+that database, and a key is also looked for under the ids that its owner had there.
 """
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from itertools import batched
 from typing import Any, Final
 
 from django.conf import settings
 from django.db import connection
 
+from bankweb.identity.request_keys import USER_MARK
 from bankweb.rest.problems import Problem
 from bankweb.rest.retry import NO
 from consensus.client.results import ANSWER_EXPIRED
@@ -17,6 +22,8 @@ from consensus.client.results import ANSWER_EXPIRED
 type OwnedKey = tuple[str, str]
 """A key's owner, and its text."""
 
+HASH_BYTES: Final = 16
+_VALUES_MAX: Final = 5_000
 _INSERT: Final = "INSERT INTO ledger_spentkey (hash) VALUES (%s) ON CONFLICT (hash) DO NOTHING"
 _TRIM: Final = "DELETE FROM ledger_spentkey WHERE id <= (SELECT max(id) FROM ledger_spentkey) - %s"
 
@@ -27,13 +34,24 @@ def of_bulk(owner: str, text: str) -> OwnedKey:
 
 
 def _hash_of(key: OwnedKey) -> bytes:
-    return hashlib.sha256("\n".join(key).encode()).digest()[:16]
+    return hashlib.sha256("\n".join(key).encode()).digest()[:HASH_BYTES]
+
+
+def prefix_of(database: str) -> bytes:
+    return hashlib.sha256(database.encode()).digest()[:8]
 
 
 def add(keys: Iterable[OwnedKey]) -> None:
     with connection.cursor() as cursor:
         cursor.executemany(_INSERT, [(_hash_of(key),) for key in keys])
         cursor.execute(_TRIM, (settings.KEPT_KEYS_MAX,))
+
+
+def add_hashes(hashes: Sequence[bytes]) -> None:
+    """Those that are stored must not be tried, since each try uses up an id, and the bound counts ids."""
+    with connection.cursor() as cursor:
+        stored = set(_stored(cursor, hashes))
+        cursor.executemany(_INSERT, [(each,) for each in hashes if each not in stored])
 
 
 def among(keys: Iterable[OwnedKey]) -> set[OwnedKey]:
@@ -44,9 +62,32 @@ def among(keys: Iterable[OwnedKey]) -> set[OwnedKey]:
 
 def among_with(cursor: Any, keys: Iterable[OwnedKey]) -> set[OwnedKey]:
     by_hash = {_hash_of(key): key for key in keys}
-    places = ", ".join(["%s"] * len(by_hash))
-    cursor.execute(f"SELECT hash FROM ledger_spentkey WHERE hash IN ({places})", list(by_hash))
-    return {by_hash[bytes(found)] for (found,) in cursor.fetchall()}
+    by_hash |= _by_former_hash(cursor, list(by_hash.values()))
+    return {by_hash[found] for found in _stored(cursor, list(by_hash))}
+
+
+def _by_former_hash(cursor: Any, keys: list[OwnedKey]) -> dict[bytes, OwnedKey]:
+    by_user: dict[str, list[OwnedKey]] = {}
+    for key in keys:
+        by_user.setdefault(key[0] if key[0].startswith(USER_MARK) else "", []).append(key)
+    rows = _select(cursor, "database, former, owner FROM ledger_formerowner WHERE owner", list(by_user))
+    return {
+        prefix_of(database) + _hash_of((former or owner, text)): (owner, text)
+        for database, former, user in rows
+        for owner, text in by_user[user]
+    }
+
+
+def _stored(cursor: Any, hashes: Sequence[bytes]) -> list[bytes]:
+    return [bytes(found) for (found,) in _select(cursor, "hash FROM ledger_spentkey WHERE hash", hashes)]
+
+
+def _select(cursor: Any, query: str, values: Sequence[object]) -> list[Any]:
+    rows = []
+    for some in batched(values, _VALUES_MAX, strict=False):
+        cursor.execute(f"SELECT {query} IN ({', '.join(['%s'] * len(some))})", some)
+        rows += cursor.fetchall()
+    return rows
 
 
 def problem() -> Problem:

@@ -6,12 +6,10 @@ to send commands to a node, except that here the node opens the connection. The 
 """
 
 import asyncio
-import hmac
 import logging
 from typing import Any, Final
 
-from django.conf import settings
-
+from bankweb.authorization import has_bank_secret
 from bankweb.orchestration.bank import topology_in_file
 from bankweb.orchestration.node_connections import Connection, connections
 from bankweb.sockets import BusySocket
@@ -147,8 +145,7 @@ class WorkerConsumer(BusySocket):
 def _handshake_refusal(headers: dict[bytes, bytes]) -> str:
     if b"origin" in headers:
         return "it carries an Origin header, as only browsers do"
-    expected_header = f"Bearer {settings.BANK_SECRET}".encode()
-    if not hmac.compare_digest(headers.get(b"authorization", b""), expected_header):
+    if not has_bank_secret(headers.get(b"authorization", b"").decode(errors="replace")):
         return "the secret is missing or wrong"
     return ""
 

@@ -64,7 +64,7 @@ BODY_BYTES_MAX = 4 << 20
 """The size limit of a request body. A larger body is refused with 413."""
 UPLOAD_BYTES_MAX = 192 << 20
 """The size limit of an upload, which is spooled to disk. A full automatic recording has 160 MiB."""
-UPLOAD_PATHS = ("/api/recordings/", "/recordings/upload/")
+UPLOAD_PATHS = ("/api/recordings/", "/recordings/upload/", "/books/")
 """The paths for which ``UPLOAD_BYTES_MAX`` applies instead of ``BODY_BYTES_MAX``."""
 PAYING_PATHS = ("/api/transactions/", "/api/transactions/batch/", "/api/transactions/bulk/")
 """Every error of a POST to one of these says how to retry, even if no view was reached."""

@@ -12,7 +12,8 @@ import pytest
 from tests.site.fakes import FakeBank, FakeWorker, Site
 from tests.site.routes import routes
 
-PUBLIC_PATHS = {"/api/health/live/", "/api/health/ready/", "/sign-in/"}
+PUBLIC_PATHS = {"/api/health/live/", "/api/health/ready/", "/sign-in/", "/books/"}
+"""The last one asks for the bank's secret itself (``test_books.py``)."""
 
 
 async def test_every_path_requires_authentication_unless_listed_as_public(site: Site) -> None:

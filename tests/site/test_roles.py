@@ -19,8 +19,8 @@ ROLES: Final = ("nobody", "viewer", "operator", "admin")
 
 # The general rule: GET and HEAD need a viewer, and all other methods need an operator.
 # The exceptions follow.
-PUBLIC_URLS: Final = {"/api/health/live/", "/api/health/ready/", "/sign-in/"}
-"""Open to everybody, without signing in."""
+PUBLIC_URLS: Final = {"/api/health/live/", "/api/health/ready/", "/sign-in/", "/books/"}
+"""Open to everybody, without signing in. The view of the last one asks for the bank's secret."""
 SELF_SERVICE_URLS: Final = {"/sign-out/", "/tokens/", "/tokens/1/revoke/"}
 """Viewers may use all methods here, because they change only their own session and tokens."""
 ADMIN_PREFIXES: Final = ("/admin/", "/people/")

@@ -21,6 +21,7 @@ from consensus.files.marks import MAY_BE_PAID
 
 FILE_NAME: Final = "loads.sqlite3"
 FORMAT: Final = 1
+BUSY: Final = "another load is paying a file"
 FILES_MAX: Final = 1_000
 PARTS_MAX: Final = 100_000
 """Beyond either bound, the files that were loaded longest ago are forgotten, each as a whole."""
@@ -115,4 +116,4 @@ def locked(folder: Path) -> Iterator[sqlite3.Connection]:
             yield database
     except sqlite3.Error as error:
         is_locked = error.sqlite_errorcode == sqlite3.SQLITE_BUSY
-        raise BackendError("another load is paying a file" if is_locked else f"{path}: {error}") from error
+        raise BackendError(BUSY if is_locked else f"{path}: {error}") from error

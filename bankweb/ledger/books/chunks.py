@@ -1,0 +1,137 @@
+"""The stored form of the books: a :class:`Head`, and chunks, each of which is one line of JSON.
+
+Every later release must read this, whatever its tables are. So a field keeps its name and its meaning, and a
+new one needs a default. No field may hold a password, a token or a role.
+"""
+
+from datetime import datetime
+from typing import Final
+
+from msgspec import Struct
+
+FORMAT: Final = 1
+
+
+class Person(Struct):
+    """``owners`` has the text under which each database has stored this user's keys, by the database's id."""
+
+    name: str
+    joined: datetime
+    owners: dict[str, str]
+
+
+class Head(Struct):
+    """``former_databases`` are those whose books were merged into ``database`` before."""
+
+    format: int
+    database: str
+    former_databases: list[str]
+    people: list[Person]
+
+
+class Batch(Struct):
+    """The answer to a batch. The fields are encoded as in :class:`bankweb.ledger.models.Batch`."""
+
+    body: bytes
+    payers: bytes | None
+    legs: bytes | None
+    spans: list[tuple[str, int, int, int]]
+    created: datetime
+    incarnation: int | None
+    bank: str | None
+
+
+class Key(Struct):
+    owner: str
+    key: str
+    body_hash: str
+    tx_ids: str
+    answer: bytes | None
+    created: datetime
+    incarnation: int | None
+    bank: str | None
+    batch: Batch | None = None
+
+
+class Transaction(Struct):
+    """``number`` is the id of its row, which only the database that it came from can compare."""
+
+    number: int
+    tx: str
+    outcome: str
+    body: bytes
+    legs: str
+    source: str
+    actor: str
+    created: datetime
+    incarnation: int | None
+    bank: str | None
+    is_keyed: bool | None
+    reference: str = ""
+
+
+class BulkRow(Struct):
+    id: str
+    owner: str
+    key: str
+    body_hash: str
+    actor: str
+    name: str
+    size: int
+    created: datetime
+    updated: datetime
+    ended: datetime | None
+    reason: str
+    detail: str
+    incarnation: int | None
+    bank: str | None
+    progress: bytes | None
+    decisions: bytes | None
+    is_dropped: bool
+
+
+class Bulk(Struct):
+    row: BulkRow
+    columns: bytes
+    file: bytes | None
+    parts: list[str]
+    changes: list[tuple[int, bytes]]
+
+
+class _Chunk(Struct, tag_field="kind"):
+    pass
+
+
+class Keys(_Chunk, tag="keys"):
+    rows: list[Key]
+
+
+class Bulks(_Chunk, tag="bulks"):
+    rows: list[Bulk]
+
+
+class References(_Chunk, tag="references"):
+    rows: list[Transaction]
+
+
+class Listed(_Chunk, tag="listed"):
+    """The site's list of transactions, in which a repeated form finds its payment."""
+
+    rows: list[Transaction]
+
+
+class SpentKeys(_Chunk, tag="spent keys"):
+    """Hashes as :mod:`bankweb.ledger.spent_keys` stores them, and the id of the last one's row."""
+
+    rows: list[bytes]
+    last_number: int
+
+
+class End(_Chunk, tag="end"):
+    """Only complete books have it. It is read before all other chunks, and merged after them."""
+
+    sessions: list[tuple[str, int, int, int]]
+    """Id, last number, and the first and last lost number (:mod:`bankweb.ledger.stored_sessions`)."""
+
+
+type Chunk = Keys | Bulks | References | Listed | SpentKeys | End

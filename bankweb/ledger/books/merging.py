@@ -1,0 +1,253 @@
+"""Adds a chunk of a backup's books to the site's tables. Nothing is deleted, and no outcome is forgotten.
+
+A key is *disputed* if the site and the backup have it for different payments, as when a program has repeated
+it in the new bank before the restore. The restore undoes the site's payment, and the site would then advise a
+new key for one that the restored bank holds. So the backup's payment takes the key, but only once the bank is
+restored.
+"""
+
+import zlib
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple, assert_never
+
+import msgspec
+from django.conf import settings
+from django.db import connection
+from django.db.models import Max, QuerySet
+from msgspec.structs import asdict
+
+from bankweb.identity import action_log
+from bankweb.ledger import bulks, records, references, spent_keys, stored_sessions, undone
+from bankweb.ledger.books import chunks, owners
+from bankweb.ledger.books.owners import Owners
+from bankweb.ledger.bulk_statuses import INTERRUPTED
+from bankweb.ledger.gateway import Legs
+from bankweb.ledger.models import (
+    Batch,
+    Bulk,
+    BulkChanges,
+    BulkPart,
+    BulkTransfers,
+    Claim,
+    Kept,
+    Referenced,
+    SpentKey,
+    StoredSession,
+)
+from bankweb.ledger.references import Announcement
+from consensus.client.results import UNKNOWN
+from consensus.supervisor.site_books import Merged
+
+_NO_IDS: Final = "[]"
+
+
+class Merge(NamedTuple):
+    """``origins`` is what the restored bank has inherited, and is empty before the restore."""
+
+    head: chunks.Head
+    chunk: chunks.Chunk
+    origins: undone.Origins
+
+    def awards(self, backed_up: chunks.Key | chunks.BulkRow, present: Claim | Bulk) -> bool:
+        """Whether a disputed key goes to the backup's payment."""
+        is_inherited = any(
+            ancestor.incarnation == backed_up.incarnation
+            for origin in self.origins.values()
+            for ancestor in origin.of_bank(backed_up.bank or "").ancestors
+        )
+        return is_inherited and undone.is_past(present.incarnation, present.bank)
+
+
+def merge(merges: list[Merge]) -> list[Merged]:
+    """A handler of the database writer."""
+    return list(map(_merge, merges))
+
+
+def _merge(merge: Merge) -> Merged:
+    here, disputes = owners.of(merge.head), []
+    for name in here.added:
+        write_log, entry = action_log.entry("restore", "person-restored", {"name": name}, "ok")
+        write_log([entry])
+    match merge.chunk:
+        case chunks.Keys(rows):
+            disputes = _keys(merge, here, rows)
+        case chunks.Bulks(rows):
+            disputes = [bulk.row.key for bulk in rows if not _bulk(merge, here, bulk)]
+        case chunks.References(rows):
+            _references(_worth_storing(Referenced.objects.all(), settings.KEPT_REFERENCES_MAX, here, rows))
+        case chunks.Listed(rows):
+            _listed(_worth_storing(Kept.objects.all(), settings.KEPT_TRANSACTIONS_MAX, here, rows))
+        case chunks.SpentKeys():
+            _spent_keys(here, merge.chunk)
+        case chunks.End(sessions):
+            stored_sessions.merge(
+                StoredSession(id=id, last=last, lost_from=lost_from, lost_to=lost_to)
+                for id, last, lost_from, lost_to in sessions
+            )
+        case _:
+            assert_never(merge.chunk)
+    return Merged(bool(disputes), here.added)
+
+
+# --- keys ----------------------------------------------------------------------------------------
+
+
+def _keys(merge: Merge, here: Owners, rows: list[chunks.Key]) -> list[str]:
+    """Returns the keys that stay disputed."""
+    by_key = {(here.here(row.owner), row.key): row for row in rows}
+    for key in spent_keys.among(by_key):
+        del by_key[key]
+    claims = Claim.objects.filter(
+        actor__in={owner for owner, _ in by_key}, key__in={key for _, key in by_key}
+    )
+    present = {(claim.actor, claim.key): claim for claim in claims.select_for_update()}
+    new, disputed = [], []
+    for (owner, text), row in by_key.items():
+        values = asdict(row) | {"actor": owner, "batch": None}
+        del values["owner"]
+        claim, is_answered = present.get((owner, text)), row.answer is not None or row.batch is not None
+        if claim is None:
+            new.append(Claim(**values))
+        elif claim.tx_ids == row.tx_ids:
+            if row.answer is not None and claim.answer is None:
+                claims.filter(pk=claim.pk).update(answer=row.answer)
+        elif claim.tx_ids == _NO_IDS or (is_answered and merge.awards(row, claim)):
+            claims.filter(pk=claim.pk).update(**values)
+        elif is_answered:
+            disputed.append(text)
+    Claim.objects.bulk_create(new, ignore_conflicts=True)  # another site may just have got the key
+    for (owner, text), row in by_key.items():
+        if row.batch is not None:
+            _batch(owner, text, row.tx_ids, row.batch)
+    return disputed
+
+
+def _batch(owner: str, key: str, tx_ids: str, batch: chunks.Batch) -> None:
+    claim = records.find_claim(owner, key)
+    if claim is None or claim.tx_ids != msgspec.json.decode(tx_ids):
+        return
+    payers = msgspec.msgpack.decode(batch.payers, type=list[int]) if batch.payers else []
+    legs = msgspec.msgpack.decode(batch.legs, type=list[Legs]) if batch.legs else []
+    body, ran_in, bank = zlib.decompress(batch.body), batch.incarnation or 0, batch.bank or ""
+    if claim.answer is None or records.UNKNOWN_OUTCOME_JSON in claim.answer:
+        records.store_batches([records.BatchEnded(body, batch.spans, claim, [], ran_in, payers, bank, legs)])
+        Batch.objects.filter(claim=claim.id).update(created=batch.created)
+
+
+def _spent_keys(here: Owners, chunk: chunks.SpentKeys) -> None:
+    surplus = _last_surplus(SpentKey.objects.all(), settings.KEPT_KEYS_MAX, here)
+    first_number = chunk.last_number - len(chunk.rows) + 1
+    spent_keys.add_hashes(list(map(here.hash_here, chunk.rows[max(0, surplus - first_number + 1) :])))
+
+
+def _last_surplus(table: QuerySet[Any], rows_max: int, here: Owners) -> int:
+    """The last id that the table's bound has deleted. Such a row would come back in place of a newer one."""
+    return max(0, (table.aggregate(last=Max("pk"))["last"] or 0) - rows_max) if here.is_own else 0
+
+
+# --- transactions --------------------------------------------------------------------------------
+
+
+class _Transactions(NamedTuple):
+    missing: list[chunks.Transaction]
+    decided: list[chunks.Transaction]
+    """The site has these with an unknown outcome."""
+
+
+def _worth_storing(
+    table: QuerySet[Any], rows_max: int, here: Owners, rows: list[chunks.Transaction]
+) -> _Transactions:
+    outcomes = dict(table.filter(tx__in=[row.tx for row in rows]).values_list("tx", "outcome"))
+    surplus = _last_surplus(table, rows_max, here)
+    return _Transactions(
+        [row for row in rows if row.tx not in outcomes and row.number > surplus],
+        [row for row in rows if outcomes.get(row.tx) == UNKNOWN != row.outcome],
+    )
+
+
+def _references(rows: _Transactions) -> None:
+    references.insert(
+        [
+            (
+                Announcement(row.tx, row.reference, row.body, row.legs, row.source, row.actor, row.is_keyed),
+                row.incarnation or 0,
+                row.bank or "",
+            )
+            for row in rows.missing
+        ]
+    )
+    both = rows.missing + rows.decided
+    references.conclude([(row.outcome, row.body, row.incarnation, row.bank or "", row.tx) for row in both])
+    _set_times("ledger_referenced", rows.missing)
+
+
+def _listed(rows: _Transactions) -> None:
+    if both := rows.missing + rows.decided:
+        records.store_transactions([_record_of(row) for row in both])
+    _set_times("ledger_kept", rows.missing)
+
+
+def _record_of(row: chunks.Transaction) -> records.Record:
+    values = asdict(row)
+    del values["number"], values["reference"]
+    return records.record_from_row(Kept(**values))
+
+
+def _set_times(table: str, rows: Sequence[chunks.Transaction]) -> None:
+    times = [(connection.ops.adapt_datetimefield_value(row.created), row.tx) for row in rows]
+    with connection.cursor() as cursor:
+        cursor.executemany(f"UPDATE {table} SET created = %s WHERE tx = %s", times)
+
+
+# --- bulk requests -------------------------------------------------------------------------------
+
+
+def _bulk(merge: Merge, here: Owners, bulk: chunks.Bulk) -> bool:
+    """Returns False if its key stays disputed. The request is then stored without it."""
+    row, stored = bulk.row, Bulk.objects.filter(pk=bulk.row.id)
+    values = asdict(row) | {"is_draft": False, "runner": ""}
+    del values["owner"], values["key"]
+    if row.ended is None:
+        values |= {"ended": row.updated, "reason": "interrupted", "detail": INTERRUPTED}
+    owner, present = here.here(row.owner), stored.select_for_update().first()
+    if present is None:
+        present = Bulk.objects.create(**values, owner=owner, key=bulks.forgotten_key(row.id))
+        BulkTransfers.objects.create(bulk_id=row.id, columns=bulk.columns, file=bulk.file)
+        _store_details(bulk)
+    elif _is_behind(present, bulk):
+        stored.update(**values | {"is_dropped": row.is_dropped or present.is_dropped})
+        _store_details(bulk)
+    if bulks.forgotten_key(row.id) == row.key:
+        return True
+    if rival := Bulk.objects.filter(owner=owner, key=row.key).exclude(pk=row.id).select_for_update().first():
+        has_sent_nothing = rival.ended is not None and rival.progress is None
+        if not has_sent_nothing and not merge.awards(row, rival):
+            return False
+        Bulk.objects.filter(pk=rival.pk).update(
+            key=bulks.forgotten_key(rival.pk), is_dropped=not rival.is_draft
+        )
+    if (present.owner, present.key) != (owner, row.key):
+        stored.update(owner=owner, key=row.key)
+    return True
+
+
+def _is_behind(present: Bulk, bulk: chunks.Bulk) -> bool:
+    """The time alone cannot tell: a site that starts with an older copy of its database marks the row."""
+    sent = set(BulkPart.objects.filter(bulk=present.pk).values_list("tx", flat=True))
+    if sent != set(bulk.parts):
+        return sent < set(bulk.parts)
+    return bool(present.updated < bulk.row.updated)
+
+
+def _store_details(bulk: chunks.Bulk) -> None:
+    bulk_id = bulk.row.id
+    BulkPart.objects.bulk_create(
+        [BulkPart(tx=tx, bulk_id=bulk_id) for tx in bulk.parts], ignore_conflicts=True
+    )
+    stored = BulkChanges.objects.filter(bulk=bulk_id).values_list("block", "changes")
+    known = {(block, bytes(changes)) for block, changes in stored}
+    BulkChanges.objects.bulk_create(
+        BulkChanges(bulk_id=bulk_id, block=block, changes=changes)
+        for block, changes in bulk.changes
+        if (block, changes) not in known
+    )

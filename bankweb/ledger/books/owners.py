@@ -1,0 +1,174 @@
+"""Gives the keys of a backup to the users who made them.
+
+A database stores a key under its user's id, which may be somebody else's in another database. So each person
+of the backup is looked for among this site's users, and is added without access if the site lacks them.
+
+A spent key and a scope are hashes that include the id, and cannot be rewritten. For those, a
+:class:`FormerOwner` records what the user's id was in the other database.
+"""
+
+import hashlib
+from collections.abc import Iterable
+from itertools import count
+from typing import Any, Final, NamedTuple
+
+import msgspec
+from django.contrib.auth import get_user_model
+from django.db import connection
+
+from bankweb.identity.request_keys import USER_MARK
+from bankweb.identity.sign_in import people
+from bankweb.ledger import spent_keys
+from bankweb.ledger.books import chunks
+from bankweb.ledger.models import Database, FormerOwner
+
+_SKIP_IDS_UP_TO: Final = """
+    SELECT setval(name, greatest(%s, nextval(name))) FROM pg_get_serial_sequence('auth_user', 'id') name
+"""
+
+
+class Owners(NamedTuple):
+    """Translates the owners and the hashes of a backup into those of this database."""
+
+    database: str
+    """The id of the backup's database."""
+    is_own: bool
+    """Whether that is this one, or a copy of it."""
+    by_former: dict[str, str]
+    prefixes: dict[bytes, bytes]
+    """What replaces a hash's prefix, where it changes."""
+    added: list[str]
+    """The names of the users whom the site lacked."""
+
+    def here(self, owner: str) -> str:
+        if owner in self.by_former or not owner.startswith(USER_MARK):
+            return self.by_former.get(owner, owner)
+        return f"{self.database}{owner}"  # a deleted user's, which must be nobody's here
+
+    def hash_here(self, stored: bytes) -> bytes:
+        prefix, digest = stored[: -spent_keys.HASH_BYTES], stored[-spent_keys.HASH_BYTES :]
+        return self.prefixes.get(prefix, prefix) + digest
+
+
+def _own_database() -> str:
+    return str(Database.objects.values_list("random_id", flat=True).get(pk=1))
+
+
+def _owner(pk: int) -> str:
+    return f"{USER_MARK}{pk}"
+
+
+def head() -> chunks.Head:
+    own = _own_database()
+    by_owner = {
+        _owner(pk): chunks.Person(name, joined, {own: _owner(pk)})
+        for pk, name, joined in people().order_by("pk").values_list("pk", "username", "date_joined")
+    }
+    databases = []
+    for row in FormerOwner.objects.order_by("pk"):
+        if not row.owner:
+            databases.append(row.database)
+        elif row.owner in by_owner:
+            by_owner[row.owner].owners[row.database] = row.former
+    return chunks.Head(chunks.FORMAT, own, databases, list(by_owner.values()))
+
+
+def of(books: chunks.Head) -> Owners:
+    """Find or add the people of ``books``, and record their former ids. Call it in a transaction."""
+    own = _own_database()
+    users = _Users(own)
+    found = users.find(books.people)
+    added = []
+    # Those who get their former id come first, so that it is not given to another.
+    for index in sorted(range(len(found)), key=lambda index: found[index] is None):
+        if found[index] not in users.by_pk:
+            user = users.add(books.people[index], found[index])
+            found[index] = user.pk
+            added.append(user.username)
+    pairs = [(person, _owner(pk or 0)) for person, pk in zip(books.people, found, strict=True)]
+    prefixes, by_database = {}, {}
+    for database in (books.database, *books.former_databases):
+        by_former = {person.owners[database]: owner for person, owner in pairs if database in person.owners}
+        name = _name_here(database, own, by_former)
+        in_backup = b"" if database == books.database else spent_keys.prefix_of(database)
+        prefixes[in_backup] = b"" if name == own else spent_keys.prefix_of(name)
+        by_database[database] = by_former
+        if name != own:
+            users.record(name, {"": "", **by_former})
+    return Owners(books.database, books.database == own, by_database[books.database], prefixes, added)
+
+
+def _name_here(database: str, own: str, by_former: dict[str, str]) -> str:
+    """An older copy of a database may give an id to another user. The two then count as different ones."""
+    moved = sorted((former, owner) for former, owner in by_former.items() if former != owner)
+    if database != own or not moved:
+        return database
+    return f"{own}/{hashlib.sha256(msgspec.json.encode(moved)).hexdigest()[:8]}"
+
+
+class _Users:
+    """The users of this database, whose id is ``own``."""
+
+    def __init__(self, own: str) -> None:
+        self._own = own
+        self.by_pk: dict[int | None, Any] = {user.pk: user for user in get_user_model().objects.all()}
+        self._by_name = {user.username.casefold(): user for user in self.by_pk.values()}
+        self._highest_pk = max((user.pk for user in self.by_pk.values()), default=0)
+        rows = FormerOwner.objects.values_list("database", "former", "owner")
+        self._recorded = {(database, former): owner for database, former, owner in rows}
+        self._databases_by_owner: dict[str, set[str]] = {}
+        for (database, _), owner in self._recorded.items():
+            self._databases_by_owner.setdefault(owner, set()).add(database)
+
+    def find(self, persons: Iterable[chunks.Person]) -> list[int | None]:
+        """The id of each person. No user may have it yet, and it is None if any new one will do."""
+        known = [(person, self._known_pk(person)) for person in persons]
+        taken, found = {pk for _, pk in known}, []
+        for person, pk in known:
+            # A name can be given to somebody else, so it counts only if this database has never had the user.
+            namesake = self._by_name.get(person.name.casefold())
+            is_unknown = pk is None or pk > self._highest_pk
+            if is_unknown and namesake and namesake.pk not in taken and self._may_be(namesake, person):
+                taken.add(namesake.pk)
+                found.append(namesake.pk)
+            else:
+                found.append(pk)
+        return found
+
+    def _known_pk(self, person: chunks.Person) -> int | None:
+        for former in person.owners.items():
+            if former in self._recorded:
+                return int(self._recorded[former].removeprefix(USER_MARK))
+        if self._own not in person.owners:
+            return None
+        pk = int(person.owners[self._own].removeprefix(USER_MARK))
+        if (user := self.by_pk.get(pk)) is None:
+            return pk
+        # Django's admin, which can rename a user, drops the fractions of the second.
+        has_same_age = user.date_joined.replace(microsecond=0) == person.joined.replace(microsecond=0)
+        return pk if user.username == person.name or has_same_age else None
+
+    def _may_be(self, user: Any, person: chunks.Person) -> bool:
+        """False if the user is known to have been somebody else in one of the person's databases."""
+        return self._databases_by_owner.get(_owner(user.pk), set()).isdisjoint(person.owners)
+
+    def add(self, person: chunks.Person, pk: int | None) -> Any:
+        numbered = (f"{person.name[:140]}-{number}" for number in count(2))
+        name = person.name
+        while name.casefold() in self._by_name:
+            name = next(numbered)
+        user = get_user_model()(pk=pk, username=name, is_active=False, date_joined=person.joined)
+        user.set_unusable_password()
+        user.save(force_insert=True)
+        if pk is not None and connection.vendor == "postgresql":
+            with connection.cursor() as cursor:
+                cursor.execute(_SKIP_IDS_UP_TO, (pk,))
+        self.by_pk[user.pk] = self._by_name[name.casefold()] = user
+        return user
+
+    def record(self, database: str, by_former: dict[str, str]) -> None:
+        FormerOwner.objects.bulk_create(
+            FormerOwner(database=database, former=former, owner=owner)
+            for former, owner in by_former.items()
+            if (database, former) not in self._recorded
+        )

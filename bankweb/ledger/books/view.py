@@ -1,0 +1,94 @@
+"""``/books/``: where the commands ``backup`` and ``restore`` fetch and return the site's books.
+
+The commands have no token of the site. Like a node, they show the bank's secret. The other end is
+:mod:`consensus.supervisor.site_books`.
+"""
+
+import asyncio
+from http import HTTPStatus
+
+import msgspec
+from django.db import Error as DatabaseError
+from django.http import HttpRequest, HttpResponse
+from django.views.decorators.csrf import csrf_exempt
+
+from bankweb.authorization import has_bank_secret
+from bankweb.database_errors import describe_database_error
+from bankweb.ledger import resolver, scope, undone
+from bankweb.ledger.books import chunks, copying, merging, owners
+from bankweb.ledger.gateway import gateway
+from bankweb.rest.problems import Problem
+from bankweb.store import StoreError, read, writer
+from consensus.supervisor.site_books import NEXT_HEADER
+
+
+class _RefusedError(Exception):
+    """Asking again would not help."""
+
+
+@csrf_exempt
+async def books(request: HttpRequest) -> HttpResponse:
+    """A GET answers the ``head``, the ``end``, or the chunk at ``cursor``.
+
+    A POST has the head on its first line, and a chunk on its second. It names the ``incarnation`` of the
+    bank once that is restored.
+    """
+    if not has_bank_secret(request.META.get("HTTP_AUTHORIZATION", "")):
+        return _text("the secret is missing, or is that of another bank", HTTPStatus.FORBIDDEN)
+    try:
+        if refusal := await scope.refusal_of_new_keys():
+            raise refusal
+        await scope.of("")  # gives a new database its id
+        return await (_merge(request) if request.method == "POST" else _copy(request))
+    except Problem as problem:
+        if problem.code == "conflict":
+            return _text("it does not have the database of the bank's first site", HTTPStatus.CONFLICT)
+        return _text("no node has reported to it yet", HTTPStatus.SERVICE_UNAVAILABLE)
+    except _RefusedError as error:
+        return _text(str(error), HTTPStatus.BAD_REQUEST)
+    except StoreError as error:
+        return _text(str(error), HTTPStatus.SERVICE_UNAVAILABLE)
+    except DatabaseError as error:
+        return _text(f"its database fails: {describe_database_error(error)}", HTTPStatus.SERVICE_UNAVAILABLE)
+
+
+def _text(text: str, status: int) -> HttpResponse:
+    return _answer(text.encode(), status=status)
+
+
+def _answer(data: bytes, next_cursor: str = "", status: int = HTTPStatus.OK) -> HttpResponse:
+    headers = {NEXT_HEADER: next_cursor, "Cache-Control": "no-store"}
+    return HttpResponse(data, "text/plain; charset=utf-8", status, headers=headers)
+
+
+async def _copy(request: HttpRequest) -> HttpResponse:
+    def encoded(cursor: str) -> tuple[bytes, str]:
+        if cursor in ("head", "end"):
+            return msgspec.json.encode(owners.head() if cursor == "head" else copying.end()), ""
+        chunk, following = copying.chunk_at(cursor)
+        return msgspec.json.encode(chunk), following
+
+    return _answer(*await read(encoded, request.GET.get("cursor", "")))
+
+
+async def _merge(request: HttpRequest) -> HttpResponse:
+    head, chunk = await asyncio.to_thread(_decoded, request)
+    origins = {}
+    if restored_in := int(request.GET.get("incarnation", 0)):
+        if not await (await gateway().client()).wait_for_incarnation(restored_in):
+            return _text("it has not heard of the restore yet", HTTPStatus.SERVICE_UNAVAILABLE)
+        origins = await undone.origins()
+    merged = await writer().write(merging.merge, merging.Merge(head, chunk, origins))
+    if restored_in and isinstance(chunk, chunks.End):
+        await resolver.resolve_inherited()
+    return _answer(msgspec.json.encode(merged))
+
+
+def _decoded(request: HttpRequest) -> tuple[chunks.Head, chunks.Chunk]:
+    head, _, chunk = request.read().partition(b"\n")
+    try:
+        if msgspec.json.decode(head, type=dict).get("format") != chunks.FORMAT:
+            raise _RefusedError("they were written by a newer release")
+        return msgspec.json.decode(head, type=chunks.Head), msgspec.json.decode(chunk, type=chunks.Chunk)
+    except msgspec.DecodeError as error:
+        raise _RefusedError(f"they are damaged: {error}") from error

@@ -1,0 +1,112 @@
+"""Copies the record of loaded files (:mod:`.folder_record`) into a backup, and adds a backup's to it."""
+
+import asyncio
+import sqlite3
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from consensus.cli.shell.backend import BackendError
+from consensus.cli.shell.folder_record import BUSY, locked
+from consensus.client.bulks import decode_progress
+from consensus.client.loaded_files import Part
+from consensus.protocol.types import TxId
+from consensus.supervisor.backup_archive import Archive, Draft
+
+MEMBER: Final = "loads/parts.jsonl"
+PATIENCE_S: Final = 60.0
+"""The longest wait for a running load."""
+POLL_S: Final = 0.25
+
+
+class _Line(msgspec.Struct):
+    """A row of the table ``part``. Every later release must read it, so a new field needs a default."""
+
+    file: str
+    name: str
+    rows: bytes
+    transfers: bytes
+    progress: bytes
+
+
+_COLUMNS: Final = ", ".join(_Line.__struct_fields__)
+_INSERT: Final = f"INSERT INTO part ({_COLUMNS}) VALUES ({', '.join('?' * len(_Line.__struct_fields__))})"
+
+
+async def save(folder: Path, draft: Draft, report: Callable[[str], None]) -> None:
+    """Raises BackendError if the record cannot be read."""
+
+    def copy() -> None:
+        with locked(folder) as database, draft.member(MEMBER) as append:
+            for row in database.execute(f"SELECT {_COLUMNS} FROM part ORDER BY id"):
+                append(msgspec.json.encode(_Line(*row)) + b"\n")
+
+    await _between_loads(copy, report, PATIENCE_S)
+
+
+async def restore(folder: Path, archive: Archive, report: Callable[[str], None], wait_s: float) -> None:
+    """Add the parts that the record lacks, all or none. Raises BackendError if it cannot be written."""
+
+    def add_all() -> None:
+        with locked(folder) as database:
+            database.execute("BEGIN")
+            files: dict[str, _File] = {}
+            for text in archive.lines(MEMBER):
+                with archive.reporting_damage():
+                    line = msgspec.json.decode(text, type=_Line)
+                    if line.file not in files:
+                        files[line.file] = _File(database, line.file)
+                    if lacking := files[line.file].lacking(line):
+                        database.execute(_INSERT, msgspec.structs.astuple(lacking))
+            database.execute("COMMIT")
+
+    await _between_loads(add_all, report, wait_s)
+
+
+class _File:
+    """What the record had of one file before the restore."""
+
+    def __init__(self, database: sqlite3.Connection, file: str) -> None:
+        stored = database.execute("SELECT progress FROM part WHERE file = ?", [file])
+        sent = [_transactions_of(progress) for (progress,) in stored]
+        self._sent = set[TxId]().union(*sent)
+        self._empty_parts = sent.count(set())
+        """Such a part begins a ``load --again``. Only its place among the others identifies it."""
+
+    def lacking(self, line: _Line) -> _Line | None:
+        """What to add for the backup's next part of the file."""
+        sent = _transactions_of(line.progress)
+        if not sent:
+            self._empty_parts -= 1
+            return line if self._empty_parts < 0 else None
+        if sent.isdisjoint(self._sent):
+            return line
+        if sent <= self._sent:
+            return None
+        # The record has this part at another stage, and so has its renewal at the right place.
+        rows = msgspec.msgpack.decode(line.rows, type=Part)._replace(renews=())
+        return msgspec.structs.replace(line, rows=msgspec.msgpack.encode(rows))
+
+
+def _transactions_of(progress: bytes) -> set[TxId]:
+    if not progress:
+        return set()
+    decoded = decode_progress(progress)
+    return {flight.id for flight in decoded.flights} | {decision.id for decision in decoded.decisions}
+
+
+async def _between_loads(work: Callable[[], None], report: Callable[[str], None], wait_s: float) -> None:
+    deadline_s, has_reported = time.monotonic() + wait_s, False
+    while True:
+        try:
+            return await asyncio.to_thread(work)
+        except BackendError as error:
+            if str(error) != BUSY or time.monotonic() >= deadline_s:
+                raise
+        if not has_reported:
+            report("A shell is loading a file; waiting for its end.")
+            has_reported = True
+        await asyncio.sleep(POLL_S)

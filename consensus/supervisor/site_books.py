@@ -1,0 +1,173 @@
+"""Carries the site's *books* (keys, references and paid files) into a backup, and back.
+
+The site writes and merges them (:mod:`bankweb.ledger.books`), so its database may be of any kind and on any
+host. Here they are only lines, of which one at a time is in memory.
+"""
+
+import asyncio
+import http.client
+import time
+from collections.abc import Callable, Container, Iterator
+from contextlib import closing
+from http import HTTPStatus
+from itertools import chain
+from pathlib import Path
+from typing import Final, NamedTuple
+from urllib.parse import urlencode, urlsplit
+
+import msgspec
+
+from consensus.net import control, sockets
+from consensus.protocol.topology import Topology
+from consensus.supervisor.backup_archive import Archive, Draft
+from consensus.supervisor.folder import DataFolder
+
+PATH: Final = "/books/"
+NEXT_HEADER: Final = "Next-Cursor"
+HEAD_MEMBER: Final = "site/head.json"
+CHUNKS_MEMBER: Final = "site/chunks.jsonl"
+END_MEMBER: Final = "site/end.json"
+"""Missing if the site failed before it had sent all chunks."""
+PATIENCE_S: Final = 10.0
+"""For this long, a request is repeated. A site that the supervisor restarts is back by then."""
+RETRY_S: Final = 0.25
+ANSWER_TIMEOUT_S: Final = 60.0
+REPORT_EVERY_S: Final = 2.0
+
+type Report = Callable[[str], None]
+
+
+class SiteError(Exception):
+    """No site has answered as asked; the text says why."""
+
+
+class _Answer(NamedTuple):
+    data: bytes
+    next_cursor: str
+
+
+class Merged(msgspec.Struct):
+    """The site's answer to a chunk. A disputed key is settled if the chunk comes again after the restore."""
+
+    has_disputes: bool
+    added_people: list[str]
+
+
+class Site:
+    """The first of a bank's sites that answers, and has the bank's keys."""
+
+    def __init__(self, topology: Topology, secret: str, folder: Path | None) -> None:
+        self._certificates, self._secret = topology.tls, secret
+        self._urls = list(topology.sites)
+        if folder is not None and (url_path := DataFolder(folder).url_path).exists():
+            announced = urlsplit(url_path.read_text(encoding="utf-8").strip())
+            self._urls.insert(0, f"{announced.scheme}://{announced.netloc}")  # without its token
+
+    async def ask(self, body: bytes | None = None, **query: str | int) -> _Answer:
+        """Raises SiteError. Every request may be repeated, so a failure of the site does no harm."""
+        deadline_s = time.monotonic() + PATIENCE_S
+        while True:
+            failures, may_pass = [], False
+            for url in self._urls:
+                try:
+                    status, answer = await asyncio.to_thread(self._request, url, body, urlencode(query))
+                except (OSError, http.client.HTTPException) as error:
+                    failures.append(f"{url} cannot be reached ({error})")
+                    may_pass = True
+                    continue
+                if status == HTTPStatus.OK:
+                    self._urls.sort(key=url.__ne__)
+                    return answer
+                failures.append(f"{url} answers {status} ({answer.data.decode(errors='replace')})")
+                may_pass |= status >= HTTPStatus.INTERNAL_SERVER_ERROR
+            if not may_pass or time.monotonic() > deadline_s:
+                raise SiteError("; ".join(failures) or "no site runs with this bank")
+            await asyncio.sleep(RETRY_S)
+
+    def _request(self, url: str, body: bytes | None, query: str) -> tuple[int, _Answer]:
+        target = control.site_target(url, self._certificates)
+        connection: http.client.HTTPConnection
+        if target.tls is not None:
+            connection = http.client.HTTPSConnection(
+                target.host, target.port, timeout=ANSWER_TIMEOUT_S, context=target.tls
+            )
+        elif self._certificates and not sockets.is_local(target.host):
+            raise OSError("without https, it would get the secret in plain text")
+        else:
+            connection = http.client.HTTPConnection(target.host, target.port, timeout=ANSWER_TIMEOUT_S)
+        path = f"{target.path.removesuffix(control.WORKER_PATH)}{PATH}?{query}"
+        headers = {"Authorization": f"Bearer {self._secret}", "Content-Type": "application/jsonl"}
+        with closing(connection):
+            connection.request("GET" if body is None else "POST", path, body, headers)
+            response = connection.getresponse()
+            data, following = response.read(), response.getheader(NEXT_HEADER)
+        if following is None:  # a proxy's page, or that of another program
+            status = HTTPStatus.NOT_FOUND if response.status == HTTPStatus.OK else response.status
+            return status, _Answer(b"this is not the answer of a site of this release", "")
+        return response.status, _Answer(data, following)
+
+
+def _throttled(report: Report) -> Report:
+    due_s = time.monotonic() + REPORT_EVERY_S
+
+    def report_if_due(line: str) -> None:
+        nonlocal due_s
+        if time.monotonic() >= due_s:
+            due_s = time.monotonic() + REPORT_EVERY_S
+            report(line)
+
+    return report_if_due
+
+
+async def save(site: Site, draft: Draft, report: Report) -> None:
+    """Call it after the cut. After a SiteError, the backup has the chunks that had come, or none."""
+    report("The site sends its keys, references and paid files.")
+    end, head = await site.ask(cursor="end"), await site.ask(cursor="head")
+    draft.add(HEAD_MEMBER, head.data)
+    progress, size, cursor = _throttled(report), 0, ""
+    with draft.member(CHUNKS_MEMBER) as append:
+        while True:
+            chunk, cursor = await site.ask(cursor=cursor)
+            await asyncio.to_thread(append, chunk + b"\n")
+            size += len(chunk)
+            progress(f"The site has sent {size / 1e6:,.0f} MB.")
+            if not cursor:
+                break
+    draft.add(END_MEMBER, end.data)
+
+
+class Restoration:
+    """Hands the books of ``archive`` to the site. The methods raise SiteError.
+
+    Call :meth:`add` before the nodes are restored, so that no kill leaves a payment without its key.
+    """
+
+    def __init__(self, site: Site, archive: Archive, report: Report) -> None:
+        self._site, self._archive, self._report = site, archive, report
+        self._disputed: set[int] = set()
+        self.added_people: list[str] = []
+
+    async def add(self) -> None:
+        self._report("The site receives the keys, references and paid files.")
+        await self._send(self._chunks(None), incarnation=0)
+
+    async def conclude(self, incarnation: int) -> None:
+        """``incarnation`` is that of the restored bank."""
+        await self._send(self._chunks(self._disputed.copy()), incarnation)
+
+    def _chunks(self, numbers: Container[int] | None) -> Iterator[tuple[int, bytes]]:
+        lines = enumerate(self._archive.lines(CHUNKS_MEMBER) if numbers is None or numbers else ())
+        chosen = (line for line in lines if numbers is None or line[0] in numbers)
+        return chain(chosen, [(-1, self._archive.read(END_MEMBER))] if END_MEMBER in self._archive else [])
+
+    async def _send(self, chunks: Iterator[tuple[int, bytes]], incarnation: int) -> None:
+        head, total = self._archive.read(HEAD_MEMBER), self._archive.size(CHUNKS_MEMBER)
+        progress, size = _throttled(self._report), 0
+        for number, chunk in chunks:
+            answer = await self._site.ask(head + b"\n" + chunk, incarnation=incarnation)
+            merged = msgspec.json.decode(answer.data, type=Merged)
+            self.added_people += merged.added_people
+            if merged.has_disputes:
+                self._disputed.add(number)
+            size += len(chunk)
+            progress(f"The site has received {min(size / total, 1):.0%}.")
