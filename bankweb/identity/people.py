@@ -64,7 +64,14 @@ class ChangeForm(forms.Form):
         password: str = self.cleaned_data["password"]
         if password:
             validate_password(password, self._user)
+        elif _awaits_password(self._user) and self.cleaned_data.get("role", "nobody") != "nobody":
+            raise forms.ValidationError(f"{self._user.username} has no password yet, so choose one too.")
         return password
+
+
+def _awaits_password(user: Any) -> bool:
+    """As a user does who has come back with a restore."""
+    return not user.is_active and not user.has_usable_password()
 
 
 @sync_to_async
@@ -86,13 +93,15 @@ async def people_page(request: HttpRequest) -> HttpResponse:
         await action_log.record(actor_of(request), "person", {"name": name, "role": role}, "ok")
         messages.success(request, f"{name} can now sign in.")
         return redirect("people")
+    rows = await sync_to_async(_rows)()
     context = {
         "form": form,
         "roles": _ROLE_CHOICES,
         "rights": RIGHTS,
         "bank_actor": settings.BANK_ACTOR,
         "example": _request_with_the_banks_token(request) if actor_of(request) == settings.BANK_ACTOR else "",
-        "people": await sync_to_async(_rows)(),
+        "people": rows,
+        "admitted": sum(role != "nobody" for _, role, _ in rows),
         **await _actions(request.GET.get("q", "").strip(), request.GET.get("page")),
     }
     return render(request, "people.html", context, status=422 if form.is_bound else 200)
@@ -136,8 +145,10 @@ def _request_with_the_banks_token(request: HttpRequest) -> str:
     return f'curl -H "Authorization: Token {token}" {request.build_absolute_uri("/api/nodes/")}'
 
 
-def _rows() -> list[tuple[Any, str]]:
-    return [(user, role_of(user).name.lower()) for user in people().order_by("username")]
+def _rows() -> list[tuple[Any, str, bool]]:
+    return [
+        (user, role_of(user).name.lower(), _awaits_password(user)) for user in people().order_by("username")
+    ]
 
 
 def _add(form: NewPersonForm) -> bool:

@@ -1,6 +1,6 @@
-"""Save a running bank, with its history of transfers, in one file.
+"""Save a running bank, with its history of transfers and the site's keys, in one file.
 
-The bank keeps serving transfers.
+The bank keeps serving transfers. The file holds no password, token or secret.
 """
 
 import argparse
@@ -10,7 +10,10 @@ from typing import Any
 
 from consensus import project
 from consensus.cli.common import command, target_bank
-from consensus.supervisor import backup
+from consensus.cli.shell import folder_record, folder_record_copy
+from consensus.cli.shell.backend import BackendError
+from consensus.supervisor import backup, site_books
+from consensus.supervisor.backup_archive import Draft
 from consensus.supervisor.backup_file import BackupError
 from consensus.supervisor.consistent_cut import CutError
 from consensus.supervisor.temporary_bank import to_stderr
@@ -33,10 +36,19 @@ def main(options: dict[str, Any]) -> int:
 
 async def _save(options: dict[str, Any]) -> int:
     command.require_writable("FILE", options["file"])
+    gaps: list[str] = []
+
+    async def add_books(draft: Draft) -> None:
+        gaps.extend(await _add_books(draft, options))
+
     async with target_bank.connected(options, what="backup", title="A backup") as admin:
         try:
             summary = await backup.save(
-                admin, options["file"], to_stderr, history=not options.get("no_history")
+                admin,
+                options["file"],
+                to_stderr,
+                history=not options.get("no_history"),
+                add_members=add_books,
             )
         except (BackupError, CutError) as error:
             command.print_error("backup", error)
@@ -48,4 +60,25 @@ async def _save(options: dict[str, Any]) -> int:
         f"To go back to this state: {project.command('restore')} {project.shell_path(options['file'])} "
         f"{command.bank_option(options)}\n"
     )
+    for gap in gaps:
+        command.print_error("backup", gap)
     return 0
+
+
+async def _add_books(draft: Draft, options: dict[str, Any]) -> list[str]:
+    """Returns what the backup lacks. The balances are worth saving without it."""
+    site, folder, gaps = target_bank.site(options), target_bank.folder_of(options), []
+    try:
+        if site.exists:
+            await site_books.save(site, draft, to_stderr)
+    except site_books.SiteError as error:
+        gaps.append(
+            f"this backup lacks the site's keys, references and paid files: {error}. Repeat it once the site "
+            "runs. After a restore of this one, a site that lacks them refuses new keys and files"
+        )
+    try:
+        if folder is not None and (folder / folder_record.FILE_NAME).exists():
+            await folder_record_copy.save(folder, draft, to_stderr)
+    except BackendError as error:
+        gaps.append(f"this backup lacks the record of the files that a shell has paid: {error}. Repeat it")
+    return gaps

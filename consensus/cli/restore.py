@@ -1,17 +1,26 @@
 """Replace a running bank's state with a backup.
 
-All changes since the backup are lost. The backup's history of transfers replaces the bank's.
+All changes since the backup are lost. The backup's history of transfers replaces the bank's. The site
+keeps its keys, references and paid files, and gets those of the backup.
 """
 
 import argparse
+import asyncio
 import sys
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from consensus import project
 from consensus.cli.common import command, target_bank
-from consensus.supervisor import backup
+from consensus.cli.shell import folder_record_copy
+from consensus.cli.shell.backend import BackendError
+from consensus.client.admin_client import AdminClient
+from consensus.supervisor import backup, backup_archive, site_books
 from consensus.supervisor.backup import UnconfirmedError
-from consensus.supervisor.backup_file import BackupError
+from consensus.supervisor.backup_archive import Archive, BackupError
 from consensus.supervisor.temporary_bank import to_stderr
 
 EXIT_UNCONFIRMED: Final = 3
@@ -28,6 +37,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="leave out the backup's history, so that statements begin anew",
     )
+    parser.add_argument(
+        "--only-keys",
+        action="store_true",
+        help="only add the backup's keys, references and paid files, and leave the balances as they are",
+    )
 
 
 def main(options: dict[str, Any]) -> int:
@@ -40,17 +54,93 @@ async def _restore(options: dict[str, Any]) -> int:
         raise command.UsageError(f"there is no file {options['file']}")
     async with target_bank.connected(options, what="restore", title="A restore") as admin:
         try:
-            summary = await backup.restore(
-                admin,
-                options["file"],
-                to_stderr,
-                force=bool(options.get("force")),
-                history=not options.get("no_history"),
-            )
+            with backup_archive.opened(options["file"]) as archive:
+                books = _Books(archive, options)
+                if options.get("only_keys"):
+                    return await _add_only_keys(admin, archive, books)
+                return await _restore_all(admin, books, options)
         except BackupError as error:
             command.print_error("restore", error)
             return EXIT_UNCONFIRMED if isinstance(error, UnconfirmedError) else command.EXIT_FAILED
+
+
+async def _restore_all(admin: AdminClient, books: _Books, options: dict[str, Any]) -> int:
+    summary = await backup.restore(
+        admin,
+        options["file"],
+        to_stderr,
+        force=bool(options.get("force")),
+        history=not options.get("no_history"),
+        before_upload=books.add,
+    )
+    await books.conclude(admin)
     sys.stdout.write(
         f"the bank is restored to its state of {summary.made_at}: {summary.total:,} in all accounts\n"
     )
+    books.report()
     return 0
+
+
+async def _add_only_keys(admin: AdminClient, archive: Archive, books: _Books) -> int:
+    if site_books.HEAD_MEMBER not in archive and folder_record_copy.MEMBER not in archive:
+        raise BackupError(f"{archive.name} holds no keys; nothing was done")
+    await asyncio.to_thread(archive.verify)
+    async with admin.exclusive("A restore"):
+        await books.add()
+        await books.conclude(admin)
+    if not books.failures:
+        sys.stdout.write(f"the keys, references and paid files of {archive.name} are added\n")
+    books.report()
+    return command.EXIT_FAILED if books.failures else 0
+
+
+class _Books:
+    """What a backup holds beside the nodes' data. A site that is down must not prevent a restore."""
+
+    def __init__(self, archive: Archive, options: dict[str, Any]) -> None:
+        self._archive, self._options = archive, options
+        self._site = target_bank.site(options)
+        self._restoration = site_books.Restoration(self._site, archive, to_stderr)
+        self._site_takes_part = site_books.HEAD_MEMBER in archive
+        self._are_loads_due = folder_record_copy.MEMBER in archive
+        self.failures: list[str] = []
+
+    async def add(self) -> None:
+        """Before the nodes change."""
+        await self._at_site(self._restoration.add)
+        with suppress(BackendError):  # a running load ends at the restore, and ``conclude`` tries again
+            await self._add_loads(wait_s=0)
+
+    async def conclude(self, admin: AdminClient) -> None:
+        incarnation = max((status["incarnation"] for status in (await admin.statuses()).values()), default=0)
+        await self._at_site(partial(self._restoration.conclude, incarnation))
+        try:
+            await self._add_loads(folder_record_copy.PATIENCE_S)
+        except BackendError as error:
+            self.failures.append(f"a shell's `load` would pay the backup's files again: {error}")
+
+    async def _at_site(self, step: Callable[[], Awaitable[None]]) -> None:
+        try:
+            if self._site_takes_part:
+                await step()
+        except site_books.SiteError as error:
+            self._site_takes_part = False
+            self.failures.append(f"the site has not got all keys, references and paid files: {error}")
+
+    async def _add_loads(self, wait_s: float) -> None:
+        if self._are_loads_due:
+            if (folder := target_bank.folder_of(self._options)) is None:
+                raise BackendError("their record belongs in the data folder of a bank on one machine")
+            await folder_record_copy.restore(folder, self._archive, to_stderr, wait_s)
+            self._are_loads_due = False
+
+    def report(self) -> None:
+        if names := ", ".join(self._restoration.added_people):
+            sys.stdout.write(f"back without access, until an admin lets them in under People: {names}\n")
+        if self._site.exists and site_books.END_MEMBER not in self._archive:
+            to_stderr("This backup lacks keys. If the site lacks one too, it refuses new keys and files.")
+        for failure in self.failures:
+            command.print_error("restore", failure)
+        if self.failures:
+            file, bank = project.shell_path(self._options["file"]), command.bank_option(self._options)
+            to_stderr(f"To add them later: {project.command('restore')} {file} --only-keys {bank}")

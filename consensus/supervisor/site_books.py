@@ -28,6 +28,7 @@ HEAD_MEMBER: Final = "site/head.json"
 CHUNKS_MEMBER: Final = "site/chunks.jsonl"
 END_MEMBER: Final = "site/end.json"
 """Missing if the site failed before it had sent all chunks."""
+_DATABASE_FILE: Final = "site.sqlite3"
 PATIENCE_S: Final = 10.0
 """For this long, a request is repeated. A site that the supervisor restarts is back by then."""
 RETRY_S: Final = 0.25
@@ -62,6 +63,8 @@ class Site:
         if folder is not None and (url_path := DataFolder(folder).url_path).exists():
             announced = urlsplit(url_path.read_text(encoding="utf-8").strip())
             self._urls.insert(0, f"{announced.scheme}://{announced.netloc}")  # without its token
+        self.exists = bool(self._urls) or (folder is not None and (folder / _DATABASE_FILE).exists())
+        """False for a bank that has never had a site, such as a shell's."""
 
     async def ask(self, body: bytes | None = None, **query: str | int) -> _Answer:
         """Raises SiteError. Every request may be repeated, so a failure of the site does no harm."""
@@ -81,7 +84,7 @@ class Site:
                 failures.append(f"{url} answers {status} ({answer.data.decode(errors='replace')})")
                 may_pass |= status >= HTTPStatus.INTERNAL_SERVER_ERROR
             if not may_pass or time.monotonic() > deadline_s:
-                raise SiteError("; ".join(failures) or "no site runs with this bank")
+                raise SiteError("; ".join(failures) or "the site does not run")
             await asyncio.sleep(RETRY_S)
 
     def _request(self, url: str, body: bytes | None, query: str) -> tuple[int, _Answer]:

@@ -318,7 +318,7 @@ EXEMPT_ROUTES = {
     "lessons", "lesson-delete", "verdict-next", "verdict-answer", "api-verdict-next",
     "api-partitions", "api-partition", "partitions", "partition", "partition-cancel", "by-hand",
     "sign-in", "sign-out", "tokens", "token-revoke", "cluster", "consensus-first", "consensus", "help",
-    "people", "person", "api-clusters", "cluster-add", "start-over", "move-effect", "api-loaded",
+    "people", "person", "api-clusters", "cluster-add", "start-over", "move-effect", "api-loaded", "books",
 }  # fmt: skip
 """Routes that need no scenario: they do not change the bank, or they treat a POST like a GET.
 

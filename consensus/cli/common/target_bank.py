@@ -18,6 +18,7 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.topology_hosts import SEPARATE_NODES_VARIABLE
 from consensus.supervisor.experiment_lock import claimed
 from consensus.supervisor.folder import DataFolder, require_running
+from consensus.supervisor.site_books import Site
 from consensus.supervisor.temporary_bank import to_stderr
 
 
@@ -55,6 +56,18 @@ def locate(options: dict[str, Any]) -> tuple[Topology, str]:
     if topology_path.name == "nodes.yaml":
         require_running(topology_path.absolute().parent)
     return topology_file.load(topology_path), shared_secret(topology_path)
+
+
+def folder_of(options: dict[str, Any]) -> Path | None:
+    """The folder of the bank that the options name; None if the bank is on several hosts."""
+    if options["topology"] is None:
+        return None if os.environ.get(SEPARATE_NODES_VARIABLE) else Path(options["bank"])
+    folder: Path = options["topology"].absolute().parent
+    return folder if DataFolder(folder).pid_path.exists() else None
+
+
+def site(options: dict[str, Any]) -> Site:
+    return Site(*locate(options), folder_of(options))
 
 
 @asynccontextmanager
