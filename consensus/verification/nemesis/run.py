@@ -324,7 +324,7 @@ class _Run:
             name, begin_s = f"backup-{len(recorder.events)}", time.monotonic()
             recorder.events.append(Event(name, "invoke", "backup", name, time.monotonic_ns()))
             try:
-                await backup.save(admin, path, report=lambda text: None)
+                await backup.save(admin, path, report=lambda text: None, history=False)
             except (BackupError, CutError, OperatorError, TimeoutError, ConnectionError) as error:
                 reason = TORN if isinstance(error, backup.TornError) else str(error)
                 recorder.events.append(
