@@ -24,6 +24,11 @@ urlpatterns = [
         name="api-loaded",
     ),
     path(
+        "transactions/loaded/<slug:digest>/renewals/",
+        open_to_viewers(bulk_views.Renewals.as_view()),
+        name="api-renewals",
+    ),
+    path(
         "transactions/<str:tx_id>/",
         open_to_viewers(transactions.TransactionDetail.as_view()),
         name="api-transaction",

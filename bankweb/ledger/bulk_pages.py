@@ -8,13 +8,15 @@ from itertools import pairwise
 from typing import Any, Final
 
 from django.contrib import messages
+from django.db.models import Q
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.views.decorators.http import require_http_methods, require_POST
 
 from bankweb import store
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import bulk_files, bulk_previews, bulks, keys
+from bankweb.ledger import bulk_files, bulk_judge, bulk_previews, bulk_starts, bulks, keys
+from bankweb.ledger.bulk_starts import Guard
 from bankweb.ledger.bulk_statuses import NOT_RUN, RUNNING
 from bankweb.ledger.forms import BulkForm
 from bankweb.ledger.gateway import incarnation
@@ -32,15 +34,14 @@ from consensus.files.payable import Choice
 FORM_WAIT_S: Final = 0.5
 ROWS_SHOWN: Final = 20
 PREVIEW_ROWS: Final = 5
+REPEATS_SHOWN: Final = 5
 CELLS_MAX: Final = 120
 CELL_WORDS: Final = {"bad": "unpaid", "warn": "to check", "open": "to go", "good": "paid"}
 """From the worst kind of status to the best."""
 OUTDATED: Final = (
     "Nothing was paid: the bank may have been reset or restored since that preview. This one is new."
 )
-
-_confirming: set[str] = set()
-"""The hashes of the drafts being confirmed. Two of one file must not both find no earlier request."""
+OVERTAKEN: Final = "Nothing was paid: some of these transfers have been sent meanwhile."
 
 
 @require_POST
@@ -84,6 +85,8 @@ async def bulk(request: HttpRequest, bulk_id: str) -> HttpResponse:
             row = await _act(request, row)
         except Problem as problem:
             messages.error(request, problem.detail)
+        except bulks.RivalError:
+            messages.error(request, OVERTAKEN)
         return redirect("bulk", row.id)
     if row.is_draft:
         return render(request, "bulk_preview.html", await _preview(row))
@@ -111,28 +114,24 @@ async def _act(request: HttpRequest, row: Bulk) -> Bulk:
         shown_in = incarnation()
         if request.POST.get("shown_in") != str(shown_in):
             raise Problem("conflict", OUTDATED)
-        await _confirm(row, actor_of(request), set(request.POST.getlist("seen")), shown_in)
+        await _confirm(row, actor_of(request), request.POST.get("seen", ""), shown_in)
     elif bulks.is_unfinished(row):  # any other may expire now, and its key would then pay all of it again
-        if later := await bulk_previews.payer_of_rest(row):
+        guard = Guard(await bulk_starts.last(), row.body_hash, Q(id=row.id))
+        if later := await bulk_judge.payer_of_rest(row):
             name = later.name or "a REST request"
             raise Problem("conflict", f"Nothing was sent: {name} has sent some of the rest. Drop it here.")
-        await bulks.send_rest(row, actor_of(request), FORM_WAIT_S)
+        await bulks.send_rest(row, actor_of(request), FORM_WAIT_S, guard=guard)
     return row
 
 
-async def _confirm(row: Bulk, actor: str, seen: set[str], shown_in: int) -> None:
+async def _confirm(row: Bulk, actor: str, seen: str, shown_in: int) -> None:
     """Pay in the incarnation that the preview showed, unless it lacked an earlier request."""
-    while row.body_hash in _confirming:  # noqa: ASYNC110  (only a double click or a second tab waits here)
-        await asyncio.sleep(0.05)
-    _confirming.add(row.body_hash)
-    try:
-        repeats = await bulk_previews.repeats(row, await bulks.transfers_of(row))
-        unseen = {each.row.id for each in repeats if each.paid or each.waiting} - seen
-        if unseen and row.id not in unseen:
-            raise Problem("conflict", "Nothing was paid: some of these transfers have been sent meanwhile.")
-        await bulks.send_rest(row, actor, FORM_WAIT_S, only_in=shown_in)
-    finally:
-        _confirming.remove(row.body_hash)
+    verdict = await bulk_judge.verdict_on(row, await bulks.transfers_of(row))
+    if verdict.mark in ("", seen):
+        guard = Guard(verdict.last_start, row.body_hash, Q(id=row.id))
+        await bulks.send_rest(row, actor, FORM_WAIT_S, shown_in, guard)
+    elif (await bulks.find(row.id)).is_draft:  # otherwise this is a second click, and has found the first
+        raise Problem("conflict", OVERTAKEN)
 
 
 async def _sheet_of(row: Bulk, transfers: bulks.Transfers) -> Sheet:
@@ -143,7 +142,7 @@ async def _preview(row: Bulk) -> dict[str, Any]:
     shown_in = incarnation()  # first, so that a restore during the rest makes the page outdated
     transfers = await bulks.transfers_of(row)
     sheet, totals = await _sheet_of(row, transfers), await bulk_previews.totals(transfers)
-    repeats = await bulk_previews.repeats(row, transfers)
+    verdict = await bulk_judge.verdict_on(row, transfers)
     failing = [(why, indexes[0], len(indexes) - 1) for why, indexes in totals["failing"].items() if indexes]
     failing.sort(key=lambda each: each[1])
     named = [sheet.lines.index(sheet.question.line)] if sheet.question else [each[1] for each in failing]
@@ -160,8 +159,9 @@ async def _preview(row: Bulk) -> dict[str, Any]:
         "remarks": sheet.remarks,
         "question": sheet.question,
         "failing": [(why, sheet.lines[index], more) for why, index, more in failing],
-        "repeats": repeats,
-        "is_repeat": any(each.paid or each.waiting for each in repeats),
+        "repeats": verdict.repeats[:REPEATS_SHOWN],
+        "further_repeats": len(verdict.repeats[REPEATS_SHOWN:]),
+        "seen": verdict.mark,
         "columns": sheet.shown_columns(),
         "rows": rows,
     }
@@ -177,7 +177,7 @@ async def _result(row: Bulk, result: BulkResult) -> dict[str, Any]:
             statuses, is_running, await bulks.transfers_of(row) if row.size <= CELLS_MAX else None
         ),
         "is_unfinished": bulks.is_unfinished(row),
-        "can_continue": bulk_previews.can_continue(row),
+        "can_continue": bulks.can_continue(row),
         "other_count": len(others),
         "unpaid_count": sum(statuses[index] != UNKNOWN for index in others),
     }
@@ -194,7 +194,7 @@ async def _result(row: Bulk, result: BulkResult) -> dict[str, Any]:
 async def _download(row: Bulk, statuses: list[str], *, is_unpaid_only: bool) -> HttpResponse:
     sheet = await _sheet_of(row, await bulks.transfers_of(row))
     # While the request can continue, it may still pay the rows that have not run.
-    left_out = (*MAY_BE_PAID, NOT_RUN) if bulk_previews.can_continue(row) else MAY_BE_PAID
+    left_out = (*MAY_BE_PAID, NOT_RUN) if bulks.can_continue(row) else MAY_BE_PAID
     indexes = [index for index, status in enumerate(statuses) if not (is_unpaid_only and status in left_out)]
     text = await asyncio.to_thread(as_csv, sheet, statuses, indexes)
     name = row.name.rpartition(".")[0] or row.name or row.id

@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime
+import secrets
 from typing import Final
 
 from django.db.models import Q
@@ -12,13 +13,14 @@ from msgspec.structs import replace
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import (
     bulk_files,
+    bulk_judge,
     bulk_loads,
-    bulk_previews,
     bulk_statuses,
     bulks,
     keys,
     requests,
     schemas,
+    scope,
 )
 from bankweb.ledger.bulk_statuses import COMPLETE, DROPPED
 from bankweb.ledger.bulks import Transfers
@@ -61,6 +63,7 @@ WHERE: Final = Param(
     default=(),
 )
 ALLOW_COPIES: Final = Param("allow_copies", "bool", "Pay exact copies of a row with a reference.", False)
+RENEWED: Final = Param("renewed", "bool", "Only requests since the newest `load --again`.", False)
 SIZE: Final = Param("size", "int", "Its number of rows.", least=1, most=schemas.BULK_MAX, is_required=True)
 
 
@@ -163,14 +166,33 @@ class LoadedFile(BankView):
     @documented("What the bank has paid of a file", params=(SIZE,), errors=(409, 503))
     async def get(self, request: HttpRequest, digest: str) -> schemas.LoadedFile:
         """The shell's `load` asks this before it pays. It counts the requests of all users."""
-        return await bulk_loads.record_of(digest, read_query(request, SIZE)["size"])
+        size = read_query(request, SIZE)["size"]
+        if refusal := await scope.refusal_of_new_keys():  # this database would call a paid file unpaid
+            raise refusal
+        return (await bulk_judge.record_of(digest, size)).file
 
-    @documented("Find other requests with transfers of a file", body=schemas.Bulk, errors=(503,))
+    @documented(
+        "Find other requests with transfers of a file", body=schemas.Bulk, params=(RENEWED,), errors=(503,)
+    )
     async def post(self, request: HttpRequest, digest: str) -> schemas.Overlaps:
         """This changes nothing. A transfer is listed with the newest request that has an equal one."""
-        read_query(request)
+        is_renewed = read_query(request, RENEWED)["renewed"]
         transfers, _ = await asyncio.to_thread(from_json, read_bytes(request))
-        return schemas.Overlaps(await bulk_previews.overlaps(digest, transfers))
+        return schemas.Overlaps(await bulk_judge.overlaps(digest, transfers, is_renewed=is_renewed))
+
+
+class Renewals(BankView):
+    @documented("Begin to pay a file anew", body=schemas.FilePart, errors=(409, 422, 503))
+    async def post(self, request: HttpRequest, digest: str) -> schemas.LoadedPart:
+        """`load --again` stores this part, which has no `rows`, before it pays anything."""
+        read_query(request)
+        part = checked(decode(read_bytes(request)), schemas.FilePart)
+        if part.file != digest:
+            raise invalid("file", "must be the digest in the path")
+        if part.rows:
+            raise invalid("rows", "must be empty")
+        await bulk_loads.send(actor_of(request), secrets.token_hex(16), Transfers([], [], []), part, 0.0)
+        return schemas.LoadedPart(part.number)
 
 
 async def look_up(bulk_id: str) -> schemas.BulkResult:

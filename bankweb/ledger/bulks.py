@@ -14,8 +14,9 @@ import copy
 import datetime
 import secrets
 import zlib
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from itertools import batched
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -28,7 +29,18 @@ from django.utils.timezone import now
 from bankweb import store
 from bankweb.decisions import carry_out_decision, write_and_confirm, write_until_stored
 from bankweb.identity import action_log
-from bankweb.ledger import bulk_statuses, change_sources, keys, resolver, schemas, scope, spent_keys, undone
+from bankweb.ledger import (
+    bulk_starts,
+    bulk_statuses,
+    change_sources,
+    keys,
+    resolver,
+    schemas,
+    scope,
+    spent_keys,
+    undone,
+)
+from bankweb.ledger.bulk_starts import Guard
 from bankweb.ledger.bulk_statuses import (
     INTERRUPTED,
     OUTLIVED,
@@ -50,6 +62,7 @@ UPLOAD_DAYS: Final = 90
 """How long an upload is stored, so that the same file is recognized."""
 EXPIRED_PER_REQUEST: Final = 4
 """How many expired requests a new one deletes. Each may have megabytes, and payments wait meanwhile."""
+_IDS_AT_ONCE: Final = 500
 _FORGOTTEN: Final = "\x7f"
 """Followed by a row's id, this replaces a forgotten key. No request can send such a key."""
 
@@ -71,6 +84,11 @@ class _Request(NamedTuple):
     row: Bulk
     columns: bytes
     file: bytes | None
+    guard: Guard | None = None
+
+
+class RivalError(Exception):
+    """Another request has begun to pay the file since it was judged. Nothing was stored or sent."""
 
 
 class _TakenOverError(Exception):
@@ -112,6 +130,7 @@ async def send(
     file: bytes | None = None,
     only_in: int = 0,
     bulk_id: str = "",
+    guard: Guard | None = None,
 ) -> Bulk:
     """Start or continue the request with this Idempotency-Key, and return its row after at most ``wait_s``.
 
@@ -121,8 +140,11 @@ async def send(
     Raises:
         Problem: the key belongs to another request (422), or the request could not be stored (503).
             Nothing was done then.
+        RivalError: only with a ``guard``.
     """
-    request = _request_of(actor, owner, key, transfers, name, file)
+    request = _request_of(actor, owner, key, transfers, name, file)._replace(guard=guard)
+    if not request.row.size:  # there is nothing to run
+        request.row.ended, request.row.bank = now(), identity()
     request.row.id, request.row.incarnation = bulk_id or request.row.id, only_in or None
     own_key = Key(*spent_keys.of_bulk(owner, key), request.row.body_hash)
     row = await keys.run_once(own_key, _begin(request, actor, transfers))
@@ -133,9 +155,11 @@ async def send(
     return task.result() if task.done() else row
 
 
-async def send_rest(row: Bulk, actor: str, wait_s: float, only_in: int = 0) -> Bulk:
+async def send_rest(
+    row: Bulk, actor: str, wait_s: float, only_in: int = 0, guard: Guard | None = None
+) -> Bulk:
     transfers = await transfers_of(row)
-    return await send(actor, row.owner, row.key, transfers, row.name, wait_s, only_in=only_in, bulk_id=row.id)
+    return await send(actor, row.owner, row.key, transfers, row.name, wait_s, None, only_in, row.id, guard)
 
 
 async def _begin(request: _Request, actor: str, transfers: Transfers) -> Bulk:
@@ -149,7 +173,7 @@ async def _begin(request: _Request, actor: str, transfers: Transfers) -> Bulk:
             row = await _claimed(request, token, actor)
         except store.StoreError as error:
             raise Problem("unavailable", f"{error}; send it again under its Idempotency-Key") from error
-        if row.runner == token:
+        if row.runner == token and row.size:
             _start(row, transfers)
     if row.body_hash != request.row.body_hash:
         raise keys.reused_problem()
@@ -163,6 +187,8 @@ async def _claimed(request: _Request, token: str, actor: str) -> Bulk:
     row = await store.writer().write(_claim, (request, token, actor))
     if row is None:
         raise spent_keys.problem()
+    if isinstance(row, RivalError):
+        raise row
     return row
 
 
@@ -350,7 +376,7 @@ async def id_under_key(owner: str, key: str) -> str | None:
 
 
 async def _find_stored(bulk_id: str) -> Bulk | None:
-    return await store.read(Bulk.objects.filter(id=bulk_id).first)
+    return await store.read(Bulk.objects.filter(id=bulk_id, size__gt=0).first)
 
 
 def not_found_problem() -> Problem:
@@ -358,10 +384,17 @@ def not_found_problem() -> Problem:
     return Problem("not_found", detail)
 
 
-async def newest(which: Q, limit: int) -> list[Bulk]:
+async def newest(which: Q, limit: int | None = None) -> list[Bulk]:
     """The rows lack their progress."""
     rows = Bulk.objects.filter(which, is_draft=False).defer("progress", "decisions")
     return await store.read(list, rows.order_by("-created")[:limit])
+
+
+async def with_progress(rows: Iterable[Bulk]) -> list[Bulk]:
+    """The same requests as they are now, without those that have expired meanwhile."""
+    ids = [row.id for row in rows]
+    found = await store.read(Bulk.objects.in_bulk, ids)
+    return [found[each] for each in ids if each in found]
 
 
 async def transfers_of(row: Bulk) -> Transfers:
@@ -385,6 +418,19 @@ async def file_of(row: Bulk) -> bytes | None:
     return None if stored is None else zlib.decompress(stored)
 
 
+async def files_by_id[T](rows: Sequence[Bulk], decode: Callable[[bytes], T]) -> dict[str, T]:
+    """Of requests that have a file. Those that have expired meanwhile are missing."""
+
+    def decoded(stored: list[tuple[str, bytes]]) -> dict[str, T]:
+        return {bulk_id: decode(zlib.decompress(file)) for bulk_id, file in stored}
+
+    found: dict[str, T] = {}
+    for ids in batched((row.id for row in rows), _IDS_AT_ONCE, strict=False):
+        wanted = BulkTransfers.objects.filter(bulk__in=ids).values_list("bulk", "file")
+        found |= await asyncio.to_thread(decoded, await store.read(list, wanted))
+    return found
+
+
 def is_running(row: Bulk) -> bool:
     return row.ended is None and ((row.owner, row.key) in _runners or _silence_left_s(row) > 0)
 
@@ -392,6 +438,10 @@ def is_running(row: Bulk) -> bool:
 def is_unfinished(row: Bulk) -> bool:
     """Whether :data:`UNFINISHED` selects it."""
     return not row.is_draft and not row.is_dropped and (row.ended is None or bool(row.reason))
+
+
+def can_continue(row: Bulk) -> bool:
+    return is_unfinished(row) and not is_outlived(row)
 
 
 async def describe(row: Bulk) -> schemas.BulkResult:
@@ -402,18 +452,23 @@ async def describe(row: Bulk) -> schemas.BulkResult:
 # --- handlers of the database writer -------------------------------------------------------------
 
 
-def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | None]:
+def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | RivalError | None]:
     """The row under each key, inserted if it is new. If it has work left, ``token`` becomes its runner.
 
     A spent key has None.
     """
+    bulk_starts.wait_for_other_sites()
     expired = _expired().exclude(id__in=[request.row.id for request, _, _ in attempts])
     _spend(expired.order_by("updated")[: EXPIRED_PER_REQUEST * len(attempts)])
-    rows: list[Bulk | None] = []
-    for (wanted, columns, file), token, actor in attempts:
+    rows: list[Bulk | RivalError | None] = []
+    for (wanted, columns, file, guard), token, actor in attempts:
         row = Bulk.objects.select_for_update().filter(owner=wanted.owner, key=wanted.key).first()
         if row is None and spent_keys.among([spent_keys.of_bulk(wanted.owner, wanted.key)]):
             rows.append(None)
+            continue
+        has_work = row is None or (row.body_hash == wanted.body_hash and (row.is_draft or is_unfinished(row)))
+        if guard and has_work and _has_rival(guard, columns):
+            rows.append(RivalError())
             continue
         if row is None:
             row = wanted
@@ -422,7 +477,7 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | None]:
             BulkTransfers.objects.create(
                 bulk=row, columns=zlib.compress(columns, level=1), file=file and zlib.compress(file, level=1)
             )
-        elif token and row.body_hash == wanted.body_hash and (row.is_draft or is_unfinished(row)):
+        elif token and has_work:
             if row.is_draft:
                 row.is_draft, row.actor, row.created = False, actor, now()
                 row.incarnation = wanted.incarnation
@@ -430,10 +485,26 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | None]:
             row.save(
                 update_fields=("runner", "updated", "ended", "is_draft", "actor", "created", "incarnation")
             )
-        if token and row.runner == token:
+        if token and row.runner == token and row.size:
+            bulk_starts.add(row)
             _log_action(actor, "bulk", {"id": row.id, "transfers": row.size}, "begun")
         rows.append(row)
     return rows
+
+
+def _has_rival(guard: Guard, columns: bytes) -> bool:
+    """A rival is the same file, or any other file that has one of these transfers.
+
+    Other REST requests are not compared. Nothing holds them back either, and programs send too many.
+    """
+    started = bulk_starts.since(guard)
+    if started.filter(Q(body_hash=guard.digest) & ~Q(owner=bulk_statuses.LOADS)).exists():
+        return True
+    files = BulkTransfers.objects.filter(bulk__in=started.exclude(name="")).values_list("columns", flat=True)
+    if not files:
+        return False
+    own = set(zip(*msgspec.msgpack.decode(columns), strict=True))
+    return any(not own.isdisjoint(zip(*_unpacked(other), strict=True)) for other in files)
 
 
 def _spend(expired: QuerySet[Bulk]) -> None:

@@ -106,7 +106,7 @@ async def render_transactions(
     defaults = {"bulk_form": BulkForm(), "kept_max": history.kept_max()}
     listed = {
         "unfinished_bulks": await bulks.newest(UNFINISHED, UNFINISHED_LISTED),
-        "bulks": await bulks.newest(~UNFINISHED, BULKS_LISTED),
+        "bulks": await bulks.newest(~UNFINISHED & Q(size__gt=0), BULKS_LISTED),
     }
     context = {**defaults, **context, **listed}
     return render(request, "transactions.html", context, status=status)

@@ -99,7 +99,17 @@ class FilePart(RequestBody):
     incarnation: Annotated[int, Meta(ge=0, le=INT_MAX), about("It pays only in this one; 0 means in any.")]
     rows: Annotated[_Rows, about("The index in the file of each transfer.")]
     renews: Annotated[_Rows, about("Rows whose earlier payments no longer count.")]
-    is_again: bool
+    is_again: Annotated[bool, about("Ignored; `renews` tells it.")] = False
+    last_start: Annotated[
+        Annotated[int, Meta(ge=0, le=INT_MAX)] | None,
+        about(
+            "From the file's record. The part is refused if another payment of the file has started since."
+        ),
+    ] = None
+
+
+class LoadedPart(Body):
+    number: int
 
 
 class LoadedFile(Body):
@@ -107,6 +117,8 @@ class LoadedFile(Body):
     next_number: int
     incarnation: int
     is_running: bool
+    last_start: int
+    renewed: Annotated[list[int], about("The rows of the newest `load --again`.")]
 
 
 class Overlap(Body):

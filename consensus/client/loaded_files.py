@@ -19,6 +19,7 @@ from consensus.files.transfer_table import TableError
 from consensus.protocol.types import AccountId, TransferError
 
 NOT_RUN: Final = "not_run"
+UNDONE: Final = "undone"
 type Columns = tuple[list[AccountId], list[AccountId], list[int]]
 """Senders, receivers and amounts."""
 
@@ -26,13 +27,12 @@ type Columns = tuple[list[AccountId], list[AccountId], list[int]]
 class Part(NamedTuple):
     """``rows`` are indexes in the file, with their ``statuses`` as the bank holds them now.
 
-    Each part of a ``load --again`` ``is_again``. Its first ``renews`` all chosen rows, whose earlier payments
-    then no longer count.
+    ``load --again`` begins with a part that pays nothing and ``renews`` the chosen rows. Their earlier
+    payments then no longer count, so any later load pays what this one leaves unpaid.
     """
 
     rows: Sequence[int]
     renews: Sequence[int] = ()
-    is_again: bool = False
     statuses: Sequence[str] = ()
 
 
@@ -83,22 +83,27 @@ def checked_rows(columns: Iterable[Sequence[int]], rows: Sequence[int], lines: S
         raise TableError(f"{name}: {error.detail}", lines[rows[int(index)]]) from error
 
 
-def statuses_of(size: int, parts: Sequence[Part], *, has_gaps: bool = False) -> list[str]:
+def statuses_of(size: int, parts: Sequence[Part]) -> list[str]:
     """For each row: committed, unknown, or not run, which includes aborted and undone.
 
-    ``parts`` are in the order sent. With ``has_gaps``, older ones have expired, which may have paid any row.
+    ``parts`` are in the order sent.
     """
-    settled: dict[int, str] = {}
     paid: dict[int, str] = {}
-    has_paid_again = False
-    for part in reversed(parts):
+    for index, part in enumerate(parts):
+        if part.renews and not _is_undone(set(part.renews), parts[index:]):
+            paid |= dict.fromkeys(part.renews, NOT_RUN)
         for row, status in zip(part.rows, part.statuses, strict=True):
-            if status in (COMMITTED, UNKNOWN):
-                has_paid_again |= part.is_again
-                if paid.get(row) != COMMITTED:
-                    paid[row] = status
-        if part.renews and has_paid_again:  # one that has failed, or was undone, renews nothing
-            settled = {row: paid.get(row, NOT_RUN) for row in part.renews} | settled
-            has_paid_again = False
-    others = UNKNOWN if has_gaps else NOT_RUN
-    return [settled.get(row) or paid.get(row, others) for row in range(size)]
+            if status in (COMMITTED, UNKNOWN) and paid.get(row) != COMMITTED:
+                paid[row] = status
+    return [paid.get(row, NOT_RUN) for row in range(size)]
+
+
+def _is_undone(renewed: set[int], later_parts: Sequence[Part]) -> bool:
+    """A restore to a time before its first payment takes a renewal back, so the earlier ones count again."""
+    for part in later_parts:
+        statuses = {status for row, status in zip(part.rows, part.statuses, strict=True) if row in renewed}
+        if COMMITTED in statuses or UNKNOWN in statuses:
+            return False
+        if UNDONE in statuses:
+            return True
+    return False

@@ -161,6 +161,8 @@ async def test_every_changing_route_answers_as_declared(bank, world, document, c
     await site.post(
         f"/api/transactions/loaded/{'0' * 64}/", {"senders": [1], "receivers": [2], "amounts": [1]}
     )
+    part = {"file": "0" * 64, "name": "a", "number": 0, "incarnation": 0, "rows": [], "renews": [0]}
+    await site.post(f"/api/transactions/loaded/{'0' * 64}/renewals/", part)
     answered = {(method, path) for method, path, status in checked if status in (200, 201)}
     assert [each for each in operations(document) if each[0] != "GET" and each not in answered] == []
 

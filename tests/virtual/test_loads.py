@@ -77,6 +77,40 @@ async def test_a_load_that_ends_at_any_save_is_completed_by_the_next(bank, tmp_p
     assert "32: 40 " in await type_in_new_shell(bank, tmp_path, "balance 32")
 
 
+@pytest.mark.parametrize("saves", range(2))
+@on_virtual_bank(SMALL)
+async def test_the_next_load_pays_what_a_load_again_has_left_unpaid(bank, tmp_path, monkeypatch, saves):
+    await type_in_new_shell(bank, tmp_path, load_of(tmp_path, "1,31,1\n"))
+    load = load_of(tmp_path, "1,31,1\n31,2,2\n")
+    await type_in_new_shell(bank, tmp_path, f"{load} --allow-repeats")
+    transfer_many, left = folder_record.BankClient.transfer_many, [saves]
+
+    async def until_full(client, *columns, save):
+        def counted(progress):
+            left[0] -= 1
+            if left[0] < 0:
+                raise sqlite3.OperationalError("database or disk is full")
+            save(progress)
+
+        return await transfer_many(client, *columns, save=counted)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(folder_record.BankClient, "transfer_many", until_full)
+        output = await type_in_new_shell(bank, tmp_path, f"{load} --again", fails=True)
+    assert "without --again" in " ".join(output.split())
+    await type_in_new_shell(bank, tmp_path, load)
+    await type_in_new_shell(bank, tmp_path, load, fails=True)
+    assert "1: 7 " in await type_in_new_shell(bank, tmp_path, "balance 1")
+    assert "2: 14 " in await type_in_new_shell(bank, tmp_path, "balance 2")
+
+
+@on_virtual_bank(SMALL)
+async def test_a_load_again_whose_rows_abort_is_completed_by_the_next_load(bank, tmp_path):
+    load = load_of(tmp_path, "1,31,6\n")
+    assert "insufficient" in await type_in_new_shell(bank, tmp_path, load, f"{load} --again")
+    assert "31: 22 " in await type_in_new_shell(bank, tmp_path, "send 2 1 5", load, "balance 31")
+
+
 @on_virtual_bank(SMALL)
 async def test_the_record_has_a_bound_a_format_and_one_user(bank, tmp_path, monkeypatch):
     monkeypatch.setattr(folder_record, "FILES_MAX", 2)
@@ -90,9 +124,11 @@ async def test_the_record_has_a_bound_a_format_and_one_user(bank, tmp_path, monk
     assert "newer" in " ".join((await type_in_new_shell(bank, tmp_path, load, fails=True)).split())
 
 
-@pytest.mark.parametrize(("again", "first_row"), [("undone", "committed"), ("committed", "not_run")])
-def test_earlier_payments_count_unless_a_load_again_has_paid(again, first_row):
+@pytest.mark.parametrize(
+    ("again", "first_row"), [("undone", "committed"), ("committed", "not_run"), ("not_run", "not_run")]
+)
+def test_earlier_payments_count_only_if_a_restore_has_undone_a_load_again(again, first_row):
     first = Part([0, 1], statuses=["committed", "insufficient_funds"])
-    renewal = Part([2], [0, 1, 2], True, [again])
+    renewal = [Part([], [0, 1, 2]), Part([2], statuses=[again])]
     rest = Part([1], statuses=["committed"])
-    assert statuses_of(3, [first, renewal, rest])[:2] == [first_row, "committed"]
+    assert statuses_of(3, [first, *renewal, rest])[:2] == [first_row, "committed"]

@@ -6,7 +6,7 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from consensus.client.loaded_files import Columns, Overlap, Part
+from consensus.client.loaded_files import Columns, Overlap
 from consensus.client.results import BulkResult, TxResult
 from consensus.client.site_clusters import ClusterState, Redistribution
 from consensus.client.statement import Statement
@@ -20,13 +20,17 @@ PROGRESS_EVERY_S: Final = 2.0
 RESTORED: Final = "restored"
 """The reason in a bulk's result if a reset or a restore may have undone the bulks before it."""
 OVERTAKEN: Final = "overtaken"
-"""The reason in a bulk's result if another load of the same file has got ahead."""
+"""The reason in a bulk's result if another load or request is paying the same file."""
 type Request = Callable[..., Awaitable[dict[str, Any]]]
 """Takes a method, a path of the REST API, and perhaps a body."""
 
 
 class BackendError(Exception):
     """The bank refused or failed; the message is one sentence with the reason."""
+
+
+class OvertakenError(BackendError):
+    """Another load or request is paying the same file."""
 
 
 class Transfer(msgspec.Struct, frozen=True):
@@ -101,11 +105,17 @@ class FileRecord(Protocol):
     async def open(self, file: str, size: int) -> list[str]:
         """The status of each row of the file with this digest, which the other methods are then about."""
 
-    async def overlaps(self, columns: Columns) -> list[Overlap]:
-        """The requests that share some of these transfers, but for the payments that :meth:`open` told."""
+    async def overlaps(self, columns: Columns, rows: list[int]) -> list[Overlap]:
+        """The requests that share some of these rows, but for the payments that :meth:`open` told.
 
-    async def pay(self, columns: Columns, part: Part) -> BulkResult:
-        """Record the next part, and pay it as a bulk."""
+        If the newest renewal has all these rows, the requests before it are left out too.
+        """
+
+    async def renew(self, rows: list[int]) -> None:
+        """Record that these rows are due again. Raises OvertakenError if another request has got ahead."""
+
+    async def pay(self, columns: Columns, rows: list[int]) -> BulkResult:
+        """Record these rows of the file as its next part, and pay them as a bulk."""
 
 
 class Backend(Protocol):

@@ -14,8 +14,9 @@ import msgspec
 
 from consensus.cli.shell.backend import BackendError
 from consensus.client.bank import BankClient
-from consensus.client.loaded_files import Columns, Comparison, Overlap, Part, statuses_of
-from consensus.client.results import BulkResult
+from consensus.client.bulks import Progress, codes_of, encode_progress
+from consensus.client.loaded_files import NOT_RUN, UNDONE, Columns, Comparison, Overlap, Part, statuses_of
+from consensus.client.results import COMMITTED, BulkResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.files.marks import MAY_BE_PAID
 
@@ -49,21 +50,25 @@ class FolderRecord:
     ) -> None:
         self._database, self._client, self._seen = database, client, seen
         self._file, self._name = "", name.encode(errors="replace").decode()
+        self._parts: dict[int, Part] = {}
 
     async def open(self, file: str, size: int) -> list[str]:
         self._file = file
         self._database.execute(_TRIM, (file, FILES_MAX, PARTS_MAX))
         stored = self._database.execute("SELECT id, rows FROM part WHERE file = ? ORDER BY id", [file])
-        parts = [
-            msgspec.msgpack.decode(rows, type=Part)._replace(statuses=await self._statuses(part_id))
-            for part_id, rows in stored.fetchall()
-        ]
-        return statuses_of(size, parts)
+        self._parts = {
+            part_id: Part(*msgspec.msgpack.decode(place)[:2], await self._statuses(part_id))
+            for part_id, place in stored.fetchall()
+        }
+        return statuses_of(size, list(self._parts.values()))
 
-    async def overlaps(self, columns: Columns) -> list[Overlap]:
+    async def overlaps(self, columns: Columns, rows: list[int]) -> list[Overlap]:
         comparison = Comparison(columns)
+        renewal = max((part_id for part_id, part in self._parts.items() if part.renews), default=0)
+        is_renewed = renewal and set(self._parts[renewal].renews).issuperset(rows)
         others = self._database.execute(
-            "SELECT id, name, transfers FROM part WHERE file != ? ORDER BY id DESC", [self._file]
+            "SELECT id, name, transfers FROM part WHERE file != ? AND id > ? ORDER BY id DESC",
+            [self._file, renewal if is_renewed else 0],
         )
         shared = [each for each in others if comparison.meets(msgspec.msgpack.decode(each[2]))]
         found = []
@@ -75,32 +80,48 @@ class FolderRecord:
 
     async def _statuses(self, part_id: int) -> list[str]:
         [progress] = self._database.execute("SELECT progress FROM part WHERE id = ?", [part_id]).fetchone()
+        if not codes_of(progress):  # a renewal
+            return []
         result = await self._client.resolve_many(progress)
         if result.progress != progress:  # the bank does not keep the outcomes of a killed load for ever
             self._save(part_id, result.progress)
-        return result.statuses
+        then_and_now = zip(BulkResult(codes_of(result.progress)).statuses, result.statuses, strict=True)
+        return [UNDONE if (then, now) == (COMMITTED, NOT_RUN) else now for then, now in then_and_now]
 
-    async def pay(self, columns: Columns, part: Part) -> BulkResult:
+    async def renew(self, rows: list[int]) -> None:
+        with _writing():
+            self._add(Part([], rows), ([], [], []), encode_progress(Progress(0, b"", [])))
+
+    async def pay(self, columns: Columns, rows: list[int]) -> BulkResult:
         part_id: int | None = None
 
         def save(progress: bytes) -> None:
             nonlocal part_id
             if part_id is None:
-                values = (self._file, self._name, *map(msgspec.msgpack.encode, (part, columns)), progress)
-                insert = "INSERT INTO part VALUES (NULL, ?, ?, ?, ?, ?)"
-                part_id = self._database.execute(insert, values).lastrowid
+                part_id = self._add(Part(rows), columns, progress)
             else:
                 self._save(part_id, progress)
 
-        try:
+        with _writing():
             result = await self._client.transfer_many(*columns, save=save)
-        except sqlite3.Error as error:
-            raise BackendError(f"{FILE_NAME} cannot be written: {error}") from error
         self._seen.note_versions(result.versions.items())
         return result
 
+    def _add(self, part: Part, columns: Columns, progress: bytes) -> int | None:
+        stored = map(msgspec.msgpack.encode, ((part.rows, part.renews), columns))
+        values = (self._file, self._name, *stored, progress)
+        return self._database.execute("INSERT INTO part VALUES (NULL, ?, ?, ?, ?, ?)", values).lastrowid
+
     def _save(self, part_id: int, progress: bytes) -> None:
         self._database.execute("UPDATE part SET progress = ? WHERE id = ?", (progress, part_id))
+
+
+@contextmanager
+def _writing() -> Iterator[None]:
+    try:
+        yield
+    except sqlite3.Error as error:
+        raise BackendError(f"{FILE_NAME} cannot be written: {error}") from error
 
 
 @contextmanager

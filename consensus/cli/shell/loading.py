@@ -3,10 +3,10 @@
 from collections.abc import Callable
 
 from consensus.cli.shell import payments
-from consensus.cli.shell.backend import Backend, BackendError, FileRecord
+from consensus.cli.shell.backend import RESTORED, Backend, BackendError, FileRecord, OvertakenError
 from consensus.cli.shell.payments import PART_ROWS_MAX, Payments, lines_text
-from consensus.client.loaded_files import NOT_RUN, Overlap, Part
-from consensus.client.results import COMMITTED, UNKNOWN, BulkResult
+from consensus.client.loaded_files import NOT_RUN, Overlap
+from consensus.client.results import COMMITTED, RESET, UNKNOWN, BulkResult
 from consensus.files.rows import joined, quote_cell
 
 type Tell = Callable[[str], None]
@@ -33,6 +33,8 @@ async def load(
             _refuse_repeats(await _overlaps(record, rest))
         if paid.lines:
             tell(f"left out, because this bank has paid them before: {lines_text(paid.lines)}")
+        if is_again:
+            await _renew(record, rest)
         await _pay(backend, record, rest, tell, is_again=is_again)
         if unknown.lines:
             raise BackendError(f"{doubt}. That was left out")
@@ -43,7 +45,7 @@ async def _overlaps(record: FileRecord, listed: Payments) -> list[Overlap]:
     found = []
     for start in range(0, len(listed.lines), PART_ROWS_MAX):
         some = listed.only(range(len(listed.lines))[start : start + PART_ROWS_MAX])
-        for each in await record.overlaps((some.senders, some.receivers, some.amounts)):
+        for each in await record.overlaps((some.senders, some.receivers, some.amounts), some.rows):
             paid, waiting = ([some.lines[index] for index in part] for part in (each.paid, each.waiting))
             found.append(each._replace(paid=paid, waiting=waiting))
     return found
@@ -75,21 +77,46 @@ def _refuse_repeats(overlaps: list[Overlap]) -> None:
         )
 
 
+async def _renew(record: FileRecord, listed: Payments) -> None:
+    """This is a step of its own, so that the right advice is known whichever answer gets lost."""
+    try:
+        await record.renew(listed.rows)
+    except OvertakenError as error:
+        raise BackendError(f"{error}. Nothing was paid now; {_advice('without --again')}") from error
+    except BackendError as error:
+        raise BackendError(f"{error}. Nothing was paid now; {_advice('with --again')}") from error
+
+
+def _advice(how: str) -> str:
+    return f"load the same file {how} to pay only what has not run"
+
+
 async def _pay(backend: Backend, record: FileRecord, rest: Payments, tell: Tell, *, is_again: bool) -> None:
-    statuses, renews = [NOT_RUN] * len(rest.lines), rest.rows if is_again else []
+    statuses, was_restored = [NOT_RUN] * len(rest.lines), False
 
     async def pay_part(part: Payments) -> BulkResult:
-        nonlocal renews
-        own_renews, renews = renews, []
-        return await record.pay(
-            (part.senders, part.receivers, part.amounts), Part(part.rows, own_renews, is_again)
-        )
+        nonlocal was_restored
+        result = await record.pay((part.senders, part.receivers, part.amounts), part.rows)
+        was_restored = result.reason in (RESTORED, RESET)
+        return result
 
     tell(f"paying {len(statuses):,} transfer{'s' * (len(statuses) != 1)} …")
     try:
         await payments.pay(rest, pay_part, statuses, backend.balance)
     except BackendError as error:
         how = "without --again" if is_again else "again"
-        raise BackendError(f"{error}; load the same file {how} to pay only what has not run") from error
+        if is_again and was_restored and await _is_renewal_undone(record, rest, statuses):
+            how = "with --again"
+        raise BackendError(f"{error}; {_advice(how)}") from error
     finally:
         tell("\n".join(payments.outcomes(rest, statuses)))
+
+
+async def _is_renewal_undone(record: FileRecord, listed: Payments, statuses: list[str]) -> bool:
+    """It is if rows that this load has not paid count as paid again."""
+    try:
+        now = await record.open(listed.file, listed.file_size)
+    except BackendError:
+        return False  # the advice that cannot pay a row twice
+    unpaid = (row for row, status in zip(listed.rows, statuses, strict=True) if status == NOT_RUN)
+    return any(now[row] == COMMITTED for row in unpaid)
