@@ -2,6 +2,8 @@
 
 ``package-lock.json`` pins Pyodide and has its hash. ``PACKAGES`` have the versions of ``requirements.txt``,
 which has the hashes of all their wheels. Its NumPy has no wheel for WebAssembly, so that is pinned here.
+
+Only the modules that the engine has imported during the build are packed, so it must import nothing later.
 """
 
 import gzip

@@ -2,6 +2,9 @@
 
 The site sends them itself, so they start at once and never outlive it. They are zero transfers, which take
 the rounds of a payment, but change and lock no account.
+
+The traffic pauses while the planner needs the processor. It stops while a cluster is down, and if the planner
+has seen none of it for 20 seconds.
 """
 
 import asyncio

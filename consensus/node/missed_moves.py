@@ -3,6 +3,9 @@
 A coordinator with an old shard map asks an account's former owner to prepare, and that names the new one.
 If the former owner is down, the transaction aborts instead. The map is not stored, so a node fetches what it
 lacks after its start, and again while any cluster is silent (docs/protocol/migration.md).
+
+It asks twice a second, and for five seconds after its start. Catching up takes up to two seconds, and a
+round trip plus 5 ms for each thousand accounts of the bank.
 """
 
 import asyncio

@@ -1,7 +1,11 @@
 """A busy leader sends each Accept at once only to a majority. The *spare* followers get several together.
 
 That saves them most of their wake-ups and syncs, and the leader as many messages. To Paxos, it is only a
-delay on the network. docs/protocol/paxos.md has the rules.
+delay on the network. The spare followers get their Accepts every ``commit_delay_ms``, or more often if
+``HEARTBEATS_MAX`` requires it.
+
+An Accept still goes to all followers at once if it is traced or exceeds 2 KiB, if the previous slot is not
+chosen yet, or if that slot was chosen before the leader's own disk had synced it.
 """
 
 import asyncio

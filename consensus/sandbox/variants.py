@@ -1,6 +1,9 @@
 """Ways in which textbooks recover a two-phase commit, and the real bank does not.
 
 Each wraps a few methods of a sandbox's own replicas, so all else is the bank's code.
+
+To ask its peers, a participant must know them. The bank's messages do not list them, so the sandbox supplies
+that list.
 """
 
 from collections import defaultdict

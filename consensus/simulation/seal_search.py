@@ -11,6 +11,8 @@ Invariants of every state:
 * a node that has lost its disk does not begin an incarnation again in which its votes may count;
 * ``init`` erases no bank that has served;
 * a command that may have begun a node is not withdrawn.
+
+The order of a command's steps and a learner's return are models. Replacements and uploads are left out.
 """
 
 from collections.abc import Callable, Hashable, Iterator

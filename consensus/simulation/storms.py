@@ -12,6 +12,10 @@ tender. And in a bank that is never calm, nothing is ever forgotten. So:
   then catch up and vote, without the help of new slots.
 
 Nothing here knows a rule of the protocols.
+
+Storms leave some cases to directed tests. A storm never strikes several clusters or disturbs an answer to a
+client. It never keeps a replaced process running, or damages the files of its replacement. In a run that
+evicts sessions, it repeats no client's request.
 """
 
 from collections import Counter

@@ -19,6 +19,19 @@ These fields are common to all kinds:
 * ``tx``: the id of the transaction
 * ``cause``: the ``q`` of the event that led to this one
 * ``by``: the ``ns`` of that event. Nodes do not know ``q``, so the site replaces ``by`` with ``cause``.
+
+To add a kind of event:
+
+1. Add the kind and its fields to ``KINDS``. With ``notable=True``, pages list it among the recent events.
+2. Describe it in ``sentences.json`` at three levels: ``plain`` (what happened), ``course`` (what it means)
+   and ``paper`` (with a reference). The first variant that matches is used, so list the optional fields that
+   a variant prints under its ``has``. Then run ``scripts/declared.py``.
+3. If the event changes what pages show, handle it in both folds: ``fold.py``, which serves keyframes, seeking
+   and REST, and ``static/js/feed/reducer.js``, which runs in the browser.
+4. Declare a list or map with non-numeric values in ``schema.py``, and a new part of the state in
+   ``schema_state.py``.
+5. Use the kind in ``tests/trace/make_fixtures.py``, run that script, and review the changed fixtures.
+   ``pytest tests/trace`` and ``npm test`` check both folds against them.
 """
 
 import math

@@ -1,4 +1,8 @@
-"""Draws mutants, and puts them into the functions of this process. No file is changed."""
+"""Draws mutants, and puts them into the functions of this process. No file is changed.
+
+A mutant changes one operator or constant, drops a part of a condition, skips a branch, or deletes a
+statement.
+"""
 
 import ast
 import builtins

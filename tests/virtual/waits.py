@@ -1,4 +1,8 @@
-"""How long a user of a healthy bank may have to wait."""
+"""How long a user of a healthy bank may have to wait.
+
+With the slowest delays that a seed draws, a read may wait 1.14 s while accounts move. That is within the
+client's deadline of 3 s.
+"""
 
 import time
 from collections import Counter

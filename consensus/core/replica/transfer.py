@@ -5,6 +5,10 @@ prefix followed by rows. The stream is cut into chunks of bounded size, which th
 
 The receiver checks the state's hash before it installs the state. The state does not include the Paxos
 promise, so a transfer never lowers the receiver's promise.
+
+With a large state or a slow link, the first chunk may take so long that the receiver asks again. The sender
+then answers from the capture that it already has, and the receiver doubles its timeout, from 100 ms to at
+most 3.2 s.
 """
 
 from consensus.core.bank.state import BankState, StateCapture, StateError

@@ -303,7 +303,10 @@ class _Trial(NamedTuple):
 
 
 def margin(crosses: np.ndarray, misses: Sequence[float]) -> float:
-    """Half the range: chance, the swings within the held-out traffic, and the earlier misses."""
+    """Half the range: ``MARGIN_POINTS``, plus twice the largest of three errors.
+
+    They are the sampling error, the swings within the held-out traffic, and the median of earlier misses.
+    """
     share = (crosses.sum() + 1) / (len(crosses) + 2)
     chance = 100 * math.sqrt(share * (1 - share) / len(crosses))
     slices: Floats = np.array([100 * part.mean() for part in np.array_split(crosses, SLICES) if len(part)])

@@ -1,4 +1,7 @@
-"""The named scopes: what the client and the operator ask for, and how far each search goes."""
+"""The named scopes: what the client and the operator ask for, and how far each search goes.
+
+With ``revives=True``, a scope drops primary order, and the search shows how the bank then loses money.
+"""
 
 from typing import Final, NamedTuple
 
