@@ -3,7 +3,7 @@
 The first of these sources that exists is used:
 
 1. a topology file that the user has named,
-2. the topology that is stored in the data folder of an existing bank,
+2. the data folder's ``nodes.yaml``, if it is an existing bank's, or a user has put it there,
 3. sizes that the user has given, such as the number of clusters,
 4. the default topology.
 """
@@ -34,21 +34,30 @@ def choose(
     """The topology for starting the bank in ``folder``.
 
     An existing bank keeps its sizes. Busy ports are replaced by free ones, so that two banks can run at the
-    same time. Ports from ``config`` are never replaced.
+    same time. Ports from a user's file are never replaced.
     """
     given_sizes = {name: size for name, size in sizes._asdict().items() if size is not None}
     if config is not None:
         if given_sizes:
             raise topology_file.TopologyError("--config has all sizes; leave the other options out")
-        topology = topology_file.load(config)
-        for node in topology.nodes.values():
-            if ports.is_local(node.host):
-                ports.require_free(node.bind, node.port)
-        return topology
+        return _require_free_ports(topology_file.load(config))
+    if (users_topology := folder.users_topology()) is not None:
+        if difference := _difference(folder, users_topology, sizes):
+            name, its_size, given_size = difference
+            raise FolderError(
+                f"--{name}: {folder.topology_path} has {its_size}, not {given_size}; leave the option out "
+                "to use that file, or move it away"
+            )
+        return _require_free_ports(users_topology)
     has_created_nodes = bool(folder.created_nodes())
     stored_topology = folder.stored_topology() if has_created_nodes else None
     if stored_topology is not None:
-        _require_same_sizes(folder, stored_topology, sizes)
+        if difference := _difference(folder, stored_topology, sizes):
+            name, its_size, given_size = difference
+            raise FolderError(
+                f"--{name}: the bank in {folder.path} was created with {its_size}, not {given_size}; "
+                "leave the option out to start it, or choose another data folder"
+            )
         return _ensure_free_ports(stored_topology, report)
     if given_sizes:
         return _ensure_free_ports(topology_file.generate(**given_sizes), report)
@@ -56,7 +65,8 @@ def choose(
     return _ensure_free_ports(default_topology, report)
 
 
-def _require_same_sizes(folder: DataFolder, stored_topology: Topology, sizes: Sizes) -> None:
+def _difference(folder: DataFolder, stored_topology: Topology, sizes: Sizes) -> tuple[str, int, int] | None:
+    """The first size that the topology contradicts: its name, the stored value and the given one."""
     stored_sizes = Sizes(
         clusters=len(stored_topology.clusters),
         nodes=len(stored_topology.clusters[0].nodes),
@@ -69,10 +79,15 @@ def _require_same_sizes(folder: DataFolder, stored_topology: Topology, sizes: Si
         sizes = sizes._replace(clusters=None)
     for name, given_size, stored_size in zip(Sizes._fields, sizes, stored_sizes, strict=True):
         if given_size is not None and given_size != stored_size:
-            raise FolderError(
-                f"--{name}: the bank in {folder.path} was created with {stored_size}, not {given_size}; "
-                "leave the option out to start it, or choose another data folder"
-            )
+            return name, stored_size or 0, given_size
+    return None
+
+
+def _require_free_ports(topology: Topology) -> Topology:
+    for node in topology.nodes.values():
+        if ports.is_local(node.host):
+            ports.require_free(node.bind, node.port)
+    return topology
 
 
 def _ensure_free_ports(topology: Topology, report: Callable[[str], None]) -> Topology:

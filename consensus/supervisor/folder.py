@@ -5,6 +5,7 @@ the process exits for any reason. So if the file is not locked, the pid in it is
 """
 
 import errno
+import hashlib
 import json
 import os
 import secrets
@@ -113,12 +114,21 @@ class DataFolder:
     def stored_topology(self) -> Topology | None:
         return topology_file.load(self.topology_path) if self.topology_path.exists() else None
 
+    def users_topology(self) -> Topology | None:
+        """A ``nodes.yaml`` that a user has put into a new folder, or has edited after a failed start."""
+        if self.created_nodes() or not self.topology_path.exists():
+            return None
+        with self._translate_os_errors():
+            created = json.loads(self._created_path.read_bytes()) if self._created_path.exists() else {}
+            is_ours = created.get("topology") == _hash_of(self.topology_path.read_bytes())
+        return None if is_ours else self.stored_topology()
+
     def store_topology(self, topology: Topology) -> None:
         """Write ``nodes.yaml``.
 
         Raises:
             FolderError: the bank in this folder has different members or accounts, apart from added
-                clusters; or the file cannot be written.
+                clusters; a user has put another topology there; or the file cannot be written.
         """
         old_topology = self.stored_topology()
         if old_topology is not None and self.created_nodes() and not _fits(old_topology, topology):
@@ -127,9 +137,20 @@ class DataFolder:
                 f"not {_describe_size(topology)}; "
                 "leave the sizes out to start it, or choose another data folder"
             )
-        if old_topology != topology:
-            with self._translate_os_errors():
-                write_durably(self.topology_path, topology_file.dump(topology))
+        if old_topology == topology:
+            return
+        if self.users_topology() is not None:
+            raise FolderError(
+                f"{self.topology_path} has another topology than the one given; leave --config out to use "
+                "that file, or move it away"
+            )
+        text = topology_file.dump(topology)
+        with self._translate_os_errors():
+            write_durably(self.topology_path, text)
+            if not self.created_nodes():  # if this start fails, the next one may replace the file
+                write_durably(
+                    self._created_path, json.dumps({"nodes": [], "topology": _hash_of(text.encode())})
+                )
 
     def created_nodes(self) -> set[NodeId]:
         """The ids of the nodes that have ever created their own subfolder in this data folder.
@@ -226,6 +247,10 @@ def replaced_durably(path: Path, mode: int = 0o644) -> Iterator[BinaryIO]:
             file.flush()
             files.sync(file.fileno())
     files.sync_folder(path.parent)
+
+
+def _hash_of(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()
 
 
 def _fits(stored: Topology, wanted: Topology) -> bool:

@@ -58,7 +58,26 @@ def test_existing_bank_keeps_its_topology_and_refuses_other_sizes(folder: DataFo
 
 def test_topology_stored_by_a_failed_start_can_be_replaced(folder: DataFolder) -> None:
     folder.store_topology(topology_file.generate(clusters=2, nodes=1, accounts=10))
-    assert len(choose(folder, None, Sizes(clusters=1, nodes=1, accounts=4)).nodes) == 1
+    folder.store_topology(choose(folder, None, Sizes(clusters=1, nodes=1, accounts=4)))
+    assert len(folder.stored_topology().nodes) == 1
+
+
+@pytest.mark.parametrize("has_failed_before", [False, True])
+def test_a_users_file_in_a_new_folder_is_used_or_refused(folder: DataFolder, has_failed_before: bool) -> None:
+    if has_failed_before:
+        folder.store_topology(topology_file.generate())
+    (port,) = ports.free_ports(1)
+    own = topology_file.with_ports(topology_file.generate(clusters=1, nodes=1, accounts=7), [port])
+    folder.topology_path.write_text(text := f"# mine\n{topology_file.dump(own)}")
+    assert choose(folder, None, Sizes()) == choose(folder, None, Sizes(accounts=7)) == own
+    folder.store_topology(own)
+    with pytest.raises(FolderError, match=r"--accounts: .*nodes.yaml has 7, not 8"):
+        choose(folder, None, Sizes(accounts=8))
+    with pytest.raises(FolderError, match="another topology"):
+        folder.store_topology(topology_file.generate())
+    with socket.create_server(("127.0.0.1", port)), pytest.raises(ports.PortBusyError):
+        choose(folder, None, Sizes())
+    assert folder.topology_path.read_text() == text
 
 
 def test_busy_ports_are_replaced_unless_a_config_file_names_them(folder: DataFolder, tmp_path: Path) -> None:
