@@ -143,14 +143,16 @@ class NodeFolder:
             incarnations = self._incarnation_numbers()
             self._sync_names(incarnations)
             self.label = label.read(self.files, self.path)
-            stamp.refuse_mixture(self.files, self.path, self.label.level)
-            self._read_id_and_seals(self._incarnation_folder(max(incarnations, default=UNKNOWN_INCARNATION)))
+            active = self._incarnation_folder(max(incarnations, default=UNKNOWN_INCARNATION))
+            stamp.sort_out_copies(self.files, self.path, self.label, active / "journal")
+            former = stamp.former_after_start(self.files, self.path, self.label, active / "journal")
+            self._read_id_and_seals(active)
             if shape is not None:  # a seal entitles even an empty node to vote, so it fixes the shape too
                 self._record_shape(shape, has_data=any(incarnations) or bool(self.seals))
             self.discard_uploads()
             if incarnations:
                 if self._before_opening is not None:
-                    self._before_opening(self._incarnation_folder(max(incarnations)))
+                    self._before_opening(active)
                 opened_incarnation = self._open(max(incarnations), life)
                 if opened_incarnation.life_of(self._node) < life:
                     self.files.close(opened_incarnation.journal.current.fd)
@@ -159,6 +161,7 @@ class NodeFolder:
                         "replacement begins with an empty folder"
                     )
                 stamp.renew(self.files, self.path)
+                self.relabel(replace(self.label, former=former))  # only now is the stamp a former one
                 return opened_incarnation
         except OSError as error:
             raise storage_error("opening", self.path, error) from error

@@ -29,6 +29,8 @@ class Label(_Level, frozen=True):
     proposal: str = ""
     """The identity on which the nodes are about to agree."""
     shape: dict[str, str] = {}
+    former: dict[str, str] = {}
+    """The stamp that each recent start has found, with a fingerprint of its newest segment (stamp.py)."""
 
 
 def read(files: Files, folder: Path) -> Label:

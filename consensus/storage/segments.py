@@ -17,6 +17,7 @@ A segment gets its final name only when the previous one is closed and synced. S
 torn. Every segment from ``first`` to ``*.last`` must exist, so the loss of any of them shows.
 """
 
+import hashlib
 import re
 import secrets
 from collections.abc import Mapping
@@ -248,6 +249,18 @@ def recover(
     return RecoveredJournal(records, tracked, highest_slot_by_closed_segment, current_segment, loss)
 
 
+def fingerprints(files: Files, folder: Path) -> list[str]:
+    """One for each segment that the journal needs, oldest first. A segment that is rewritten gets another."""
+    if not folder.is_dir():
+        return []
+    first_number, found = _read_first_file(files, folder)[0], []
+    for name in files.names(folder):
+        if (match := _SEGMENT_NAME.fullmatch(name)) and int(match[1]) >= first_number:
+            with (folder / name).open("rb") as file:
+                found.append(hashlib.sha256(file.read(HEADER_BYTES)).hexdigest()[:16])
+    return found
+
+
 def drop(files: Files, folder: Path, numbers: list[int], keep_from: int, slot: Slot) -> None:
     """Remove the segments with these ``numbers``.
 
@@ -300,7 +313,7 @@ def _write_first_file(files: Files, folder: Path, number: int, slot: Slot, has_l
 
 
 def _recorded_last(files: Files, folder: Path) -> list[int]:
-    """The number of the file ``*.last``, if there is one. A folder with several is refused (stamp.py)."""
+    """The number of the file ``*.last``, if there is one. Several are sorted out before (stamp.py)."""
     return [int(name.removesuffix(".last")) for name in files.names(folder) if _LAST_NAME.fullmatch(name)]
 
 

@@ -1,39 +1,88 @@
 """The *stamp* of a node's folder, which shows that a copy was put over it.
 
-Such a copy replaces the files that it has, and leaves the later ones. A later checkpoint beside an earlier
-journal looks healthy, so one cluster could go back in time while another does not.
+Such a copy replaces the files that it has, and leaves the others. An earlier copy over a later folder leaves
+a later checkpoint beside an earlier journal. That looks healthy, so one cluster could go back in time while
+another does not. A later copy over an earlier one, as in a backup folder that is refreshed, is harmless.
 
-The stamp is an empty file, which is renamed at each start, and before each checkpoint and incarnation. The
-copy brings its own under another name. A journal's ``*.last`` does the same for its segments.
+The stamp is an empty file, which is renamed at each start, and before each checkpoint and incarnation. So a
+copy brings its own under another name. A journal's ``*.last`` does the same for its segments. Every copy
+replaces the label, which lists the stamps that the node's starts have found. If it lists all but one, the
+last copy descends from the others.
 """
 
+import hashlib
+import logging
 import re
 import secrets
+import shlex
 from pathlib import Path
 from typing import Final
 
+from consensus.storage import segments
 from consensus.storage.errors import WrongFolder
 from consensus.storage.files import Files
+from consensus.storage.label import Label
 
+FORMER_MAX: Final = 1_000
 _NAME: Final = re.compile(r"started-[0-9a-f]{16}")
 _LEVEL: Final = 7
 """A label of a lower level is from a time without stamps."""
 
+_log = logging.getLogger(__name__)
+
 
 def paths(files: Files, folder: Path) -> list[Path]:
-    return [folder / name for name in files.names(folder) if _NAME.fullmatch(name)]
+    return [folder / name for name in sorted(files.names(folder)) if _NAME.fullmatch(name)]
 
 
-def refuse_mixture(files: Files, folder: Path, label_level: int) -> None:
-    """Raises WrongFolder if the folder has files of two times."""
-    stamps = len(paths(files, folder)) + (0 < label_level < _LEVEL)
-    journals = [path.parent for path in folder.glob("*/journal/*.last")]
-    if stamps > 1 or len(journals) > len(set(journals)):
-        raise WrongFolder(
-            f"{folder} mixes the files of two times, because a copy was put over it. To take the whole bank "
-            "back, stop it, empty the data folder of every node, and put the copy back again. To keep the "
-            "bank as it is on the other nodes, empty only this folder"
-        )
+def former_after_start(files: Files, folder: Path, label: Label, journal: Path) -> dict[str, str]:
+    """What the label lists once this start has renewed the stamp. Call it before the journal is opened."""
+    newest = "".join(segments.fingerprints(files, journal)[-1:])
+    former = label.former | {path.name: newest for path in paths(files, folder)}
+    return dict(list(former.items())[-FORMER_MAX:])
+
+
+def sort_out_copies(files: Files, folder: Path, label: Label, journal: Path) -> None:
+    """Remove what earlier copies have left beside the latest one. ``journal`` is the active incarnation's.
+
+    Raises:
+        WrongFolder: the folder may have files of two times. It was not changed.
+    """
+    stamps, lasts = paths(files, folder), sorted(journal.glob("*.last"))
+    is_label_older = 0 < label.level < _LEVEL and bool(stamps)
+    if len(stamps) <= 1 and len(lasts) <= 1 and not is_label_older:
+        return
+    own = [path for path in stamps if path.name not in label.former]
+    # The name changes with the files, so that the user's word does not cover a further copy.
+    names = " ".join(path.name for path in stamps)
+    vouched = folder / f"latest-copy-{hashlib.sha256(names.encode()).hexdigest()[:8]}"
+    if not vouched.exists():
+        # Each start rewrites the newest segment. If one is still as a start found it, a copy was cut short.
+        is_whole = set(label.former.values()).isdisjoint(segments.fingerprints(files, journal))
+        if len(own) != 1 or len(stamps) == 1 or not is_whole or _has_sqlite_leftovers(journal.parent):
+            raise _mixture(folder, vouched)
+    _log.warning("%s was copied several times; the node opens the latest copy", folder)
+    kept = [] if is_label_older else (own or stamps)[:1]
+    for leftovers in (lasts[:-1], [path for path in stamps if path not in kept], [vouched]):
+        for path in leftovers:
+            files.remove(path)
+            files.sync_folder(path.parent)
+
+
+def _has_sqlite_leftovers(incarnation: Path) -> bool:
+    """These files are temporary. If an earlier copy has left them, they overrule the later checkpoint."""
+    found = [*incarnation.glob("checkpoint.sqlite3-wal"), *incarnation.glob("checkpoint.standby.sqlite3")]
+    return any(path.stat().st_size for path in found)
+
+
+def _mixture(folder: Path, vouched: Path) -> WrongFolder:
+    return WrongFolder(
+        f"{folder} has the files of two times, because one copy was put over another. If the latest state "
+        "was copied last and completely, with the bank stopped, as in a backup folder that is refreshed, run "
+        f"`touch {shlex.quote(str(vouched))}` and start again. If an earlier copy was put over the bank, "
+        "either take the whole bank back: stop it, empty the data folder of every node, and put that copy "
+        "back again; or keep the bank as it is on the other nodes: empty only this folder"
+    )
 
 
 def renew(files: Files, folder: Path) -> None:

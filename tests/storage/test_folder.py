@@ -99,6 +99,7 @@ def test_new_incarnation_replaces_the_previous_one(tmp_path: Path, learner: bool
     assert recovered.records == [SegmentHead(4, BALLOT_NONE if learner else FIRST_BALLOT, 0, learner)]
     assert sorted(path.name for path in folder.path.iterdir() if not path.match("started-*")) == [
         "incarnation-4",
+        "label.json",
         "lock",
     ]
     restarted = start_and_close(tmp_path).recovered

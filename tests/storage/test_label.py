@@ -1,7 +1,10 @@
 """A folder that the topology or the release would misread is refused, and stays as it is."""
 
+import re
+import shutil
 import sqlite3
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
@@ -86,6 +89,50 @@ def test_a_copy_from_before_the_upgrade_is_refused_over_the_folder_but_not_alone
     assert "two times" in refusal(tmp_path)
     next(folder.glob("started-*")).unlink()
     assert not start(tmp_path).loss
+
+
+def copy(source, target, *left_out):
+    shutil.copytree(source, target, dirs_exist_ok=True, ignore=shutil.ignore_patterns(*left_out))
+
+
+@pytest.mark.parametrize("left_out", ["journal", "*.segment", label.FILE])
+def test_a_later_copy_that_was_cut_short_is_refused(tmp_path, left_out):
+    start(tmp_path / "bank")
+    copy(tmp_path / "bank", tmp_path / "copy")
+    start(tmp_path / "bank")
+    copy(tmp_path / "bank", tmp_path / "copy", left_out)
+    assert "two times" in refusal(tmp_path / "copy")
+    copy(tmp_path / "bank", tmp_path / "copy")
+    assert not start(tmp_path / "copy").loss
+
+
+def test_a_copy_over_one_that_it_does_not_descend_from_is_refused(tmp_path):
+    start(tmp_path / "bank")
+    copy(tmp_path / "bank", tmp_path / "branch")
+    for name in ("bank", "branch", "branch"):
+        start(tmp_path / name)
+    copy(tmp_path / "branch", tmp_path / "bank")
+    assert "two times" in refusal(tmp_path / "bank")
+
+
+def test_a_write_ahead_log_that_may_be_of_the_earlier_copy_is_refused(tmp_path):
+    start(tmp_path / "bank")
+    copy(tmp_path / "bank", tmp_path / "copy")
+    (tmp_path / "copy/node-1/incarnation-1/checkpoint.sqlite3-wal").write_bytes(b"frames")
+    start(tmp_path / "bank")
+    copy(tmp_path / "bank", tmp_path / "copy")
+    assert "two times" in refusal(tmp_path / "copy")
+
+
+def test_the_users_word_for_a_copy_does_not_cover_the_folder_that_it_is_put_over(tmp_path):
+    for _ in range(2):
+        start(tmp_path / "bank")
+        copy(tmp_path / "bank", tmp_path / "copy", label.FILE)
+    Path(f"{tmp_path}/copy" + re.search("`touch (.*?)`", refusal(tmp_path / "copy"))[1]).touch()
+    start(tmp_path / "bank")
+    copy(tmp_path / "copy", tmp_path / "bank")
+    assert "two times" in refusal(tmp_path / "bank")
+    assert not start(tmp_path / "copy").loss
 
 
 @pytest.mark.parametrize("part", ["label", "journal", "checkpoint", "state"])

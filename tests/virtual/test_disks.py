@@ -3,9 +3,11 @@
 import asyncio
 import errno
 import os
+import re
 import shutil
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from unittest import mock
 
 import pytest
@@ -137,6 +139,33 @@ async def test_a_copy_that_is_put_over_the_folders_is_refused(bank, since):
     put_back()
     await start(bank, 1, 2)
     assert await balances(bank, 1, 8) == {1: 100, 8: 100}
+
+
+@pytest.mark.parametrize("is_of_0_11", [False, True])
+@pytest.mark.parametrize("since", [checkpoint, new_segment, reset])
+@on_virtual_bank(Setup(clusters=2, nodes=1, accounts=10, limits={"checkpoint_slots": 50}))
+async def test_a_stopped_bank_that_was_copied_into_one_folder_each_night_opens(bank, since, is_of_0_11):
+    for night in range(3):
+        async with bank.client() as client:
+            if night == 1:
+                await since(bank, client)
+            await client.transfer(8, 1, 10)
+        right = await balances(bank, 1, 2, 8)
+        await stop_all(bank)
+        for node in (1, 2):
+            shutil.copytree(bank.folder_of(node), bank.folder / f"copy-{node}", dirs_exist_ok=True)
+        await start(bank, 1, 2)
+    await stop_all(bank)
+    for node in (1, 2):
+        bank.wipe(node)
+        folder = shutil.copytree(bank.folder / f"copy-{node}", bank.folder_of(node))
+        if is_of_0_11:
+            label.write(Files(), folder, replace(label.read(Files(), folder), former={}))
+            Path(re.search("`touch (.*?)`", await start(bank, node))[1]).touch()
+    for _ in range(2):
+        await start(bank, 1, 2)
+        assert await balances(bank, 1, 2, 8) == right
+        await stop_all(bank)
 
 
 @pytest.mark.parametrize("knows_the_order", [True, False])
