@@ -57,11 +57,3 @@ class Totals:
             "checked_count": len(payers),
             "short_count": sum(payer.is_short for payer in payers),
         }
-
-
-def count_shared(
-    wanted: Counter[Any], earlier: Iterable[Sequence[int]], statuses: list[str], counted: tuple[str, ...]
-) -> int:
-    """How many of the ``wanted`` transfers an earlier request has with one of the ``counted`` statuses."""
-    rows = zip(zip(*earlier, strict=True), statuses, strict=True)
-    return (wanted & Counter(transfer for transfer, status in rows if status in counted)).total()
