@@ -37,7 +37,7 @@ from bankweb.identity.socket_gate import SocketGate
 from bankweb.internals import Handler
 from bankweb.lab.models import records as lab_records
 from bankweb.lab.service import lab
-from bankweb.ledger import bulks, gateway, resolver, scope, steps, undone, unstored
+from bankweb.ledger import bulks, gateway, lost_keys, resolver, scope, steps, undone, unstored
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.visits import Visits
 from bankweb.observatory.consumers import LiveConsumer
@@ -86,6 +86,7 @@ async def close() -> None:
     await bulks.close()
     await resolver.close()
     await steps.close()
+    await lost_keys.close()
     await gateway.close()
     await unstored.close()
     await asyncio.to_thread(store.close)
@@ -128,6 +129,7 @@ owners.watch()
 keeper()
 connections().listeners.append(LinkFaultsAtConnection())
 connections().listeners.append(SealsLeftBehind())
+gateway.bulk_hindrance = lost_keys.hindrance
 growth.before_restarts.append(lambda: gatherer().gather(fresh_s=0))  # the traffic, for the plan that fills
 start_over.background_work |= {
     "a benchmark": lambda: benchmarks().running,
@@ -150,6 +152,7 @@ run_at_first_connection(live_feed().record)
 run_at_first_connection(clocks().begin)
 run_at_first_connection(ambient().begin)
 run_at_first_connection(scope.identify_database)
+run_at_first_connection(lost_keys.watch().begin)
 run_at_first_connection(undone.learn_discarded_banks)
 # Find out the outcomes of transactions that were still unknown when the site last stopped.
 run_at_first_connection(resolver.resolve_inherited)

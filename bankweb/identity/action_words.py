@@ -20,6 +20,7 @@ _DEEDS: Final = {
     "link": "changed links between nodes",
     "heal": "healed everything",
     "reset": "reset the bank",
+    "lost-keys-accept": "accepted the loss of keys",
     "start-over": "started over with a new bank",
     "recording": "kept a recording",
     "benchmark": "started a benchmark",

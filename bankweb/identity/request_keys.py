@@ -8,7 +8,7 @@ from django.core.handlers.asgi import ASGIRequest
 from django.http import HttpRequest
 
 from bankweb.identity import action_log
-from bankweb.rest.problems import brief, invalid
+from bankweb.rest.problems import Problem, brief, invalid
 
 HEADER: Final = "Idempotency-Key"
 SIMILAR_NAME: Final = b"idempoten"
@@ -46,6 +46,15 @@ def idempotency_key(text: str | None) -> str:
     if not is_key(key):
         raise invalid(HEADER, f"must be 1..{KEY_BYTES_MAX} printable ASCII characters, not {brief(text)}")
     return key
+
+
+def is_doubled(key: str) -> bool:
+    """``fetch`` and proxies join a header that is sent twice into ``k, k``, which would run beside ``k``."""
+    return "," in key and len({part.strip() for part in key.split(",")}) == 1
+
+
+def doubled_problem(key: str) -> Problem:
+    return invalid(HEADER, f"was sent several times, and joined into {brief(key)}; send it once")
 
 
 def is_key(text: str) -> bool:

@@ -2,8 +2,8 @@
 
 from django.urls import path
 
-from bankweb.identity.roles import open_to_operators, open_to_viewers
-from bankweb.ledger import accounts, bulk_views, by_key, reset, statements, transactions
+from bankweb.identity.roles import changed_by_admins, open_to_operators, open_to_viewers
+from bankweb.ledger import accounts, bulk_views, by_key, lost_key_views, reset, statements, transactions
 
 urlpatterns = [
     # Django tries these in order, so the busiest comes first. ``bankweb.urls`` has that of one account.
@@ -58,5 +58,11 @@ urlpatterns = [
     ),
     path("ambient/", open_to_viewers(transactions.AmbientTraffic.as_view()), name="api-ambient"),
     path("audit/", open_to_viewers(accounts.Audit.as_view()), name="api-audit"),
+    path("lost-keys/", open_to_viewers(lost_key_views.LostKeys.as_view()), name="api-lost-keys"),
+    path(
+        "lost-keys/accept/",
+        changed_by_admins(lost_key_views.AcceptLoss.as_view()),
+        name="api-accept-lost-keys",
+    ),
     path("reset/", open_to_operators(reset.Reset.as_view()), name="api-reset"),
 ]

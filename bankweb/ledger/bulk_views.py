@@ -18,9 +18,9 @@ from bankweb.ledger import (
     bulk_statuses,
     bulks,
     keys,
+    lost_keys,
     requests,
     schemas,
-    scope,
 )
 from bankweb.ledger.bulk_statuses import COMPLETE, DROPPED
 from bankweb.ledger.bulks import Transfers
@@ -167,7 +167,7 @@ class LoadedFile(BankView):
     async def get(self, request: HttpRequest, digest: str) -> schemas.LoadedFile:
         """The shell's `load` asks this before it pays. It counts the requests of all users."""
         size = read_query(request, SIZE)["size"]
-        if refusal := await scope.refusal_of_new_keys():  # this database would call a paid file unpaid
+        if refusal := await lost_keys.refusal_of_files():  # this database would call a paid file unpaid
             raise refusal
         return (await bulk_judge.record_of(digest, size)).file
 

@@ -34,9 +34,9 @@ from bankweb.ledger import (
     bulk_statuses,
     change_sources,
     keys,
+    lost_keys,
     resolver,
     schemas,
-    scope,
     spent_keys,
     undone,
 )
@@ -56,7 +56,8 @@ from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
 from consensus.client.bulks import bank_of, decode_progress
-from consensus.client.results import FENCED, IN_DOUBT, OUT_OF_REACH, SESSION_EXPIRED, BulkResult
+from consensus.client.results import FENCED, IN_DOUBT, KEYS_LOST, OUT_OF_REACH, SESSION_EXPIRED, BulkResult
+from consensus.protocol.types import parse_tx_id
 
 UPLOAD_DAYS: Final = 90
 """How long an upload is stored, so that the same file is recognized."""
@@ -181,8 +182,8 @@ async def _begin(request: _Request, actor: str, transfers: Transfers) -> Bulk:
 
 
 async def _claimed(request: _Request, token: str, actor: str) -> Bulk:
-    refusal = await scope.refusal_of_new_keys()
-    if refusal and not await id_under_key(request.row.owner, request.row.key):
+    refusal = await lost_keys.refusal_of_files()
+    if refusal and not await _is_answered_despite(refusal, request.row.owner, request.row.key):
         raise refusal
     row = await store.writer().write(_claim, (request, token, actor))
     if row is None:
@@ -190,6 +191,14 @@ async def _claimed(request: _Request, token: str, actor: str) -> Bulk:
     if isinstance(row, RivalError):
         raise row
     return row
+
+
+async def _is_answered_despite(refusal: Problem, owner: str, key: str) -> bool:
+    """A database that has lost keys continues nothing, since its progress may be out of date too."""
+    if not (bulk_id := await id_under_key(owner, key)):
+        await keys.refuse_if_spent(spent_keys.of_bulk(owner, key))
+        return False
+    return refusal.extra.get("reason") != KEYS_LOST or not is_unfinished(await find(bulk_id))
 
 
 def _start(row: Bulk, transfers: Transfers) -> None:
@@ -233,6 +242,8 @@ async def _save(row: Bulk, progress: bytes) -> None:
     await _update(
         row, parts=parts, progress=zlib.compress(progress, level=1), incarnation=began_in, bank=bank
     )
+    if decoded.flights:
+        lost_keys.watch().confirm(decoded.flights[-1].id)
 
 
 async def _end(row: Bulk, result: BulkResult | None, reason: str, detail: str) -> None:
@@ -557,6 +568,7 @@ def _update_own(
                 map(copy.copy, changes)
             )  # an attempt that fails leaves ids in them
             BulkPart.objects.bulk_create(parts, ignore_conflicts=True)  # a flight can be in several saves
+            lost_keys.store_ids((tx.session.hex(), tx.number) for tx in (parse_tx_id(p.tx) for p in parts))
     return counts
 
 

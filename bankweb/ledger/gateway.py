@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import datetime
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cache, partial
 from typing import Any, Final
 
@@ -21,6 +21,7 @@ from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import bank_identity
 from bankweb.rest.problems import Problem
 from consensus.client.bank import BankClient
+from consensus.client.bulks import Hindrance
 from consensus.client.errors import (
     ClientError,
     ClientSaturatedError,
@@ -28,11 +29,12 @@ from consensus.client.errors import (
     ReadError,
     UnknownAccountError,
 )
+from consensus.client.keyed_sessions import KeyedSessions
 from consensus.client.results import COMMITTED, REFUSED, ReadValues, TxResult
 from consensus.client.statement import Request, Statement
 from consensus.core.bank.origin import Origin
 from consensus.protocol.messages.client import Level
-from consensus.protocol.types import AccountId, ClusterId, TxId, payer_of
+from consensus.protocol.types import KEYED_MARK, AccountId, ClusterId, TxId, payer_of
 
 _log = logging.getLogger(__name__)
 
@@ -53,9 +55,12 @@ _NO_ID: Final = TxId(b"", 0)
 def _create_bank_client() -> BankClient:
     client = BankClient(topology(), settings.BANK_SECRET, name="site")
     client.identity = connections().identity
+    client.dispatcher.bulks.prefix, client.dispatcher.bulks.hindrance = KEYED_MARK, bulk_hindrance
     return client
 
 
+bulk_hindrance: Hindrance | None = None
+"""The site sets it to :func:`.lost_keys.hindrance`, which itself needs the gateway."""
 client_factory: Callable[[], BankClient] = _create_bank_client
 
 
@@ -131,15 +136,15 @@ class Gateway:
         if client is not None:
             await client.close()
 
-    async def reserve(self, count: int, *, keep: bool = False) -> Reservation:
+    async def reserve(self, count: int, *, keep: bool = False, mark: bytes = b"") -> Reservation:
         """Reserve ids, so that they can be stored before their transactions are submitted."""
         client = await self.client()
         if not count:
             return Reservation(client, None, [])
         with _ErrorsAsProblems():
             while True:
-                guard = client.new_tx_id(keep=keep)
-                tx_ids = [client.new_tx_id(keep=keep) for _ in range(count)]
+                guard = client.new_tx_id(keep=keep, mark=mark)
+                tx_ids = [client.new_tx_id(keep=keep, mark=mark) for _ in range(count)]
                 if guard.session == tx_ids[-1].session:
                     return Reservation(client, guard, tx_ids)
                 # The client has switched to a new session, whose outcomes this guard would not hold. Try
@@ -147,18 +152,20 @@ class Gateway:
                 Reservation(client, guard, tx_ids).drop()
 
     async def wait_safe_to_store(
-        self, reservation: Reservation, items: Sequence[Legs], wait_s: float
+        self, reservation: Reservation, payers: Collection[AccountId], wait_s: float
     ) -> bool:
         """Wait up to ``wait_s`` until the reserved ids are safe to store, and return whether they are.
 
-        ``items`` has the legs of each transaction. The ids are safe to store once another process could look
-        up their outcomes. That is the case when the cluster of every paying account has opened the session
-        of the ids (see :meth:`BankClient.wait_open`).
+        The ids are safe to store once another process could look up their outcomes. That is the case when the
+        cluster of every payer has opened the session of the ids (see :meth:`BankClient.wait_open`).
         """
         client = await self.client()
         with _ErrorsAsProblems():
-            payers = (payer_of(legs) for legs in items)
             return await client.wait_open(reservation.tx_ids[0], payers, timeout_s=wait_s)
+
+    async def keyed_sessions(self, cluster: ClusterId) -> KeyedSessions | None:
+        """This does not start the client, whose session would be written to the logs of an unused bank."""
+        return await (self._client or client_factory()).keyed_sessions(cluster)
 
     async def submit(self, legs: Legs, tx_id: TxId | None = None, *, keep: bool = False) -> TxResult:
         """Run one transaction under the reserved ``tx_id``, or under a new id."""

@@ -20,17 +20,18 @@ from django.db import Error as DatabaseError
 from msgspec import structs
 
 from bankweb.identity.request_keys import owner_of as owner_of
-from bankweb.ledger import records, scope, spent_keys, undone
+from bankweb.ledger import lost_keys, records, scope, spent_keys, undone
 from bankweb.ledger.gateway import Reservation, gateway, identity, mapped
 from bankweb.ledger.records import BatchEnded, Claiming, Record, StoredClaim, spans_of
+from bankweb.ledger.stored_sessions import WentBackError
 from bankweb.ledger.unstored import unstored
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.rest.retry import NO, SAME_KEY
 from bankweb.store import StoreError, read, writer
 from bankweb.tasks import finish, start
-from consensus.client.results import OTHER_BANK
-from consensus.protocol.types import TxId
+from consensus.client.results import KEYS_LOST, OTHER_BANK
+from consensus.protocol.types import KEYED_MARK, NOTED_MARK, TxId, payer_of
 
 STILL_RUNNING_S: Final = 2.0
 """A margin beyond the bank client's deadline.
@@ -94,6 +95,9 @@ async def claim(key: Key, items: Sequence[Record], *, keep: bool) -> tuple[Store
     try:
         reservation, found = await _reserve_or_find(key, items, keep)
     except Problem as problem:  # the key is stored all the same, vacant, unless an earlier request has it
+        if problem.extra.get("reason") == KEYS_LOST:  # but it may be a lost one, which a restore brings back
+            await refuse_if_spent(key[:2])
+            raise
         refusal, reservation, found = problem, await gateway().reserve(0), _find_claim_in_memory(key)
     if found is None:
         attempt = await _attempt(key, reservation, items)
@@ -102,6 +106,7 @@ async def claim(key: Key, items: Sequence[Record], *, keep: bool) -> tuple[Store
     if found is not None and found.is_new:
         if refusal is not None:
             raise refusal
+        lost_keys.watch().confirm(reservation.tx_ids[-1])
         return found, reservation
     reservation.drop()
     if found is None:
@@ -122,7 +127,7 @@ async def announce(items: Sequence[Record], *, keep: bool) -> Reservation:
     """
     if not any(item.reference for item in items):
         return await gateway().reserve(0 if items[0].is_item else 1, keep=keep)
-    reservation = await gateway().reserve(len(items), keep=keep)
+    reservation = await gateway().reserve(len(items), keep=keep, mark=NOTED_MARK)
     attempt = await _attempt(_NO_KEY, reservation, items)
     with _withdrawn_on_failure(attempt, reservation):
         await writer().write(records.announce, attempt)
@@ -141,6 +146,10 @@ def _withdrawn_on_failure(attempt: Claiming, reservation: Reservation) -> Iterat
     try:
         yield
     except StoreError as error:
+        if isinstance(error.__cause__, WentBackError):
+            reservation.drop()
+            lost_keys.watch().compare_soon()
+            raise lost_keys.problem() from error
         if attempt.tx_ids:  # it may be stored despite the error, so its ids stay reserved until it is gone
             start(unstored().store(attempt, reservation.drop))
         raise Problem("unavailable", f"{error}; nothing was sent now, send it again unchanged") from error
@@ -226,15 +235,22 @@ async def _reserve_or_find(
     """
     if refusal := await scope.refusal_of_new_keys():
         raise refusal
-    reservation, legs = await gateway().reserve(len(items), keep=keep), [item.legs for item in items]
-    if not await gateway().wait_safe_to_store(reservation, legs, wait_s=0.0):
+    reservation = await gateway().reserve(len(items), keep=keep, mark=KEYED_MARK)
+    session, payers = reservation.tx_ids[0].session, {payer_of(item.legs) for item in items}
+    watch = lost_keys.watch()
+    is_open = await gateway().wait_safe_to_store(reservation, payers, wait_s=0.0)
+    if not is_open or not watch.is_clear(session, payers):
         if found := _find_claim_in_memory(key) or await _read_claim(key):
             return reservation, found
         deadline_s = topology().timings.client_deadline_ms / 1e3
-        if not await gateway().wait_safe_to_store(reservation, legs, deadline_s):
+        try:
+            await watch.refuse_if_lost()
+            if not await gateway().wait_safe_to_store(reservation, payers, deadline_s):
+                raise lost_keys.silent_problem()
+            await watch.require_clear(session, payers, deadline_s)
+        except Problem:
             reservation.drop()
-            detail = "the cluster of a paying account does not answer; nothing was done, send it again"
-            raise Problem("unavailable", detail, extra={"reason": "unavailable"})
+            raise
     return reservation, _find_claim_in_memory(key)
 
 

@@ -33,7 +33,7 @@ from bankweb.rest.retry import NO, SAME_KEY
 from bankweb.rest.snippets import payment_snippets
 from bankweb.store import StoreError, read
 from bankweb.tasks import start
-from consensus.client.results import OTHER_SITE, REFUSED
+from consensus.client.results import KEYS_LOST, OTHER_SITE, REFUSED
 from consensus.protocol.faults import LINK_ARGUMENTS
 from consensus.trace.events import TraceError
 
@@ -125,7 +125,10 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
     try:
         sent, is_repeated = await _pay(request, form)
     except Problem as problem:
-        is_about_key = problem.code == "conflict" and problem.extra.get("reason") != OTHER_SITE
+        is_about_key = problem.code == "conflict" and problem.extra.get("reason") not in (
+            OTHER_SITE,
+            KEYS_LOST,
+        )
         retry = problem.extra.get("retry") if is_about_key else ""
         refused = await _found(request, str(problem.extra.get("id", "")))
         if retry == NO or (refused and refused.outcome == REFUSED):

@@ -33,6 +33,7 @@ OF_OPEN_OUTCOMES: Final = {
     "other_bank": "the key was used in another bank",
     "other_scope": "the id or progress is of another user, or of a site with another database",
     "other_site": "this site does not share the database of the bank's first site",
+    "keys_lost": "the site's database has lost keys, so it takes no new ones",
     "answer_expired": "the key was used over a day ago, and its answer is gone",
 }
 OF_BULKS: Final = {

@@ -18,7 +18,7 @@ from django.utils import timezone
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from bankweb.ledger import references, spent_keys
+from bankweb.ledger import lost_keys, references, spent_keys, stored_sessions
 from bankweb.ledger.gateway import Legs, gateway, identity, incarnation
 from bankweb.ledger.models import Batch, Claim, Kept, KeptLeg, RecordRow, Span
 from bankweb.ledger.references import IDS_PER_QUERY_MAX, Announcement
@@ -328,8 +328,14 @@ def claim(attempts: list[Claiming]) -> list[StoredClaim | None]:
             )
         else:
             claims.append(_earlier_claim(Claim.objects.get(actor=attempt.actor, key=attempt.key)))
-    announce([attempt for attempt, held in zip(attempts, claims, strict=True) if held and held.is_new])
+    new = [attempt for attempt, held in zip(attempts, claims, strict=True) if held and held.is_new]
+    lost_keys.store_ids(_last_ids(new))
+    _insert_references(new)
     return claims
+
+
+def _last_ids(attempts: list[Claiming]) -> list[tuple[str, int]]:
+    return [(session, last) for attempt in attempts for session, _, last in attempt.tx_ids]
 
 
 def _text_of(spans: Spans) -> str:
@@ -338,10 +344,15 @@ def _text_of(spans: Spans) -> str:
 
 def announce(attempts: list[Claiming]) -> list[None]:
     """Store the references. A request without a key needs only this part of a claim."""
+    stored_sessions.advance(stored_sessions.highest(_last_ids(attempts)))
+    _insert_references(attempts)
+    return [None] * len(attempts)
+
+
+def _insert_references(attempts: list[Claiming]) -> None:
     references.insert(
         [(each, attempt.incarnation, attempt.bank) for attempt in attempts for each in attempt.announced]
     )
-    return [None] * len(attempts)
 
 
 def find_claim(actor: str, key: str) -> StoredClaim | None:

@@ -9,7 +9,15 @@ from typing import Any, Final
 from django.http import HttpRequest
 from drf_spectacular.utils import OpenApiParameter
 
-from bankweb.identity.request_keys import HEADER, KEY_BYTES_MAX, header_of, idempotency_key, is_key
+from bankweb.identity.request_keys import (
+    HEADER,
+    KEY_BYTES_MAX,
+    doubled_problem,
+    header_of,
+    idempotency_key,
+    is_doubled,
+    is_key,
+)
 from bankweb.ledger import keys, schemas, scope, spent_keys
 from bankweb.ledger.gateway import Legs, mapped
 from bankweb.ledger.models import Bulk, Claim
@@ -109,8 +117,13 @@ async def batch_records(body: Any, actor: str, key: str) -> list[Record]:
 
 async def key_of(request: HttpRequest, *, is_bulk: bool = False) -> str:
     """The request's Idempotency-Key; empty if it has none."""
-    header = header_of(request)
-    return "" if header is None else await stored_key(keys.owner_of(request), header, is_bulk=is_bulk)
+    if (header := header_of(request)) is None:
+        return ""
+    owner = keys.owner_of(request)
+    key = await stored_key(owner, header, is_bulk=is_bulk)
+    if is_doubled(key) and not await read(_is_stored, owner, key, is_bulk):  # earlier releases took such keys
+        raise doubled_problem(key)
+    return key
 
 
 async def stored_key(owner: str, text: str, *, is_bulk: bool = False) -> str:

@@ -409,7 +409,8 @@ class Statement(Page[StatementLine]):
     closing_known: Annotated[bool, about("False: `closing_balance` is not that at the period's end.")]
     closing_time: Annotated[Time | None, about("The time that it is from instead, if that is known.")]
     references_missing: Annotated[
-        bool, about("True: the site's database did not answer, so each `reference` and `bulk` is null.")
+        bool,
+        about("True: the site's database failed or lacks payments, so a null `reference` proves nothing."),
     ]
 
 

@@ -12,7 +12,7 @@ from django.db import Error as DatabaseError
 from django.http import HttpRequest, StreamingHttpResponse
 from drf_spectacular.types import OpenApiTypes
 
-from bankweb.ledger import references, schemas
+from bankweb.ledger import references, schemas, stored_sessions
 from bankweb.ledger.gateway import gateway
 from bankweb.rest.bodies import Answer
 from bankweb.rest.cursors import LIMIT, next_url
@@ -25,11 +25,15 @@ from consensus.client.site_client import STATEMENT_LINES_MAX
 from consensus.client.statement import Gap, Line, Statement
 from consensus.client.statement_words import describe_gap, remarks, time_text
 from consensus.files.downloads import csv_text
+from consensus.protocol.types import KEPT_PREFIX, KEYED_MARK, NOTED_MARK
 
 _log = logging.getLogger(__name__)
 
 REFERENCES_WAIT_S: Final = 5.0
 """The longest time that a page waits for the site's database."""
+REFERENCES_MISSING: Final = (
+    "References are missing: the site's database did not answer or lacks some payments."
+)
 SINCE: Final = Param(
     "since",
     "str",
@@ -47,6 +51,9 @@ _DAY_IN_A_ZONE: Final = re.compile(r"(?P<day>\d{4}-?(\d\d-?\d\d|W\d\d-?\d))(?P<z
 _SPACE_FOR_PLUS: Final = re.compile(r"(?<=\d)([Tt ][\d:.,]+) +(?=\d\d(:?\d\d)?$)")
 """In a URL, a `+` that is not escaped becomes a space."""
 _PLAIN_TEXT: Final = re.compile(r"\w[\w ./#:-]*")
+_MARKED: Final = tuple(
+    (kept + mark).hex() for kept in (b"", KEPT_PREFIX) for mark in (KEYED_MARK, NOTED_MARK)
+)
 
 type Period = tuple[datetime.date | None, datetime.date | None]
 
@@ -60,7 +67,7 @@ class AccountStatement(BankView):
         `closing_balance`. New transfers do not shift the later pages. Where a gap hides the balance at an
         end of the period, `opening_known` or `closing_known` is false.
 
-        While the site's database does not answer, `references_missing` is true.
+        `references_missing` is true if the site's database does not answer, or lacks a line's payment.
 
         * 409 with the reason `reset`: the bank was reset or restored after the first page.
         * 503: the account's own cluster does not answer, or the nodes are `busy` with other statements.
@@ -84,8 +91,9 @@ class AccountStatementCsv(BankView):
 
         If the bank fails halfway, the last row is an `error` instead, and the download is cut off.
 
-        If the site's database does not answer, the last row's `detail` says that references are missing. So
-        does the header `References-Missing: true`, unless it fails only after the first 10,000 lines.
+        If the site's database does not answer, or lacks some of the payments, the last row's `detail` says
+        that references are missing. So does the header `References-Missing: true`, if that concerns the first
+        10,000 lines.
         """
         query = read_query(request, SINCE, UNTIL, BOM)
         dates = _range_of(query)
@@ -117,16 +125,17 @@ def _date_or_time(name: str, text: str | None) -> datetime.date | None:
 
 
 async def with_references(page: Statement) -> Statement:
-    """Add what only the site knows of the lines. Without its database, the page says that this is missing."""
+    """Add what only the site knows of the lines. The page says if some of that may be missing."""
     if not page.results:
         return page
     txs = list(dict.fromkeys([line.id for line in page.results]))  # in order, which the database reads faster
     try:
         async with asyncio.timeout(REFERENCES_WAIT_S):
-            by_tx, bulks = await read(references.of_lines, txs)
+            by_tx, bulks, are_missing = await read(_known_of, txs)
     except (DatabaseError, TimeoutError) as error:
         _log.warning("a statement lacks its references, because of the site's database: %r", error)
         return msgspec.structs.replace(page, references_missing=True)
+    page = msgspec.structs.replace(page, references_missing=are_missing)
     if not by_tx and not bulks:
         return page
     lines = [
@@ -134,6 +143,13 @@ async def with_references(page: Statement) -> Statement:
         for line in page.results
     ]
     return msgspec.structs.replace(page, results=lines)
+
+
+def _known_of(txs: list[str]) -> tuple[dict[str, str], dict[str, str], bool]:
+    """References and bulk requests by id, and whether the database lacks a payment that may have one."""
+    by_tx, bulks = references.of_lines(txs)
+    bare = (tx.partition("-") for tx in txs if tx.startswith(_MARKED) and tx not in by_tx and tx not in bulks)
+    return by_tx, bulks, stored_sessions.lacks_any([(session, int(number)) for session, _, number in bare])
 
 
 def newest_first(page: Statement) -> list[Line | Gap]:
@@ -162,7 +178,7 @@ async def _csv_pieces(first_page: Statement, dates: Period, mark: str) -> AsyncI
             raise
         are_missing |= page.references_missing
         yield await asyncio.to_thread(_csv_of, page)
-    sentences = ["References are missing: the site's database did not answer."] if are_missing else []
+    sentences = [REFERENCES_MISSING] if are_missing else []
     time = page.opening_time and time_text(page.opening_time)
     detail = " ".join(sentences + remarks(first_page, page))
     yield csv_text([_csv_row(kind="opening", time=time, balance=page.opening_balance, detail=detail)])

@@ -8,7 +8,7 @@ No row is ever deleted, since the restore of an old backup can bring any session
 
 from collections.abc import Collection, Iterable, Mapping
 from itertools import batched
-from typing import Any, Final
+from typing import Final
 
 from django.db import connection
 
@@ -43,17 +43,16 @@ def highest(ids: Iterable[tuple[str, int]]) -> dict[str, int]:
     return numbers
 
 
-def advance(cursor: Any, numbers: Numbers, confirmed: tuple[str, int] | None = None) -> None:
+def advance(numbers: Numbers, confirmed: tuple[str, int] | None = None) -> None:
     """Store ``numbers``, unless the database lacks the id ``confirmed``. They would hide that loss.
 
     Raises:
         WentBackError: it lacks that id.
     """
-    for row in numbers.items():
-        if confirmed is None:
-            cursor.execute(_ADVANCE_ALWAYS, row)
-        else:
-            cursor.execute(_ADVANCE_IF_HELD, row + confirmed)
+    sql = _ADVANCE_IF_HELD if confirmed else _ADVANCE_ALWAYS
+    with connection.cursor() as cursor:
+        for row in sorted(numbers.items()):  # sites that share the database lock the rows in one order
+            cursor.execute(sql, (*row, *(confirmed or ())))
             if not cursor.rowcount:
                 raise WentBackError
 
@@ -81,8 +80,7 @@ def lacks_any(ids: Collection[tuple[str, int]]) -> bool:
 def accept(numbers: Numbers) -> int:
     """Count what is lacking of ``numbers`` as lost for good. Returns the number of such sessions."""
     lost = lacking(numbers)
-    with connection.cursor() as cursor:
-        advance(cursor, dict.fromkeys(lost, 0))  # creates and locks the rows
+    advance(dict.fromkeys(lost, 0))  # creates and locks the rows
     for session, row in _rows(lost).items():
         if row.last < lost[session]:
             row.lost_from = row.lost_from or row.last + 1
@@ -94,8 +92,7 @@ def accept(numbers: Numbers) -> int:
 def merge(others: Iterable[StoredSession]) -> None:
     """Add the rows of another database. Its keys, references and bulk requests must be added before."""
     for chunk in batched(others, IDS_PER_QUERY_MAX, strict=False):
-        with connection.cursor() as cursor:
-            advance(cursor, {other.id: 0 for other in chunk})  # creates and locks the rows
+        advance({other.id: 0 for other in chunk})  # creates and locks the rows
         own = _rows([other.id for other in chunk])
         merged = [_merged(own[other.id], other) for other in chunk]
         StoredSession.objects.bulk_update(merged, ("last", "lost_from", "lost_to"))

@@ -2,14 +2,15 @@
 
 from django.urls import path
 
-from bankweb.identity.roles import open_to_all, open_to_operators, open_to_viewers
-from bankweb.ledger import bulk_pages, pages
+from bankweb.identity.roles import changed_by_admins, open_to_all, open_to_operators, open_to_viewers
+from bankweb.ledger import bulk_pages, lost_key_views, pages
 from bankweb.ledger.books.view import books
 
 urlpatterns = [
     path("", open_to_viewers(pages.cluster), name="cluster"),
     path("ambient/", open_to_operators(pages.ambient_switch), name="ambient"),
     path("books/", open_to_all(books), name="books"),  # the view checks the bank's secret
+    path("lost-keys/", changed_by_admins(lost_key_views.page), name="lost-keys"),
     path("recordings/", open_to_viewers(pages.shelf), name="recordings"),
     path("transactions/", open_to_viewers(pages.transactions), name="transactions"),
     path("transactions/bulk/", open_to_operators(bulk_pages.upload), name="bulk-upload"),

@@ -12,7 +12,14 @@ from django.http import HttpRequest
 from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.identity.action_log import actor_of
-from bankweb.identity.request_keys import KEY_BYTES_MAX, header_of, idempotency_key, owner_of
+from bankweb.identity.request_keys import (
+    KEY_BYTES_MAX,
+    doubled_problem,
+    header_of,
+    idempotency_key,
+    is_doubled,
+    owner_of,
+)
 from bankweb.orchestration import processes
 from bankweb.orchestration.actions import run_logged
 from bankweb.orchestration.bank import topology
@@ -63,7 +70,9 @@ def unfinished() -> ClusterId:
 
 
 async def add_for(request: HttpRequest) -> ClusterId:
-    return await add_cluster(actor_of(request), idempotency_key(header_of(request)), owner_of(request))
+    if is_doubled(key := idempotency_key(header_of(request))):
+        raise doubled_problem(key)
+    return await add_cluster(actor_of(request), key, owner_of(request))
 
 
 async def add_cluster(actor: str, key: str = "", owner: str = "") -> ClusterId:

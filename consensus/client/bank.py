@@ -22,6 +22,7 @@ from consensus.client.bulks import Save
 from consensus.client.connection import NodeLink
 from consensus.client.dispatcher import NOT_RUNNING, Dispatcher
 from consensus.client.errors import ClientError, CrossClusterError, UnknownAccountError
+from consensus.client.keyed_sessions import KeyedSessions, ask_leader
 from consensus.client.reads import WAIT_SHARE, PendingRead
 from consensus.client.results import UNKNOWN, BulkResult, ReadValues, TxResult, located
 from consensus.client.session import OnDone, Pending, Session, complete_future
@@ -424,7 +425,7 @@ class BankClient:
             self.dispatcher.rerouting.ask((payer_of(legs),))
         return tx_id
 
-    def new_tx_id(self, *, keep: bool = False, ambient: bool = False) -> TxId:
+    def new_tx_id(self, *, keep: bool = False, ambient: bool = False, mark: bytes = b"") -> TxId:
         """Reserve an id, so that a program can store it before it submits the transaction.
 
         Release an unused id with :meth:`drop_tx_id`. While an id is reserved, the nodes must store the
@@ -433,12 +434,13 @@ class BankClient:
         Args:
             keep: mark the id so that nodes always trace the transaction (``types.KEPT_PREFIX``).
             ambient: an id for a zero transfer of the site's own traffic (``types.ZERO_PREFIX``).
+            mark: only for a site, such as ``types.KEYED_MARK``.
         """
         if keep:
             prefix = KEPT_PREFIX
         else:
             prefix = ZERO_PREFIX if ambient else b""
-        session = self.session_for(prefix)
+        session = self.session_for(prefix + mark)
         return TxId(session.id, session.reserve())
 
     def drop_tx_id(self, tx_id: TxId | str) -> None:
@@ -611,6 +613,15 @@ class BankClient:
         self.require_running()
         read = partial(self.read, [request.account], deadline_s=self._timeout_s(deadline_s))
         return await read_statement(self, request, read)
+
+    async def keyed_sessions(self, cluster: ClusterId) -> KeyedSessions | None:
+        """Internal: None if the cluster's leader does not answer. The client need not be started."""
+        if (channel := self._channels.get(cluster)) is None:
+            return None
+        leadership = channel.leadership
+        nodes = sorted(leadership.cluster.members, key=lambda node: node != leadership.leader)
+        answer = await ask_leader(nodes, self.operator)
+        return None if answer is None or self.identity.excludes(answer.bank) else answer
 
     def _require_accounts(self, accounts: Iterable[AccountId]) -> None:
         for account in accounts:

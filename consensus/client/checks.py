@@ -17,6 +17,7 @@ from consensus.client.results import (
     COMMITTED,
     FORGOTTEN,
     KEY_REUSED,
+    KEYS_LOST,
     NEVER_LEARNED,
     NO_MAJORITY,
     OTHER_BANK,
@@ -40,6 +41,7 @@ _RETRY_HINTS: Final = {
     NO_MAJORITY: " once a majority of its nodes runs",
     refusal_name(0): " once its nodes run",  # code 0 means that no node answered
     OTHER_SITE: " at that site",
+    KEYS_LOST: " once that is done",
 }
 _NEW_TRANSACTION: Final = "; that is final, but a new transaction may commit: call again, under a new id"
 _NEW_CALL: Final = "send those that were not run in a new call"
@@ -54,6 +56,7 @@ _REMEDIES: Final = {
     OTHER_SCOPE: "resume it as the same user at the same site, or " + _LOOK,
     OTHER_SITE: "resume it at that site",
     ANSWER_EXPIRED: _LOOK,
+    KEYS_LOST: _LOOK,
     FORGOTTEN: _LOOK,
     SESSION_EXPIRED: _LOOK,
 }
@@ -81,7 +84,7 @@ def require_committed(result: TxResult) -> TxResult:
             result,
         )
     detail_suffix = f" ({result.detail})" if result.detail else ""
-    if reason in NEVER_LEARNED or reason in (OTHER_BANK, "restored"):
+    if reason in NEVER_LEARNED or reason in (OTHER_BANK, KEYS_LOST, "restored"):
         raise OutcomeUnknownError(
             f"the bank cannot tell the outcome of transaction {result.id}: {reason}{detail_suffix}; "
             "it may have committed; look at the accounts",

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple, TypeGuard
 from urllib.parse import parse_qs, urlsplit
 
 from consensus.client.errors import UnreachableError
-from consensus.client.results import OTHER_SCOPE, OTHER_SITE
+from consensus.client.results import KEYS_LOST, OTHER_SCOPE, OTHER_SITE
 from consensus.protocol.types import SCOPED_PREFIX
 
 BODY_BYTES_MAX: Final = 16 << 20
@@ -55,7 +55,7 @@ def _did_nothing(reply: Reply) -> bool:
     if not isinstance(reply, Answer):
         return isinstance(reply.__cause__, ConnectionRefusedError)
     if reply.status == 409:  # most are about an earlier try
-        return reply.body.get("reason") in (OTHER_SCOPE, OTHER_SITE)
+        return reply.body.get("reason") in (OTHER_SCOPE, OTHER_SITE, KEYS_LOST)
     is_refusal = 400 <= reply.status < 500 or (reply.status == 503 and "reason" in reply.body)
     return is_refusal and "retry" in reply.body
 

@@ -69,7 +69,7 @@ class Statement(msgspec.Struct, frozen=True):
         opening_known, closing_known: False if the balance at that end of the period is not known.
         opening_time, closing_time: the time that the balance is from instead. None if it is known, and also
             if nobody knows that time.
-        references_missing: the site's database did not answer, so lines lack their reference and bulk.
+        references_missing: the site's database did not answer, or lacks some of these payments.
     """
 
     account: AccountId

@@ -22,6 +22,7 @@ from consensus.core.replica.transfer import StateReader
 from consensus.core.step_io import Cut, Hold, Move
 from consensus.history.holdings import LINES_MAX
 from consensus.net.wire import Wire
+from consensus.node import keyed_sessions
 from consensus.node.access_stats import ROWS_MAX, AccessRecords
 from consensus.node.clock import read_us
 from consensus.node.engine import Engine
@@ -223,6 +224,10 @@ class _MapArgs(_Args):
     limit: Annotated[int, msgspec.Meta(ge=1, le=inspect.MAP_MAX)] = inspect.MAP_MAX
 
 
+class _KeyedSessionsArgs(_Args):
+    after: Annotated[str, msgspec.Meta(pattern=r"^([0-9a-f]{32})?\Z")] = ""
+
+
 class _AccessArgs(_Args):
     pairs: Count = 0
     sets: Count = 0
@@ -310,6 +315,7 @@ class CommandHandler:
                 _AccessArgs,
                 lambda args, wire: node.access.document(args.pairs, args.sets, args.reads, args.limit),
             ),
+            "keyed_sessions": (_KeyedSessionsArgs, self._keyed_sessions),
             "history_holdings": (_HistoryArgs, lambda args, wire: self._history(args).holdings()),
             "history_block": (
                 _BlockArgs,
@@ -584,6 +590,11 @@ class CommandHandler:
             "arriving": arriving,
             "repeated": [] if cut is None else cut.repeated,
         }
+
+    def _keyed_sessions(self, args: _KeyedSessionsArgs, wire: Wire) -> dict[str, Any]:
+        replica = self._node.replica
+        page = keyed_sessions.page(replica.machine.state, bytes.fromhex(args.after))
+        return {"leads": replica.established and not replica.frozen, **page}
 
     def _accounts(self, args: _AccountsArgs, wire: Wire) -> dict[str, Any]:
         return inspect.accounts(self._node.replica, args.ids, args.after, args.limit, args.changed)

@@ -92,7 +92,7 @@ async def site(
     """A client for the whole ASGI application, which runs with an empty database and a fake bank."""
     from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab
-    from bankweb.ledger import ambient, bulks, gateway, resolver, spared, steps, unstored
+    from bankweb.ledger import ambient, bulks, gateway, lost_keys, resolver, spared, steps, unstored
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
     from bankweb.redistribution import drains, last_traffic, map_now, traffic
@@ -133,6 +133,7 @@ async def site(
     await bulks.close()
     await resolver.close()
     await steps.close()
+    await lost_keys.close()
     await gateway.close()
     faults.forget_links()
     await unstored.close()
@@ -141,8 +142,12 @@ async def site(
 
 
 @pytest.fixture
-def database(site: Site) -> Iterator[database_faults.DatabaseFaults]:
-    """Injects faults into the site's database; see :mod:`tests.site.database_faults`."""
+def database(site: Site, monkeypatch: pytest.MonkeyPatch) -> Iterator[database_faults.DatabaseFaults]:
+    """Injects faults into the site's database; see :mod:`tests.site.database_faults`.
+
+    The first key of a session uses the database as later ones do, without the search for lost keys.
+    """
+    monkeypatch.setattr("bankweb.ledger.lost_keys.Watch.is_clear", lambda watch, *_: not watch.lost)
     with database_faults.installed() as faults:
         yield faults
 

@@ -19,6 +19,7 @@ from django.conf import settings
 from consensus.client import restored
 from consensus.client.bulks import Flight, Progress, codes_of, decode_progress, encode_progress
 from consensus.client.errors import ClientError, OperatorError, UnknownAccountError
+from consensus.client.keyed_sessions import KeyedSessions
 from consensus.client.results import BulkResult, ReadValues, Run, TxResult, from_outcome
 from consensus.client.statement import Line, Request, Statement
 from consensus.core.bank.origin import Ancestor, Origin
@@ -27,7 +28,7 @@ from consensus.protocol.messages import control
 from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Level, Outcome
 from consensus.protocol.messages.control import Command, CommandReply, Hello, Role, Telemetry, Welcome
-from consensus.protocol.types import ZERO_PREFIX, Ballot, TxId, payer_of
+from consensus.protocol.types import KEYED_MARK, ZERO_PREFIX, Ballot, TxId, payer_of
 
 TIMEOUT_S = 10
 type _OnDone = Callable[[TxResult], None]
@@ -149,6 +150,7 @@ class FakeBank:
         moved: the new cluster of each account that has moved.
         stored: all outcomes, including those that count as forgotten.
         keep_flags: for each call of :meth:`submit`, whether the transaction was to be traced in full.
+        keyed: the ids that were reserved for keys, whose loss the site can notice.
         closed: the clusters that refuse to open a session.
         statements: pages to return, or errors to raise. Without any, a statement has all ``lines``.
     """
@@ -173,6 +175,7 @@ class FakeBank:
         self.starts = self.closes = 0
         self.closed: set[int] = set()
         self._last_number = 0
+        self.keyed: set[TxId] = set()
         self.session = bytes(range(16))
         self._open_numbers_by_session: dict[bytes, dict[int, None]] = {}
         """The inner dicts serve as ordered sets, with the numbers in ascending order."""
@@ -199,10 +202,12 @@ class FakeBank:
         accounts = [payer_of(legs), *legs[::2]]
         return tuple(dict.fromkeys(map(self.cluster_of, accounts)))
 
-    def new_tx_id(self, *, keep: bool = False, ambient: bool = False) -> TxId:
+    def new_tx_id(self, *, keep: bool = False, ambient: bool = False, mark: bytes = b"") -> TxId:
         self._last_number += 1
         tx_id = TxId(ZERO_PREFIX + self.session[8:] if ambient else self.session, self._last_number)
         self.reserved.add(tx_id)
+        if mark == KEYED_MARK:
+            self.keyed.add(tx_id)
         self._current_sessions.add(tx_id.session)
         self._open_numbers_by_session.setdefault(tx_id.session, {})[tx_id.number] = None
         return tx_id
@@ -210,6 +215,15 @@ class FakeBank:
     async def wait_open(self, tx_id: TxId, payers: Any, *, timeout_s: float | None = None) -> bool:
         """Return whether the session is open in all of the payers' clusters."""
         return not self.closed & {self.cluster_of(payer) for payer in payers}
+
+    async def keyed_sessions(self, cluster: int) -> KeyedSessions | None:
+        """The ids are not really marked, and every cluster knows them all."""
+        if cluster in self.closed:
+            return None
+        numbers = {self.session.hex(): 0} | {
+            tx.session.hex(): tx.number for tx in sorted(self.keyed.intersection(self.stored))
+        }
+        return KeyedSessions("", self.incarnation, numbers, bool(self.moved))
 
     def drop_tx_id(self, tx_id: TxId) -> None:
         if tx_id not in self.reserved:
@@ -347,7 +361,7 @@ class FakeBank:
         guard = self.new_tx_id()
         for row, (sender, receiver, amount) in enumerate(zip(*columns, strict=True)):
             if progress.codes[row] == NOT_RUN and not reason:
-                flight = Flight(self.new_tx_id(), self.cluster_of(sender), sender, [row])
+                flight = Flight(self.new_tx_id(mark=KEYED_MARK), self.cluster_of(sender), sender, [row])
                 await save(encode_progress(progress._replace(flights=[flight])))
                 outcome = await self.submit((sender, -amount, receiver, amount), tx_id=flight.id)
                 progress = _after(progress, flight, outcome)

@@ -31,13 +31,14 @@ async def kill_site() -> None:
     finds a freshly started site, which opens a new session with the bank.
     """
     from bankweb import tasks
-    from bankweb.ledger import bulks, gateway, keys, resolver, unstored
+    from bankweb.ledger import bulks, gateway, keys, lost_keys, resolver, unstored
 
     running_tasks = list(tasks._tasks)
     for task in running_tasks:
         task.cancel()
     await bulks.close()
     await resolver.close()
+    await lost_keys.close()
     await asyncio.gather(*running_tasks, return_exceptions=True)
     keys._running.clear()
     if unstored.unstored.cache_info().currsize:

@@ -73,6 +73,7 @@ class World:
         await end_process(self.injector)
         await store.writer().write(_empty_tables, None)
         self.bank.balances = dict.fromkeys(self.bank.balances, 10)
+        self.bank.keyed.clear()
         self.machines.begin()
         FakeBench.opened, FakeBench.gate = [], None
         await begin_process(self.machines)

@@ -29,6 +29,8 @@ CHANGED_BY_ADMINS: Final = {
     "/api/clusters/",
     "/shards/clusters/add/",
     "/reset/start-over/",
+    "/lost-keys/",
+    "/api/lost-keys/accept/",
     *(f"/{root}/clusters/1/{command}/" for root in ("api", "shards") for command in ("drain", "rejoin")),
 }
 """Here the other methods need an admin."""

@@ -23,6 +23,8 @@ from unittest.mock import AsyncMock
 import pytest
 from django.conf import settings
 
+from consensus.protocol.messages.client import Outcome
+from consensus.protocol.types import Ballot, TxId
 from tests.site.database_faults import KINDS, DatabaseFaults
 from tests.site.fake_bench import FakeBench
 from tests.site.fakes import Answer, Site
@@ -98,6 +100,11 @@ async def send_refused_bulk(world: World) -> str:
     assert answer is not None and answer.json["state"] == "incomplete"
     await world.wait_for_idle_state()
     return str(answer.json["id"])
+
+
+async def lose_a_key(world: World) -> None:
+    world.bank.keyed.add(lost := TxId(b"k" * 16, 2))
+    world.bank.stored[lost] = Outcome(0, 1, 0, Ballot(1, 1), ())
 
 
 async def upload_table(world: World) -> str:
@@ -209,6 +216,9 @@ SCENARIOS = {
     ),
     "rest of a bulk": Scenario(
         (RequestSpec("bulk", None, (PREPARED_ID,), key="k"),), setup=send_refused_bulk, transfers=TRANSFERS
+    ),
+    "accepted loss": Scenario(
+        (RequestSpec("api-accept-lost-keys"), RequestSpec("lost-keys")), "lost-keys-accept", lose_a_key
     ),
     "ambient": Scenario(
         (RequestSpec("api-ambient", {"on": True}), RequestSpec("ambient", {"on": "1"})), "ambient"

@@ -1,0 +1,59 @@
+"""Asks a cluster how far it has seen the sessions in which a site pays under keys. Internal."""
+
+from collections.abc import Callable, Iterable
+from typing import Final, NamedTuple
+
+import msgspec
+
+from consensus.client.errors import OperatorError
+from consensus.client.operator import Operator
+from consensus.protocol.types import NodeId
+
+CONNECT_TIMEOUT_S: Final = 1.0
+
+
+class KeyedSessions(NamedTuple):
+    """What a leader has answered.
+
+    Attributes:
+        numbers: by each session's id in hex, the highest number that the cluster knows was sent, or 0.
+        has_moved: whether accounts have ever left or joined the cluster.
+    """
+
+    bank: str
+    incarnation: int
+    numbers: dict[str, int]
+    has_moved: bool
+
+
+class _Page(msgspec.Struct):
+    leads: bool
+    numbers: dict[str, int]
+    next: str | None
+    epoch: int
+
+
+async def ask_leader(nodes: Iterable[NodeId], dial: Callable[[NodeId], Operator]) -> KeyedSessions | None:
+    """None if none of ``nodes`` answers as the leader."""
+    for node in nodes:
+        try:
+            async with dial(node) as operator:
+                if await operator.answers(CONNECT_TIMEOUT_S) and (answer := await _all_pages(operator)):
+                    return answer
+        except TimeoutError, ConnectionError, OperatorError:
+            continue
+    return None
+
+
+async def _all_pages(operator: Operator) -> KeyedSessions | None:
+    numbers: dict[str, int] = {}
+    incarnations, after = set(), ""
+    while True:
+        page = msgspec.convert(await operator.call("keyed_sessions", after=after), _Page)
+        incarnations.add(operator.answered_in)
+        if not page.leads or len(incarnations) > 1:
+            return None
+        numbers |= page.numbers
+        if page.next is None:
+            return KeyedSessions(operator.bank, operator.answered_in, numbers, page.epoch > 0)
+        after = page.next

@@ -1,0 +1,26 @@
+"""Lists how far a cluster has seen the sessions in which a site pays under keys, for the site to compare."""
+
+from heapq import nsmallest
+from itertools import chain
+from typing import Any, Final
+
+from consensus.core.bank.state import BankState
+from consensus.protocol.types import KEPT_PREFIX, KEYED_MARK, SessionId
+
+PAGE_MAX: Final = 4_000
+"""So many sessions fit into one frame."""
+_PREFIXES: Final = (KEYED_MARK, KEPT_PREFIX + KEYED_MARK)
+
+
+def page(state: BankState, after: SessionId) -> dict[str, Any]:
+    """The highest number that is settled, decided or prepared, for the sessions that follow ``after``."""
+    ids = nsmallest(PAGE_MAX, (id for id in state.sessions if id.startswith(_PREFIXES) and id > after))
+    highest = {id: max(0, state.sessions[id].settled_below - 1, *state.sessions[id].outcomes) for id in ids}
+    for id, number in chain(state.cross.prepared, state.cross.in_convoy):
+        if id in highest:
+            highest[id] = max(highest[id], number)
+    return {
+        "numbers": {id.hex(): number for id, number in highest.items()},
+        "next": ids[-1].hex() if len(ids) == PAGE_MAX else None,
+        "epoch": state.epoch,
+    }
