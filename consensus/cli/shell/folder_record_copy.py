@@ -12,7 +12,6 @@ import msgspec
 from consensus.cli.shell.backend import BackendError
 from consensus.cli.shell.folder_record import BUSY, locked
 from consensus.client.bulks import decode_progress
-from consensus.client.loaded_files import Part
 from consensus.protocol.types import TxId
 from consensus.supervisor.backup_archive import Archive, Draft
 
@@ -87,13 +86,11 @@ class _File:
         if sent <= self._sent:
             return None
         # The record has this part at another stage, and so has its renewal at the right place.
-        rows = msgspec.msgpack.decode(line.rows, type=Part)._replace(renews=())
-        return msgspec.structs.replace(line, rows=msgspec.msgpack.encode(rows))
+        rows, *_ = msgspec.msgpack.decode(line.rows)
+        return msgspec.structs.replace(line, rows=msgspec.msgpack.encode((rows, ())))
 
 
 def _transactions_of(progress: bytes) -> set[TxId]:
-    if not progress:
-        return set()
     decoded = decode_progress(progress)
     return {flight.id for flight in decoded.flights} | {decision.id for decision in decoded.decisions}
 

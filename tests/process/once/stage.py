@@ -23,6 +23,8 @@ from tests.process.served import WAIT_S
 from tests.process.small_bank import small_topology
 from tests.process.table.world import ACCOUNTS, BALANCE, PatientBank, World, eventually
 
+PASSWORD = "tulip-harbour-91"
+
 
 class Visitor(NamedTuple):
     """One user at one address, with a token for programs and the cookies of a browser."""
@@ -59,10 +61,22 @@ def sign_in(url: str, token: str) -> Visitor:
 
 
 def add_operator(admin: Visitor, name: str) -> Visitor:
-    password, person = "tulip-harbour-91", Visitor(admin.url, "", {})
-    admin.form("/people/", username=name, password1=password, password2=password, role="operator")
+    admin.form("/people/", username=name, password1=PASSWORD, password2=PASSWORD, role="operator")
+    return _with_token(admin.url, name)
+
+
+def let_in(admin: Visitor, name: str) -> Visitor:
+    """Make an operator of a user whom a restore has brought back."""
+    forms = admin.page("/people/").text.split("<form")
+    [path] = [re.findall(r'action="(.*?)"', form)[0] for form in forms if f'Role of {name}"' in form]
+    admin.form(path, role="operator", password=PASSWORD)
+    return _with_token(admin.url, name)
+
+
+def _with_token(url: str, name: str) -> Visitor:
+    person = Visitor(url, "", {})
     person.keep_cookies(person.page("/sign-in/"))
-    person.keep_cookies(person.form("/sign-in/", username=name, password=password))
+    person.keep_cookies(person.form("/sign-in/", username=name, password=PASSWORD))
     [token] = set(re.findall(r"person-[\w-]{20,}", person.form("/tokens/", name="payroll", days=30).text))
     return person._replace(token=token)
 

@@ -37,7 +37,15 @@ from tests.process.once.callers import (
     Single,
     Upload,
 )
-from tests.process.once.stage import Stage, Visitor, add_operator, losing_answers, running_stage, use_postgres
+from tests.process.once.stage import (
+    Stage,
+    Visitor,
+    add_operator,
+    let_in,
+    losing_answers,
+    running_stage,
+    use_postgres,
+)
 from tests.process.served import ROOT, WAIT_S, until
 from tests.process.table.world import BALANCE
 
@@ -82,8 +90,8 @@ class Row:
     def try_in_vain(self, visitor: Visitor) -> None:
         assert self.each(lambda caller: caller.call(visitor)) == dict.fromkeys(CALLERS, NO_ANSWER)
 
-    def pay_and_lose_the_answers(self) -> None:
-        with losing_answers(self.stage.first) as visitor:
+    def pay_and_lose_the_answers(self, payer: Visitor | None = None) -> None:
+        with losing_answers(payer or self.stage.first) as visitor:
             self.try_in_vain(visitor)
         until(lambda: all(self.times_paid()), "every first try has paid")
 
@@ -197,6 +205,42 @@ async def test_a_restore_that_undoes_the_payment(stage: Stage, row: Row) -> None
     row.pay_and_lose_the_answers()
     await restore(stage)
     assert row.repeat(stage.first) == everywhere(0, UNPAID) | {Load: (1, PAID)}
+
+
+async def command(stage: Stage, *arguments: str | Path) -> str:
+    """As on several hosts: it knows the sites only from the topology, and has no token."""
+    line = [sys.executable, "manage.py", *arguments, "--topology", stage.world.bank.folder.topology_path]
+    done = await asyncio.to_thread(
+        subprocess.run, line, cwd=ROOT, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0 and "lacks" not in done.stderr and "--only-keys" not in done.stderr, (
+        done.stderr
+    )
+    return done.stdout
+
+
+@pytest.mark.parametrize("is_postgres_new", [False, pytest.param(True, marks=pytest.mark.deep)])
+async def test_a_restore_on_a_new_machine(
+    stage: Stage, row: Row, tmp_path: Path, is_postgres_new: bool
+) -> None:
+    """The bank and the site's database are new. Bob has the id that Cleo had, but not her keys."""
+    if is_postgres_new:
+        pytest.importorskip("psycopg", reason="the extra scaleout is not installed")
+    name = f"cleo-{secrets.token_hex(2)}"
+    row.pay_and_lose_the_answers(add_operator(stage.first, name))
+    await command(stage, "backup", tmp_path / "backup.zip")
+    async with running_stage(tmp_path, has_postgres=is_postgres_new) as new:
+        others = [add_operator(new.first, f"bob-{number}") for number in range(len(people_at(stage)))]
+        assert name in await command(new, "restore", tmp_path / "backup.zip")
+        await new.world.ready()
+        row.stage = new
+        assert row.repeat(let_in(new.first, name)) == everywhere(1, PAID)
+        plain_keys = dict.fromkeys((Form, Single, Batch, Bulk), (2, PAID))
+        assert row.repeat(others[-1]) == everywhere(1, UNKNOWN) | plain_keys | {Load: (1, PAID)}
+
+
+def people_at(stage: Stage) -> list[str]:
+    return stage.execute("SELECT username FROM auth_user WHERE username != 'local'")
 
 
 @pytest.mark.parametrize("name", ["Idempotency_Key", "X_Idempotency_Key"])
