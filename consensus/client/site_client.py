@@ -352,17 +352,21 @@ class SiteClient(BankClient):
     async def _doubt_about_owner(self, key: str, until_s: float) -> tuple[str, str] | None:
         """A progress of release 0.10 or earlier names no scope. It is this user's if its first key is."""
         until_s = min(until_s, self.now() + BULK_TIMEOUT_S)
-        answer = await self._get(until_s, f"transactions/by-key/?{urlencode({'kind': 'bulk', 'key': key})}")
+        answer = await self._get(until_s, _path_of_bulk_key(key))
         if isinstance(answer, Answer) and answer.body.get("code") == "not_found":
             return OTHER_SCOPE, "the site has no such call of this user, so nothing ran now"
         return None if is_result(answer) else _failure(answer)
 
     async def _look_up_elsewhere(self, progress: _BulkProgress, size: int, cause: str) -> list[_Part]:
-        """A foreign progress must not run, so the site is only asked whether it knows the requests' ids."""
+        """A foreign progress must not run, so the site is only asked whether it knows the requests."""
         parts, detail = [], f"the call began {_ELSEWHERE[cause]}, so nothing ran now"
         for number, start in enumerate(range(0, size, BULK_REQUEST_MAX)):
             count = min(BULK_REQUEST_MAX, size - start)
-            known = await self._look_up_bulk(progress.ids[number], count) if progress.ids[number:] else None
+            known = None
+            if progress.ids[number:]:
+                known = await self._look_up_bulk(progress.ids[number], count)
+            elif number < progress.requests:  # its answer was lost, but a restore may have brought its key
+                known = await self._look_up(_path_of_bulk_key(f"{progress.key}-{number}"), count)
             part = known if known and known.id else _Part(bytes([IN_DOUBT]) * count, cause)
             is_settled = part.reason is None or part.reason in _OUTLIVED
             parts.append(part if is_settled else part._replace(reason=cause, detail=detail))
@@ -380,7 +384,9 @@ class SiteClient(BankClient):
         return _Part(bytes([IN_DOUBT if was_sent else NOT_RUN]) * len(columns[0]), *_failure(answer))
 
     async def _look_up_bulk(self, bulk_id: str, size: int) -> _Part:
-        path = f"transactions/bulk/{bulk_id}/"
+        return await self._look_up(f"transactions/bulk/{bulk_id}/", size)
+
+    async def _look_up(self, path: str, size: int) -> _Part:
         answer = await self._get(self.now() + BULK_TIMEOUT_S, path)
         if is_result(answer) and answer.body["state"] != "running":
             return _part_of(answer.body)
@@ -560,6 +566,10 @@ class SiteClient(BankClient):
 
     async def _get(self, until_s: float, path: str, headers: dict[str, str] | None = None) -> Reply:
         return (await self._api.repeat(_is_served, until_s, "GET", path, None, headers))[-1]
+
+
+def _path_of_bulk_key(key: str) -> str:
+    return f"transactions/by-key/?{urlencode({'kind': 'bulk', 'key': key})}"
 
 
 def _start_progress(checksum: int, resume: bytes | None, scope: str) -> _BulkProgress:
