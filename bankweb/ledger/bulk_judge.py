@@ -110,19 +110,25 @@ def _wholes_of(digest: str) -> Q:
 
 
 def _part_of(sent: Sent, place: Part) -> Part:
-    """What a request has yet to send is not for anybody else to pay."""
-    if sent.row.ended is None or bulks.can_continue(sent.row):
-        return place._replace(statuses=[UNKNOWN if each == NOT_RUN else each for each in sent.statuses])
-    return place._replace(statuses=sent.statuses)
+    """What an unfinished request has yet to send is not for anybody else to pay."""
+    statuses = _with_rest_unknown(sent.statuses) if bulks.can_continue(sent.row) else sent.statuses
+    return place._replace(statuses=statuses)
+
+
+def _with_rest_unknown(statuses: list[str]) -> list[str]:
+    return [UNKNOWN if status == NOT_RUN else status for status in statuses]
 
 
 async def _read(rows: Iterable[Bulk]) -> list[Sent]:
     """Leaves out the requests that went to another bank."""
-    return [
-        Sent(row, (await bulks.describe(row)).statuses)
-        for row in await bulks.with_progress(rows)
-        if not await undone.is_unrelated(row.bank) or undone.is_any_cluster_silent()
-    ]
+    found = []
+    for row in await bulks.with_progress(rows):
+        statuses = (await bulks.describe(row)).statuses
+        if row.ended is None and not bulks.can_continue(row):  # such as the part that a load is paying
+            statuses = _with_rest_unknown(statuses)
+        if not await undone.is_unrelated(row.bank) or undone.is_any_cluster_silent():
+            found.append(Sent(row, statuses))
+    return found
 
 
 # --- comparing with other requests ---------------------------------------------------------------
@@ -211,7 +217,7 @@ def _own_repeat(record: Record) -> list[Repeat]:
 def _other_repeats(transfers: Transfers, files: Iterable[Sequence[tuple[Sent, Transfers]]]) -> list[Repeat]:
     wanted, repeats = Counter(zip(*transfers, strict=True)), []
     for requests in files:
-        shared: dict[str, Counter[tuple[int, ...]]] = {
+        shared: dict[str, Counter[tuple[int, int, int]]] = {
             kind: Counter() for kind in (COMMITTED, UNKNOWN, NOT_RUN)
         }
         for (row, statuses), earlier in requests:

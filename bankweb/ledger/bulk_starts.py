@@ -13,7 +13,7 @@ from django.db.models import Max, Q, QuerySet
 from bankweb import store
 from bankweb.ledger.models import Bulk, BulkStart
 
-_LOCK: Final = int.from_bytes(b"bulks")
+LOCK: Final = int.from_bytes(b"bulks")
 
 
 class Guard(NamedTuple):
@@ -32,7 +32,7 @@ def wait_for_other_sites() -> None:
     """The lock lasts until the transaction ends. SQLite has one writer anyway."""
     if connection.vendor == "postgresql":
         with connection.cursor() as cursor:
-            cursor.execute("SELECT pg_advisory_xact_lock(%s)", [_LOCK])
+            cursor.execute("SELECT pg_advisory_xact_lock(%s)", [LOCK])
 
 
 def add(row: Bulk) -> None:

@@ -1,13 +1,15 @@
 """The preview and ``load`` judge a file alike, and of two payments of it that race, one pays."""
 
+import asyncio
 import datetime
 
 import pytest
 from django.db.models import F
 
 from consensus.client.errors import UnreachableError
+from tests.site.fakes import until
 from tests.site.test_bulks import clerk, hidden_fields, restore, send, short_waits  # noqa: F401
-from tests.site.test_loads import CHAIN, let_expire, operator, times_paid  # noqa: F401
+from tests.site.test_loads import CHAIN, Operator, let_expire, operator, times_paid  # noqa: F401
 
 # ruff: noqa: F811
 
@@ -101,6 +103,23 @@ async def test_a_load_is_not_stopped_by_a_file_with_other_transfers(operator, cl
 
     operator.on_payment = pay_another
     assert "3 of 3 committed" in await operator.load() and bank.balances[6] == 11
+
+
+@pytest.mark.parametrize("way", ["page", "load"])
+async def test_rows_that_a_running_load_has_yet_to_send_are_not_paid_as_another_file(
+    operator, clerk, site, bank, tmp_path_factory, way
+):
+    url, bank.gate = await clerk.preview("3,4,3\n"), asyncio.Event()
+    running = asyncio.create_task(operator.load(text="1,2,1\n3,4,3\n"))
+    await until(lambda: bank.submitted)
+    gate, bank.gate = bank.gate, None
+    if way == "page":
+        await site.form(url, shown_in="1")
+    else:
+        await Operator(site, tmp_path_factory.mktemp("other")).load(text="3,4,3\n", fails=True)
+    gate.set()
+    await running
+    assert bank.balances[4] == 13
 
 
 async def test_of_two_clerks_who_pay_a_file_anyway_one_pays(clerk, bank):

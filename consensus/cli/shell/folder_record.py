@@ -57,7 +57,7 @@ class FolderRecord:
         self._database.execute(_TRIM, (file, FILES_MAX, PARTS_MAX))
         stored = self._database.execute("SELECT id, rows FROM part WHERE file = ? ORDER BY id", [file])
         self._parts = {
-            part_id: Part(*msgspec.msgpack.decode(place)[:2], await self._statuses(part_id))
+            part_id: Part(*msgspec.msgpack.decode(place)[:2])._replace(statuses=await self._statuses(part_id))
             for part_id, place in stored.fetchall()
         }
         return statuses_of(size, list(self._parts.values()))
