@@ -165,7 +165,9 @@ class Send(Caller):
     def pay(self, visitor: Visitor) -> str:
         output = typed(visitor, f"send {self.sender} {self.receiver} {AMOUNT} {self.id}")
         self.id = self.id or "".join(re.findall(r"id (\S+)", output))
-        if output.startswith("unknown") and not re.search("of another user|its answer is gone", output):
+        if output.startswith("unknown") and not re.search(
+            "of another user|its answer is gone|lost keys", output
+        ):
             return NO_ANSWER
         return meaning(output.split()[0])
 

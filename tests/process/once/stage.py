@@ -2,6 +2,7 @@
 
 import os
 import re
+import secrets
 import sqlite3
 import sys
 import threading
@@ -135,8 +136,8 @@ class Stage(NamedTuple):
     second: Visitor
     database: str
 
-    def execute(self, statement: str) -> list[Any]:
-        """In the first site's database."""
+    def execute(self, *statements: str) -> list[Any]:
+        """In one transaction of the first site's database. Returns the rows of the last."""
         if self.database:
             import psycopg
 
@@ -144,8 +145,24 @@ class Stage(NamedTuple):
         else:
             connection = sqlite3.connect(self.world.site.database, timeout=WAIT_S)
         with closing(connection), connection:
-            cursor = connection.execute(statement)
+            *_, cursor = map(connection.execute, statements)
             return list(cursor.fetchall()) if cursor.description else []
+
+    def copy_ledger(self, *, is_empty: bool = False) -> str:
+        """Copy what the site knows of payments, within its database. The users stay signed in that way."""
+        copy, rows = f"copy{secrets.token_hex(4)}", "FALSE" if is_empty else "TRUE"
+        self.execute(*(f"CREATE TABLE {copy}_{t} AS SELECT * FROM {t} WHERE {rows}" for t in self._ledger()))
+        return copy
+
+    def put_back(self, copy: str) -> None:
+        tables = self._ledger()
+        inserts = (f"INSERT INTO {table} SELECT * FROM {copy}_{table}" for table in tables)
+        self.execute(*(f"DELETE FROM {table}" for table in tables), *inserts)
+
+    def _ledger(self) -> list[str]:
+        in_sqlite = "SELECT name FROM sqlite_master WHERE type = 'table'"
+        names = self.execute("SELECT tablename FROM pg_tables" if self.database else in_sqlite)
+        return [name for (name,) in names if name.startswith("ledger_")]
 
 
 def use_postgres(site: SiteProcess, database: str) -> None:

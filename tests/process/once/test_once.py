@@ -74,6 +74,16 @@ def short_deadlines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("consensus.client.rest.BULK_TIMEOUT_S", 2.0)
 
 
+def are_keys_lost(visitor: Visitor) -> bool:
+    return visitor.page("/api/lost-keys/").json()["lost"]
+
+
+@pytest.fixture
+def no_false_alarm(stage: Stage) -> Iterator[None]:
+    yield
+    assert not are_keys_lost(stage.first) and not are_keys_lost(stage.second)
+
+
 class Row:
     def __init__(self, stage: Stage, folder: Path) -> None:
         self.stage, new_account = stage, stage.world.new_account
@@ -107,7 +117,7 @@ class Row:
 
 
 @pytest.fixture
-def row(stage: Stage, tmp_path: Path) -> Row:
+def row(stage: Stage, no_false_alarm: None, tmp_path: Path) -> Row:
     return Row(stage, tmp_path)
 
 
@@ -184,6 +194,67 @@ def test_an_old_key(stage: Stage, row: Row) -> None:
     assert row.repeat(stage.first) == everywhere(1, UNKNOWN)
 
 
+async def start_with(stage: Stage, copy: str) -> None:
+    stage.put_back(copy)
+    await stage.world.site.start()
+    await stage.world.ready()
+
+
+async def repeat_with_another_database(stage: Stage, row: Row, copy: str) -> None:
+    """Nothing pays again, and the newest database then answers every repeat."""
+    row.pay_and_lose_the_answers()
+    until(lambda: not stage.execute("SELECT 1 FROM ledger_bulk WHERE ended IS NULL"), "the bulks have ended")
+    await stage.world.site.stop()
+    newest = stage.copy_ledger()
+    await start_with(stage, copy)
+    cells = row.repeat(stage.first)
+    statement = stage.first.page(f"/api/accounts/{row.callers[1].sender}/statement/").json()
+    await stage.world.site.stop()
+    await start_with(stage, newest)
+    assert cells == everywhere(1, UNKNOWN) and statement["references_missing"]
+    assert row.repeat(stage.first) == everywhere(1, PAID)
+
+
+async def test_a_lost_database(stage: Stage, row: Row) -> None:
+    await repeat_with_another_database(stage, row, stage.copy_ledger(is_empty=True))
+
+
+async def test_an_older_database(stage: Stage, row: Row, tmp_path: Path) -> None:
+    """It knows the sessions in which the lost keys have paid."""
+    assert Row(stage, tmp_path).repeat(stage.first) == everywhere(1, PAID)
+    await repeat_with_another_database(stage, row, stage.copy_ledger())
+
+
+def test_a_database_that_goes_back_under_the_running_site(stage: Stage, row: Row, tmp_path: Path) -> None:
+    """Once an admin has accepted the loss, new payments are taken again."""
+    older = stage.copy_ledger()
+    row.pay_and_lose_the_answers()
+    until(lambda: not stage.execute("SELECT 1 FROM ledger_bulk WHERE ended IS NULL"), "the bulks have ended")
+    stage.put_back(older)
+    cells = row.repeat(stage.first)
+    assert stage.first.rest("lost-keys/accept/", None, "").json() == {"accepted": True}
+    assert cells == everywhere(1, UNKNOWN)
+    assert Row(stage, tmp_path).repeat(stage.first) == everywhere(1, PAID)
+
+
+async def test_a_dead_cluster_holds_up_only_its_own_payers(stage: Stage, no_false_alarm: None) -> None:
+    """One of the payers has left that cluster, and the new site has yet to find that out."""
+    world = stage.world
+    payers = [world.new_account(1), world.new_account(2)]
+    assert Single(payers[1], world.new_account(2), Path()).call(stage.first) == PAID
+    await world.move(payers[1:], 2, 1)
+    world.kill_cluster(2)
+    try:
+        await world.restart_site()
+        for caller in [
+            kind(payer, world.new_account(1), Path()) for payer in payers for kind in (Single, Bulk)
+        ]:
+            until(lambda: caller.call(stage.first) == PAID, "the living cluster pays")  # noqa: B023
+    finally:
+        world.start_cluster(2)
+        await world.ready()
+
+
 async def restore(stage: Stage) -> None:
     await stage.world.restore()
     await stage.world.ready()
@@ -241,6 +312,17 @@ async def test_a_restore_on_a_new_machine(
 
 def people_at(stage: Stage) -> list[str]:
     return stage.execute("SELECT username FROM auth_user WHERE username != 'local'")
+
+
+@pytest.mark.parametrize("forget_keys", [False, True])
+async def test_no_keys_count_as_lost_after_a_reset(stage: Stage, row: Row, forget_keys: bool) -> None:
+    """Nor after the restore of the backup from before it. Repeats use up ids that are never stored."""
+    row.pay_and_lose_the_answers()
+    assert row.repeat(stage.first) == everywhere(1, PAID)
+    await stage.world.back_up()
+    assert stage.first.rest("reset/", {"forget_keys": forget_keys}, "").ok
+    assert not are_keys_lost(stage.first)
+    await restore(stage)
 
 
 @pytest.mark.parametrize("name", ["Idempotency_Key", "X_Idempotency_Key"])
