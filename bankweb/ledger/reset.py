@@ -44,7 +44,7 @@ class Reset(BankView):
         Without such majorities it answers 503, and changes nothing.
 
         With `forget_keys`, which needs an admin, the site then forgets all users' keys, and continues no
-        earlier bulk request. An old key pays anew, even after the restore of an earlier backup.
+        earlier bulk request. An old key pays anew, until the restore of an earlier backup brings it back.
 
         With `start_over`, which needs an admin, a new bank without the added clusters replaces this one. The
         answer is 202, and the site then restarts; the new bank runs when `/api/health/ready/` answers 200.
