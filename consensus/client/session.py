@@ -166,7 +166,8 @@ class Session:
 
     def on_outcomes(self, numbers: list[int]) -> Collection[int]:
         """Returns those whose ids the program got in advance, and so may have stored without an outcome."""
-        self.answered_below = max(self.answered_below, max(numbers, default=0) + 1)
+        if numbers and (highest := max(numbers)) >= self.answered_below:
+            self.answered_below = highest + 1
         return self._reserved_or_unknown.intersection(numbers) if self._reserved_or_unknown else ()
 
     def hold_unknown(self, number: int, unsettled: Unsettled) -> None:

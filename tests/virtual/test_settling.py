@@ -17,6 +17,7 @@ SPAN = 20
 QUIET_S = 2
 TWO = Setup(clusters=2, nodes=1, accounts=40, balance=10_000)
 SHORT = replace(TWO, constants={"consensus.client.session:SPAN_MAX": SPAN})
+FASTER_THAN_A_MOVE = {"consensus.client.settling:ROUND_S": 0.01, "consensus.client.dispatcher:TICK_S": 0.01}
 
 
 def held(bank, session=None):
@@ -165,14 +166,16 @@ async def test_an_idle_client_settles_although_the_leader_fails(bank, fault):
 
 @pytest.mark.parametrize("opens_in", [None, [1]])
 @pytest.mark.parametrize("has_arrived", [True, False])
-@on_virtual_bank(replace(SHORT, timings={"twopc_ms": 5_000}))
+@on_virtual_bank(replace(SHORT, constants=SHORT.constants | FASTER_THAN_A_MOVE))
 async def test_both_copies_go_if_the_payer_moves(bank, has_arrived, opens_in):
     client = bank.client()
     await client.start(opens_in)
     guard = await fill_and_replace(client)
+    bank.network.cut([1], [2], 0 if has_arrived else 0.12)
     step(bank, 1, Move(b"p" * 16, 0, 2, (1,)))
-    await until(lambda: 1 in state_of(bank, 2).accounts if has_arrived else state_of(bank, 2).moves.incoming)
-    bank.network.cut([1], [2], 1.5)  # holds back the copy, unless it has arrived
+    await until(
+        lambda: 1 in (state_of(bank, 2).accounts if has_arrived else state_of(bank, 1).moves.migrating)
+    )
     client.drop_tx_id(guard)
     await until(lambda: 1 in state_of(bank, 2).accounts)
     assert await held_later(bank) == 0
