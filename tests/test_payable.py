@@ -6,9 +6,13 @@ from consensus.files.payable import Choice, decide
 from consensus.files.transfer_table import TableError, read
 
 
-def decision(title, cells, *where, allows_copies=False):
+def table_with(title, cells):
     rows = "".join(f"1,2,5,{cell}\n" for cell in cells.split("|"))
-    return decide(read(f"from,to,amount,{title}\n{rows}".encode(), 100), Choice(where, allows_copies))
+    return read(f"from,to,amount,{title}\n{rows}".encode(), 100)
+
+
+def decision(title, cells, *where):
+    return decide(table_with(title, cells), Choice(where))
 
 
 @pytest.mark.parametrize(
@@ -55,7 +59,7 @@ def test_a_doubt_names_its_column_and_line_and_each_offer_settles_it(title, cell
     question = decision(title, cells).question
     assert question.line == line and f"column {title!r}" in question.cause
     for offer in question.offers:
-        chosen = decision(title, cells, *offer.choice.where, allows_copies=offer.choice.allows_copies)
+        chosen = decide(table_with(title, cells), offer.choice)
         assert (chosen.question, len(chosen.rows)) == (None, offer.size)
 
 
@@ -66,7 +70,7 @@ def test_a_doubt_names_its_column_and_line_and_each_offer_settles_it(title, cell
         ("Status", "pending|unpaid|Not paid|to be paid|not yet sent|approved|"),
         ("status", "insufficient_funds|unknown_account|invalid|not_run|undone"),
         ("Marital status", "single|married"),
-        ("Approved", "yes|Y|TRUE|1|2027-01-04|Ann"),
+        ("Approved", "yes|Y|TRUE|1|2027-01-04"),
         ("Approved", "|"),
         ("Approved by", "Ann|"),
         ("Paid", "no|FALSE|0|0.00|-|"),
@@ -88,10 +92,12 @@ def test_an_ordinary_column_raises_no_question(title, cells):
     assert (result.question, len(result.rows)) == (None, len(cells.split("|")))
 
 
-def test_the_first_offer_keeps_every_unmarked_row():
-    cells = "new|paid||NEW|Do not pay|due"
-    first = decision("Status", cells).question.offers[0]
-    assert not first.is_risky and decision("Status", cells, *first.choice.where).rows == [0, 2, 3, 5]
+def test_the_safe_offers_keep_every_row_that_is_still_to_pay():
+    table = table_with("Status", "new|paid||NEW|Do not pay|due")
+    question = decide(table, Choice()).question
+    safe = [str(number) for number, offer in enumerate(question.offers) if not offer.is_risky]
+    assert decide(table, question.answer(safe)).rows == [0, 2, 3, 5]
+    assert question.answer([]) is question.answer(["99"]) is None
 
 
 def test_a_remark_says_which_rows_are_chosen():

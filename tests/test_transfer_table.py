@@ -84,7 +84,8 @@ def test_amount_that_is_not_plainly_whole_is_refused(amount):
     [
         ("1;2;3.00\n1;2;3,00\n1;2;1,200\n", 3, "1200"),
         ("1;2;3.00\n1;2;1.000\n", 2, "1000"),
-        ("1;2;$3\n1;2;€3\n", 2, "€3"),
+        ("1;2;$3\n1;2;€3\n", 2, "in €"),
+        ("1;2;$3 EUR\n", 1, "whole"),
         ("1;$2;3\n", 1, "receiver"),
         ("from,to,amount\n1,2,1,200.00\n", 2, "4 cells"),
         ("from,to,amount,\n1,2,1,200\n", 2, "4 cells"),
@@ -95,7 +96,7 @@ def test_amount_that_is_not_plainly_whole_is_refused(amount):
         ("from,to,amount\n1,2,3\nTotal,,3\n", 3, "total"),
         ("from,to,amount\n1,2,3\nfrom,to,amount\n1,2,3\n", 3, "sender"),
         ("1,2,3\nfrom,to,amount\n1,2,3\n", 2, "sender"),
-        ("1,2,x\nfrom,to,amount\n1,2,3\n", 1, "amount"),
+        ("1,2,x\nfrom,to,amount\n1,2,3\n", 2, "sender"),
         ("Wages\nZahler,Empfänger,Betrag\n1,2,3\n", 2, "Zahler"),
         ("account,counterparty,amount\n1,2,3\n", 1, "sender"),
         ("payer,debtor,payee,amount\n1,2,3,4\n", 1, "debtor"),
@@ -124,7 +125,7 @@ def test_table_keeps_the_lines_and_cells_of_its_file():
     assert (table.lines, table.places, table.separator) == ([4, 7], (2, 1, 3), ";")
     assert table.header == ["Note", "To", "From", "Amount", "Status"]
     assert table.rows[0] == ["a\nb", "2", "1", "3,00", "committed"]
-    assert [(remark.kind, remark.lines) for remark in table.remarks] == [("title", [1])]
+    assert ["line 1" in remark for remark in table.remarks] == [True]
     decide(table, Choice())
 
 
@@ -132,14 +133,14 @@ def test_hidden_rows_are_kept_and_named():
     rows = [[*HEADER, "note"], [1, 2, 3, "two\nlines"], *ROWS]
     table = read(changed(rows, lambda sheet: setattr(sheet.row_dimensions[3], "hidden", True)), 3)
     assert (table.lines, table.amounts, table.rows[2]) == ([2, 3, 4], [3, 1400, 9], ["5", "4100", "9", ""])
-    assert [(remark.kind, remark.lines) for remark in table.remarks] == [("hidden", [3])]
-    with pytest.raises(TableError, match="row 3"):
-        decide(table, Choice())
+    question = decide(table, Choice()).question
+    assert (question.line, "hides row 3" in question.cause) == (3, True)
+    assert decide(table, question.offers[0].choice).rows == [0, 2]
 
 
 def test_sheets_that_are_not_read_are_named():
     (remark,) = read(workbook(ROWS, ROWS, [], hidden=[0]), 2).remarks
-    assert (remark.kind, "'s0'" in remark.text, "'s2'" in remark.text) == ("sheet", True, False)
+    assert ("'s0'" in remark, "'s2'" in remark) == (True, False)
 
 
 def test_workbook_over_the_limit_is_not_read_to_its_end(monkeypatch):
@@ -208,7 +209,7 @@ UNSEEN = {
     "a hair's height": (lambda: resized("row_dimensions", 3, height=0.75), "row 3"),
     "header": (lambda: resized("row_dimensions", 1, hidden=True), "row 1"),
     "column": (lambda: resized("column_dimensions", "A", hidden=True), "column A"),
-    "no width": (lambda: with_xml('<cols><col min="2" max="9" width="0"/></cols>'), "columns B, C"),
+    "no width": (lambda: with_xml('<cols><col min="2" max="9" width="0"/></cols>'), "column B, column C"),
     "white": (lambda: styled(font=Font(color=Color(theme=0))), "cell C3"),
     "like its fill": (
         lambda: styled(font=Font(color="FF336699"), fill=PatternFill("solid", "336699")),
@@ -226,19 +227,18 @@ UNSEEN = {
 @pytest.mark.parametrize(("make", "fact"), UNSEEN.values(), ids=UNSEEN)
 def test_what_cannot_be_seen_is_named(make, fact):
     table = read(make(), 2)
-    assert (table.amounts, [fact in remark.text for remark in table.remarks]) == ([1400, 9], [True])
-    with pytest.raises(TableError, match=fact):
-        decide(table, Choice())
+    assert table.amounts == [1400, 9] and fact in decide(table, Choice()).question.cause
+    assert [fact in remark for remark in decide(table, Choice(all_rows=True)).remarks] == [True]
 
 
-def test_styles_that_hide_nothing_paid_need_no_remark():
+def test_styles_that_hide_nothing_paid_raise_no_doubt():
     for data in (
         resized("column_dimensions", "D", [[*HEADER, "value"], *ROWS], hidden=True),
         styled(font=Font(color="FFFFFF"), fill=PatternFill("solid", "000080")),
         styled("C1", font=Font(color="FFFFFF")),
         with_xml(after='<mergeCells><mergeCell ref="C3:E3"/></mergeCells>'),
     ):
-        assert read(data, 2).remarks == []
+        assert decide(read(data, 2), Choice())[2:] == ([], None)
 
 
 def test_hidden_column_does_not_win_over_a_visible_one():

@@ -104,11 +104,10 @@ async def _act(request: HttpRequest, row: Bulk) -> Bulk:
     elif row.is_draft:
         sheet = await _sheet_of(row, await bulks.transfers_of(row))
         if sheet.question:
-            offers = {str(number): offer for number, offer in enumerate(sheet.question.offers)}
-            if (offer := offers.get(request.POST.get("offer", ""))) is None:
+            if (choice := sheet.question.answer(request.POST.getlist("offer"))) is None:
                 raise Problem("conflict", "Nothing was paid: choose the rows first.")
             try:
-                return await _draft(request, row.id, row.name, sheet.source, offer.choice)
+                return await _draft(request, row.id, row.name, sheet.source, choice)
             except store.StoreError as error:
                 raise Problem("unavailable", str(error)) from error
         shown_in = incarnation()

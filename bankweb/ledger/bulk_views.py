@@ -64,6 +64,12 @@ WHERE: Final = Param(
 )
 ALLOW_COPIES: Final = Param("allow_copies", "bool", "Pay exact copies of a row with a reference.", False)
 RENEWED: Final = Param("renewed", "bool", "Only requests since the newest `load --again`.", False)
+ALL_ROWS: Final = Param(
+    "all_rows",
+    "bool",
+    "Pay a table's rows despite any doubt, except those that it marks `committed` or `unknown`.",
+    default=False,
+)
 SIZE: Final = Param("size", "int", "Its number of rows.", least=1, most=schemas.BULK_MAX, is_required=True)
 
 
@@ -87,7 +93,7 @@ class BulkTransfers(BankView):
             CSV_TYPE: {"type": "string", "example": "from,to,amount\n1,2,3\n"},
             WORKBOOK_TYPE: {"type": "string", "format": "binary"},
         },
-        params=(_REQUIRED_KEY, WHERE, ALLOW_COPIES),
+        params=(_REQUIRED_KEY, WHERE, ALLOW_COPIES, ALL_ROWS),
         errors=(409, 422, 503),
         statuses=(200, 202),
     )
@@ -105,7 +111,7 @@ class BulkTransfers(BankView):
           names it.
         * 503: repeat the request with its key.
         """
-        choice, sheet, part = Choice(*read_query(request, WHERE, ALLOW_COPIES).values()), None, None
+        choice, sheet, part = Choice(*read_query(request, WHERE, ALLOW_COPIES, ALL_ROWS).values()), None, None
         key = await requests.key_of(request, is_bulk=True)
         if not key:
             raise invalid("Idempotency-Key", "is missing; only with it can an interrupted request continue")

@@ -1,98 +1,171 @@
-"""Which values of a further column say that their rows are not to be paid.
+"""Which further columns may hold back a row, and what their values mean.
 
-The title decides whether a column has statuses, so a memo "cancelled" or the name "Paid" marks nothing.
+No list of words is complete, so none decides alone that a row is paid. A value that is not understood stands
+for itself, and the user is asked as soon as rows differ. A missing word thus costs a question. It can cost
+money only if every row has that word.
 """
 
 import re
-from collections.abc import Collection
+from collections import Counter
+from collections.abc import Collection, Sequence
+from functools import partial
 from typing import Final
 
-from consensus.files.further_columns import is_status
-from consensus.files.headers import normalise
+from consensus.files.headers import CURRENCY, normalise
+
+PAY: Final = "<still to pay>"
+STOP: Final = "<paid, stopped or not approved>"
 
 OWN_TITLES: Final = ("status", "transfer status")
 """Of the column that the download of a bulk adds. The second is for a file that has a ``status`` already."""
 MAY_BE_PAID: Final = ("committed", "unknown")
-_OWN_STATUSES: Final = frozenset(
-    (*MAY_BE_PAID, "insufficient_funds", "unknown_account", "invalid", "not_run", "undone", "")
-)
+_OWN_STATUSES: Final = {*MAY_BE_PAID, "insufficient_funds", "unknown_account", "invalid", "not_run", "undone"}
 
-_PAID: Final = (
-    "paid|committed|completed?|settled|succe(?:ss(?:ful)?|eded)|done|sent|processed|executed|transferred"
-    "|cleared|posted|booked|acsc|acsp|bezahlt|erledigt|payée?|pagad[oa]"
-)
+_PAID: Final = r"paid|settled|bezahlt|pay[^ -~]\S*|pagad[oa]"  # payé, in whatever code page
+_DONE: Final = r"committed|completed?|succe\w+|done|sent|processed|executed|cleared|posted|booked|erledigt"
 _STOPPED: Final = (
-    "cancell?ed|cancel|void(?:ed)?|fail(?:ed|ure)?|error|aborted|rejected|declined|denied|refused|expired"
-    "|revert(?:ed)?|reversed|refunded|returned|blocked|stopped|hold|rjct|canc|storniert|abgelehnt"
-    "|fehlgeschlagen|annulée?|rejetée?|(?:cancel|anul|rechaz|duplic|elimin)ad[oa]|dup(?:e|licated?)?|deleted?"
-    "|removed?|skip(?:ped)?|ignored?|excluded?|omit(?:ted)?|disputed?|withdrawn|revoked|recalled|superseded"
-    "|obsolete|suspended|paused|frozen|held|withh[eo]ld|stop|reject|fraud(?:ulent)?|charge ?back|written off"
-    "|duplikat|doppelt|gelöscht|gesperrt|doublon|supprimée?"
+    r"(?:cancel|void|fail|reject|declin|revers|revert|disput|dupli|delet|skip|storn|ann?ul|rejet|rechaz)\w*"
+    "|(?:on ?)?hold|held|error|aborted|denied|refunded|returned|blocked|stop(?:ped)?|struck out|abgelehnt"
 )
-_NOT_APPROVED: Final = (
-    "(?:un|dis|not (?:yet )?)(?:approved|authori[sz]ed)|(?:awaiting|pending|needs|requires|for) approval"
-    "|approval (?:pending|required|needed)|draft"
-)
+_APPROVED: Final = "approv(?:ed?|al)|authori[sz]ed|genehmigt|freigegeben"
+_NOT: Final = r"(?:not?|never|cannot|\w+n t|dont|(?:noch )?nicht|non|pas)(?: yet| encore)?"
+_HALTED: Final = f"{_PAID}|{_DONE}|{_STOPPED}"
+_NOT_YET: Final = re.compile(rf"\b(?:{_NOT}|to be) (?:{_HALTED})")
 _FORBIDDEN: Final = re.compile(
-    r"\b(?:not|never|no|don ?t|\w+n t|cannot|nicht|pas) (?:to )?"
-    rf"(?:be (?:{_PAID})|pay(?:able)?|send|process|transfer|release|(?:be|aus)?zahlen|payer|pagar)\b"
+    rf"\b(?:(?:do)?{_NOT} ?(?:to )?(?:be \w+|pay(?:er)?\b|send|zahlen|pagar)|approval pending"
+    rf"|(?:un|dis|{_NOT} )(?:{_APPROVED})|(?:awaiting|pending|needs|requires|for) approval)"
 )
-"""Unlike "not paid", which asks for the payment."""
-_NOT_YET: Final = re.compile(rf"\b(?:not|yet|to be|nicht|non|no) (?:{_PAID})\b")
-_MARK: Final = re.compile(rf"\b(?:{_PAID}|{_STOPPED}|{_NOT_APPROVED})\b")
-_NO: Final = re.compile(r"no?|false|falsch|faux|nein|non|0+(?: 0+)?|none|n a|open|pending|unpaid|not .*")
+_STOP: Final = re.compile(
+    rf"\b(?:{_HALTED}|paye|draft|refused|expired|withdrawn|revoked|suspended|frozen|withheld|removed|excluded"
+    r"|fraud|transferred|acsc|rjct|gesperrt|fehlgeschlagen)(?!\w)|[✗✘❌]"
+)
+"""Its further words count in a value, but not in a title."""
+_PAY: Final = re.compile(
+    r"(?:\b(?:open|new|(?:over)?due|pending|unpaid|outstanding|ready|approved|to do|pay(?:able)?|offen|ouvert"
+    r"|[aà] payer|pendiente|(?:to|for|pending|awaiting) (?:pay|send|payment)"
+    rf"|(?:{_NOT}|to be) (?:{_HALTED}))\b ?)+"
+)
+_YES: Final = re.compile("y(?:es)?|t(?:rue)?|1|ok|ja?|wahr|oui|vrai|s[ií]|[✓✔☑✅]\ufe0f?")
+_NO: Final = re.compile("no?|not yet|f(?:alse)?|0+(?: 0+)*|nein|falsch|non|faux|☐")
+_BLANK: Final = re.compile("|null|none|n a|na ?[nt]?")
+_TICK: Final = re.compile(f"{_YES.pattern}|{_NO.pattern}|{_BLANK.pattern}|[x✗✘❌]")
+_STATUSES_MAX: Final = 50
+_DATE: Final = re.compile(r"(?:\d+ \w+|[a-z]{3,9} \d\d?) \d\d[\d tz]*(?:[ap]m|utc)?")
 
-_TITLE_OF_STATUSES: Final = re.compile(
-    r".*(?:status|statut|estado).*|.*(?:state|outcome|result)|zustand|[eé]tat|stato"
+_STATUS_TITLE: Final = re.compile(
+    rf"statu[st]|payment block|\b(?:is)?(?:outcome|result|estado|[eé]tat|zustand"
+    rf"|{_PAID}|{_STOPPED}|{_APPROVED})(?:at|on|date)?\b"
 )
-_TITLE_OF_MARKS: Final = re.compile(
-    r"(?:is|already|date)?(?:paid|cancell?ed|failed|void(?:ed)?|reversed|reverted|refunded|rejected|deleted"
-    r"|disputed|bezahlt|storniert)(?:on|at|date|am)?|(?:is)?(?:error|duplicate)|skip|dono?tpay"
+_BESIDE_THE_POINT: Final = re.compile(
+    r"^is ?|(?:at|on|date)$|\b(?:already|date|payment|for|status|flag|y n|yes no|am|by .*)\b|\?"
 )
-_TITLE_OF_CONSENT: Final = re.compile(
-    r"(?:is|payment|manager)?(?:approved|approval|authori[sz]ed)|(?:tx)?receiptstatus|genehmigt|freigegeben"
+"""What is left of "Date paid", "Paid (Y/N)" and "is_paid" without these words is "paid"."""
+_HARMLESS: Final = re.compile(rf"marital status|\bpaid (?:to|from|for)\b|(?:paid|{_APPROVED}) by(?: name)?$")
+_TEXT_TITLE: Final = re.compile(
+    "memo|note|comment|remark|descr|purpose|reason|message|text|detail|subject|name(?!d)|ref|zweck|department"
 )
-_TITLE_OF_TEXT: Final = re.compile(
-    r".*(?:memo|note|comment|remark|description|purpose|reason|message|text|detail|subject|narrative|name"
-    r"|ref|zweck|betreff).*"
-)
+_NO_TITLE: Final = re.compile(r"|(?:unnamed|column) ?\d+")  # as pandas and Excel fill one in
+_ADDRESS_TITLE: Final = re.compile("city|zip|postal|street|address|country", re.IGNORECASE)
+_CURRENCY_TITLE: Final = re.compile(r"currenc|ccy|\bcurr?\b|w.{1,3}hrung|devise|moneda")
+_CURRENCY_CODE: Final = re.compile(r"[A-Z$]{3,4}|[a-z]{3}|\D{1,2}")
+_BETWEEN_WORDS: Final = re.compile(r"(?<=[a-z])(?=[A-Z])|[\s!-/:->@\[-`{-~’–—€£]+")
 
 
-def marks_among(title: str, values: Collection[str]) -> set[str]:
-    """Those of a column's values that mean paid, cancelled, failed, reverted or not approved."""
-    name = normalise(title)
-    words = {value: " ".join(re.findall(r"[^\W_]+", value.casefold())) for value in values}
-    if _TITLE_OF_MARKS.fullmatch(name):  # a tick, a date or a "yes"
-        return {value for value in values if value.strip("-– ") and not _says_no(words[value])}
-    if _TITLE_OF_CONSENT.fullmatch(name) and any(values):
-        return {
-            value
-            for value in values
-            if value in ("", "-", "✗", "❌") or _says_no(words[value]) or _is_mark(words[value])
-        }
-    if _TITLE_OF_STATUSES.fullmatch(name) or _has_only_statuses(name, values):
-        return {value for value in values if _is_mark(words[value])}
-    return set()
+def words(text: str) -> str:
+    """``OnHold`` and ``ON_HOLD`` become ``on hold``."""
+    return _BETWEEN_WORDS.sub(" ", text).strip().casefold()
+
+
+def is_status(cell: str) -> bool:
+    """Whether the whole cell is a status, whatever its column."""
+    text = words(cell)
+    return bool(re.fullmatch(f"{_HALTED}|already paid", text) or _PAY.fullmatch(text))
+
+
+def names_statuses(title: str) -> bool:
+    name = _NOT_YET.sub("", _HARMLESS.sub("", words(title)))
+    return bool(_STATUS_TITLE.search(name) or _is_question_to_stop(name))
+
+
+def has_currencies(title: str, values: Collection[str]) -> bool:
+    name, filled = words(title), [*filter(None, values)]
+    if _CURRENCY_TITLE.search(name):
+        return not any(re.search(r"\d[.,]\d", value) for value in filled)  # as under "Currency rate"
+    are_codes = all(map(_CURRENCY_CODE.fullmatch, filled))
+    return are_codes and (name == "asset" or any(re.fullmatch(CURRENCY, value.upper()) for value in filled))
+
+
+def meanings(header: Sequence[str], place: int, cells: Sequence[str]) -> dict[str, str]:
+    """What each value of a column means: ``PAY``, ``STOP``, or a text that equal values share.
+
+    Nothing, if the column can be neither a status nor a consent nor a currency.
+    """
+    name, values = words(header[place]), Counter(filter(None, cells))
+    if not values or (is_only_own(name, values) and set(values) != {"invalid"}):  # which anybody may write
+        return {}
+    if has_currencies(name, values):
+        commonest = values.most_common(1)[0][0].upper()
+        return {value: PAY if value.upper() in ("", commonest) else value.upper() for value in ("", *values)}
+    if not names_statuses(name) and not _looks_like_statuses(header, place, cells):
+        return {}
+    is_consent = re.search(f"(?:{_APPROVED}|^pay|receipt)$", _point_of(name)) and not _stops(name)
+    meaning = _as_consent if is_consent else partial(_as_status, name)
+    return {value: meaning(words(value)) for value in ("", *values)}
+
+
+def _looks_like_statuses(header: Sequence[str], place: int, cells: Sequence[str]) -> bool:
+    name, values = words(header[place]), set(cells) - {""}
+    if "state" in name.split() and not any(map(_ADDRESS_TITLE.search, header)):
+        return not all(len(value) == 2 and value.isupper() for value in values)
+    is_ticked = all(_TICK.fullmatch(words(value)) for value in values)
+    is_numbered = len(values) == len(cells) and all(map(str.isdecimal, values))
+    if _TEXT_TITLE.search(name) or (is_numbered and (place == 0 or not is_ticked)):
+        return False
+    is_mostly_known = len(values) < _STATUSES_MAX and 2 * sum(map(is_status, values)) > len(values)
+    return is_ticked or is_mostly_known or _NO_TITLE.fullmatch(name) is not None
+
+
+def _as_consent(text: str) -> str:
+    is_withheld = (
+        _BLANK.fullmatch(text) or _NO.fullmatch(text) or re.match("(?:not?|pending|open) ", f"{text} ")
+    )
+    if is_withheld or (_stops(text) and not re.fullmatch(_DONE, text)):
+        return STOP
+    return PAY if _YES.fullmatch(text) or _DATE.fullmatch(text) or re.fullmatch(_APPROVED, text) else text
+
+
+def _as_status(name: str, text: str) -> str:
+    if _BLANK.fullmatch(text) or (_NO.fullmatch(text) and _stops(name)):
+        return PAY
+    if _stops(text):
+        return STOP
+    if _PAY.fullmatch(text):
+        return PAY
+    if _DATE.fullmatch(text) and not _is_question_to_stop(name, f"{_PAID}|{_STOPPED}"):
+        return "<date>"  # "Posted on" may be about the invoice
+    is_yes = _YES.fullmatch(text) or _DATE.fullmatch(text) or re.fullmatch(r"x|[\d ]+", text)
+    return STOP if is_yes and _is_question_to_stop(name) else text
+
+
+def _stops(text: str) -> bool:
+    return bool(_FORBIDDEN.search(text) or _STOP.search(_NOT_YET.sub("", text)))
+
+
+def _is_question_to_stop(name: str, among: str = _HALTED) -> bool:
+    """Whether a yes under this title stops a row, as under "Paid?", but not under "Paid leave"."""
+    return bool(re.fullmatch(among, _point_of(name)) or _FORBIDDEN.search(name))
+
+
+def _point_of(name: str) -> str:
+    return _BESIDE_THE_POINT.sub("", name).strip()
 
 
 def is_own(title: str, values: Collection[str]) -> bool:
     """Whether the column may come from the download of a bulk, even if it was renamed since."""
-    name, statuses = normalise(title), {value.lower() for value in values}
-    is_renamed = "committed" in statuses and statuses <= _OWN_STATUSES and not _TITLE_OF_TEXT.fullmatch(name)
+    name, statuses = normalise(title), {value.lower() for value in values} - {""}
+    is_renamed = "committed" in statuses and statuses <= _OWN_STATUSES and not _TEXT_TITLE.search(name)
     return is_renamed or name in map(normalise, OWN_TITLES)
 
 
 def is_only_own(title: str, values: Collection[str]) -> bool:
-    return is_own(title, values) and {value.lower() for value in values} <= _OWN_STATUSES
-
-
-def _says_no(words: str) -> bool:
-    return bool(words) and _NO.fullmatch(words) is not None
-
-
-def _is_mark(words: str) -> bool:
-    return bool(_FORBIDDEN.search(words) or _MARK.search(_NOT_YET.sub("", words)))
-
-
-def _has_only_statuses(name: str, values: Collection[str]) -> bool:
-    return not _TITLE_OF_TEXT.fullmatch(name) and all(is_status(value) for value in values if value)
+    return is_own(title, values) and {value.lower() for value in values} - {""} <= _OWN_STATUSES

@@ -2,6 +2,7 @@
 
 import operator
 import re
+import unicodedata
 from functools import lru_cache
 from typing import Final
 
@@ -56,9 +57,10 @@ def shows_the_number(section: str) -> bool:
 
 
 @lru_cache(maxsize=256)
-def added_text(section: str) -> str:
-    """What this part of a format shows beside the digits, such as a currency."""
-    return "".join(filter(str.isprintable, "".join(map(_outline, _TOKEN.findall(section)))))
+def unit_of(section: str) -> str:
+    """The letters and currency signs that this part of a format shows beside the digits."""
+    shown = "".join(map(_outline, _TOKEN.findall(section)))
+    return "".join(char for char in shown if char.isalpha() or unicodedata.category(char) == "Sc")
 
 
 @lru_cache(maxsize=256)

@@ -5,11 +5,10 @@ from typing import Final
 
 import msgspec
 
-from consensus.files import further_columns, marks
+from consensus.files import marks
 from consensus.files.downloads import csv_text
 from consensus.files.headers import normalise
 from consensus.files.payable import Decision, Question
-from consensus.files.rows import quote_cell
 from consensus.files.transfer_table import TransferTable, make_numbers_readable
 
 _PLAIN_HEADER: Final = ["sender", "receiver", "amount"]
@@ -67,23 +66,13 @@ def of_table(table: TransferTable, decision: Decision, source: bytes) -> Sheet:
     sender, receiver, amount = map(kept.index, table.places)
     header, places = [titles[place] for place in kept], (sender, receiver, amount)
     lines = [table.lines[index] for index in decision.rows]
-    remarks = decision.remarks + _remarks_on_references(header, places)
-    question = decision.question
+    *_, remarks, question = decision
     return Sheet(header, places, lines, rows, table.separator, remarks, question, source if question else b"")
 
 
 def of_columns(columns: Iterable[Sequence[int]]) -> Sheet:
     rows = [[*map(str, transfer)] for transfer in zip(*columns, strict=True)]
     return Sheet(_PLAIN_HEADER, (0, 1, 2), list(range(1, len(rows) + 1)), rows)
-
-
-def _remarks_on_references(header: list[str], places: tuple[int, int, int]) -> list[str]:
-    """Only for a column that is called so. Nobody expects a statement to show a column of row numbers."""
-    return [
-        f"Bulks store no references, so no statement or search has the column {quote_cell(title.strip())}."
-        for place, title in enumerate(header)
-        if place not in places and "ref" in title.lower() and further_columns.is_reference(title)
-    ]
 
 
 def as_csv(sheet: Sheet, statuses: list[str], indexes: Iterable[int]) -> str:

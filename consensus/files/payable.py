@@ -1,28 +1,33 @@
 """Decides which rows of a table may be paid. The page, REST and the shell's ``load`` all ask here.
 
-Rows that the download of a bulk marks as committed or unknown are never paid. Where the other columns cast
-doubt on the rest, nothing is paid until the user has made a :class:`Choice`.
+Rows that the download of a bulk marks as committed or unknown are never paid. Where a further column casts
+doubt on the rest, nothing is paid until the user has made a :class:`Choice`. What has no cell of its own,
+such as being struck out or a copy, becomes a further column too: its cells give the cause, or are empty.
 """
 
 from collections import Counter, defaultdict
 from typing import Final, NamedTuple
 
-from consensus.files import further_columns, marks
-from consensus.files.rows import listed, quote_cell
+from consensus.files import marks
+from consensus.files.further_columns import is_reference, values_remark
+from consensus.files.marks import PAY, STOP
+from consensus.files.rows import LISTED_MAX, joined, quote_cell, shown
 from consensus.files.transfer_table import TableError, TransferTable
 from consensus.files.where import Where
 
-VALUES_OFFERED: Final = 8
-VALUES_JOINED_MAX: Final = 100
-_FILE: Final = "the file"
-_COPIES: Final = "Keep the copies"
+_COPY: Final = "exact copy"
+_LOOKS: Final = "hidden or struck out"
 
 
 class Choice(NamedTuple):
-    """A row must have one of the values that ``where`` gives for a column, in each column that it names."""
+    """A row must have one of the values that ``where`` gives for a column, in each column that it names.
+
+    With ``all_rows``, nothing is asked about the rows that are left.
+    """
 
     where: tuple[str, ...] = ()
     allows_copies: bool = False
+    all_rows: bool = False
 
 
 class Offer(NamedTuple):
@@ -35,21 +40,32 @@ class Offer(NamedTuple):
 
 
 class Question(NamedTuple):
-    """Why a table is not paid as it is. ``line`` is the first that raises the doubt."""
+    """Why a table is not paid as it is. ``line`` is the first that raises the doubt.
+
+    The last offer is for all rows. Any others divide the rows among them.
+    """
 
     cause: str
     line: int
     offers: list[Offer]
 
-    def refusal(self, where_option: str, copies_option: str) -> TableError:
+    def answer(self, numbers: list[str]) -> Choice | None:
+        """The choice that leaves the rows of these offers, which count from 0."""
+        choices = [offer.choice for number, offer in enumerate(self.offers) if str(number) in numbers]
+        where = dict.fromkeys(text for choice in choices for text in choice.where)
+        return choices[0]._replace(where=tuple(where)) if choices else None
+
+    def refusal(self, where_option: str, copies_option: str, all_option: str) -> TableError:
         """For a caller that cannot ask. It says how its options are spelled; the first has a ``{}``."""
-        label, _, is_risky, choice = self.offers[0]
-        if label == _COPIES:
-            advice = f"delete the copies, or confirm them with {copies_option}"
-        else:
-            example = ["COLUMN=VALUE"] if is_risky else choice.where[-VALUES_OFFERED:]
-            options = " ".join(where_option.format(quote_cell(each)) for each in example)
-            advice = f"choose the rows to pay, as with {options}"
+        parts, whole = self.offers[:-1], self.offers[-1].choice
+        safe = (offer.choice for offer in parts if not offer.is_risky)
+        added = [text for choice in safe for text in choice.where[len(whole.where) :]]
+        advice = f"choose rows with {where_option.format('COLUMN=VALUE')}"
+        if 0 < len(added) <= LISTED_MAX:
+            options = " ".join(where_option.format(repr(text)) for text in added)
+            rest = ", ".join(offer.label for offer in parts if offer.is_risky)
+            advice = f"add {options} to pay only the others (left out: {rest})"
+        advice += f", or pay all rows with {all_option if whole.all_rows else copies_option}"
         return TableError(f"{self.cause}; {advice}", self.line)
 
 
@@ -62,137 +78,115 @@ class Decision(NamedTuple):
     question: Question | None
 
 
-def decide(table: TransferTable, choice: Choice, *, has_preview: bool = False) -> Decision:
-    """Only a preview can name what a sheet hides. Without one, that is refused.
-
-    Raises:
-        TableError: no choice would help, or this one leaves no row.
-    """
-    if not has_preview:
-        _refuse_hidden_rows(table)
-    columns = {
-        place: [cells[place].strip() for cells in table.rows]
-        for place in range(len(table.header))
-        if place not in table.places
-    }
-    paid_before = _paid_before(table, columns)
-    names = table.header or [str(place + 1) for place in range(len(table.rows[0]))]
-    wanted = _conditions(table, names, choice)
-    chosen = [
-        index
-        for index, cells in enumerate(table.rows)
-        if all(any(each.matches(cells[place]) for each in either) for place, either in wanted.items())
-    ]
-    if not chosen:
-        raise TableError("where: no row has all of these values")
-    rows = [index for index in chosen if index not in paid_before]
+def decide(table: TransferTable, choice: Choice) -> Decision:
+    """Raises TableError if the choice leaves no row, or leaves one whose amount cannot be read."""
+    titles, columns = _columns_of(table)
+    further = [place for place in range(len(titles)) if place not in table.places]
+    own = (columns[place] for place in further if marks.is_own(titles[place], set(columns[place])))
+    paid = {index for cells in own for index, cell in enumerate(cells) if cell.lower() in marks.MAY_BE_PAID}
+    chosen, wanted = _chosen_rows(titles, columns, choice)
+    rows = [index for index in chosen if index not in paid]
     if not rows:
         cause = f"marks {'all chosen rows' if wanted else 'all its rows'} as committed or unknown"
         raise TableError(f"the file {cause}, so nothing is left to pay", table.lines[chosen[0]])
 
-    remarks = [remark.text for remark in table.remarks]
-    if paid_before:
-        remarks.append(f"Left out: {len(paid_before):,} that the file marks as committed or unknown.")
-    if unchosen_count := len(table.rows) - len(paid_before) - len(rows):
+    remarks = list(table.remarks)
+    if paid:
+        remarks.append(f"Left out: {len(paid):,} that the file marks as committed or unknown.")
+    if unchosen_count := len(table.rows) - len(paid) - len(rows):
         conditions = (
-            f"{quote_cell(names[place].strip())} is {' or '.join(_shown(each.value) for each in either)}"
-            for place, either in wanted.items()
+            f"{_name(titles, place)} is {joined(values, ' or ')}" for place, values in wanted.items()
         )
         remarks.append(f"Left out: {unchosen_count:,}. A row is paid only if {', and '.join(conditions)}.")
-    for place in sorted(columns.keys() - wanted.keys()):
-        title, counts = table.header[place].strip(), Counter(columns[place][index] for index in rows)
-        if question := _question_on_column(table, place, rows, counts, choice):
-            return Decision(rows, sorted(paid_before), remarks, question)
-        if not marks.is_only_own(title, counts):
-            remarks += filter(None, [further_columns.values_remark(title, counts, "paid")])
-    question = None if choice.allows_copies else _question_on_copies(table, columns, rows, choice)
-    return Decision(rows, sorted(paid_before), remarks, question)
+    for place in further:
+        if place in wanted or (choice.allows_copies and titles[place] == _COPY):
+            continue
+        cells = {table.lines[index]: columns[place][index] for index in rows}
+        question = _question_on(titles, place, columns[place], cells, choice)
+        if question and not choice.all_rows:
+            return Decision(rows, sorted(paid), remarks, question)
+        if question:
+            remarks.append(f"Paid despite line {question.line}: {question.cause}.")
+        elif not marks.is_only_own(titles[place], counts := Counter(cells.values())):
+            remarks += filter(None, [values_remark(titles[place], counts, "paid")])
+        if "ref" in titles[place].lower() and is_reference(titles[place]):  # nobody expects it of row numbers
+            name = _name(titles, place)
+            remarks.append(f"Bulks store no references, so no statement or search has the column {name}.")
+    table.check_amounts(rows)
+    return Decision(rows, sorted(paid), remarks, None)
 
 
-def _shown(value: str) -> str:
-    return quote_cell(value) if value else "empty"
+def _name(titles: list[str], place: int) -> str:
+    return quote_cell(titles[place]) if titles[place] else f"{place + 1} (untitled)"
 
 
-def _refuse_hidden_rows(table: TransferTable) -> None:
-    for kind, lines, text in table.remarks:
-        if kind == "hidden":
-            cause = text.partition(". ")[0].removeprefix("The ")
-            raise TableError(f"the {cause}; show what is to be paid, and delete the rest", lines[0])
-
-
-def _paid_before(table: TransferTable, columns: dict[int, list[str]]) -> set[int]:
-    own = (cells for place, cells in columns.items() if marks.is_own(table.header[place], set(cells)))
-    return {index for cells in own for index, cell in enumerate(cells) if cell.lower() in marks.MAY_BE_PAID}
-
-
-def _conditions(table: TransferTable, names: list[str], choice: Choice) -> dict[int, list[Where]]:
-    """By column. A value that no row has is refused, since it is probably misspelled."""
-    wanted = defaultdict(list)
-    for text in choice.where:
-        try:
-            where = Where.of(text, names, _FILE)
-        except ValueError as error:
-            raise TableError(str(error)) from error
-        if not any(where.matches(cells[where.column]) for cells in table.rows):
-            raise TableError(where.no_row(names, _FILE))
-        wanted[where.column].append(where)
-    return wanted
-
-
-def _question_on_column(
-    table: TransferTable, place: int, rows: list[int], counts: Counter[str], choice: Choice
-) -> Question | None:
-    title = table.header[place].strip()
-
-    def first_row_with(values: set[str]) -> tuple[int, str]:
-        cells = ((table.lines[index], table.rows[index][place].strip()) for index in rows)
-        return next((line, cell) for line, cell in cells if cell in values)
-
-    def offer(label: str, values: list[str], *, is_risky: bool) -> Offer:
-        where = tuple(Where(place, value).text(table.header) for value in values)
-        folded = {value.casefold() for value in values}
-        size = sum(count for value, count in counts.items() if value.casefold() in folded)
-        return Offer(label, size, is_risky, choice._replace(where=choice.where + where))
-
-    values = list({value.casefold(): value for value, _ in counts.most_common()}.values())
-    marked: set[str] = set()
-    if further_columns.has_currencies(title, counts) and len(currencies := [*filter(None, values)]) > 1:
-        first = first_row_with(set(counts) - {""})[1].casefold()
-        line, other = first_row_with({value for value in counts if value.casefold() not in ("", first)})
-        cause = f"has {len(currencies):,} currencies, here {quote_cell(other)}, and amounts are not converted"
-    elif marked := marks.marks_among(title, counts):
-        line, mark = first_row_with(marked)
-        total = sum(counts[value] for value in marked)
-        says = f"says {quote_cell(mark)}" if mark else "is empty"
-        cause = f"{says}; it marks {total:,} of {len(rows):,} rows as not to be paid"
-    else:
-        return None
-    unmarked = [value for value in values if value not in marked]
-    offers = [
-        offer(f"Only {quote_cell(value) if value else 'the empty ones'}", [value], is_risky=value in marked)
-        for value in sorted(values, key=marked.__contains__)[:VALUES_OFFERED]
-    ]
-    if marked and 1 < len(unmarked) <= VALUES_JOINED_MAX:
-        offers.insert(0, offer("Only the unmarked ones", unmarked, is_risky=False))
-    return Question(f"the column {quote_cell(title)} {cause}", line, offers)
-
-
-def _question_on_copies(
-    table: TransferTable, columns: dict[int, list[str]], rows: list[int], choice: Choice
-) -> Question | None:
-    references = [place for place in columns if further_columns.is_reference(table.header[place])]
+def _columns_of(table: TransferTable) -> tuple[list[str], list[list[str]]]:
+    """The titles, and the cells of each column."""
+    columns = [[*map(str.strip, cells)] for cells in zip(*table.rows, strict=True)]
+    titles = [*map(str.strip, table.header)] or [str(place + 1) for place in range(len(columns))]
+    titles += ["amount currency", _LOOKS]
+    columns += [table.currencies, table.looks]
+    references = [place for place, title in enumerate(titles) if is_reference(title)]
     originals: dict[tuple[str, ...], int] = {}
-    copies = [
-        (table.lines[index], table.lines[original], filled[0])
-        for index in rows
-        if (filled := [place for place in references if columns[place][index]])
-        and (original := originals.setdefault(tuple(map(str.strip, table.rows[index])), index)) != index
-    ]
-    if not copies:
+    copies = []
+    for line, cells in zip(table.lines, zip(*columns, strict=True), strict=True):
+        # Two equal rows without a reference may well be two payments.
+        filled = [titles[place] for place in references if cells[place] and place not in table.places]
+        original = originals.setdefault(cells, line) if filled else line
+        cause = "the row is an exact copy of line {}, also in the column {}"
+        copies.append(cause.format(original, quote_cell(filled[0])) if original != line else "")
+    return [*titles, _COPY], [*columns, copies]
+
+
+def _chosen_rows(
+    titles: list[str], columns: list[list[str]], choice: Choice
+) -> tuple[list[int], dict[int, list[str]]]:
+    """Also the values wanted in each column. One that no row has is refused, as it is probably misspelled."""
+    wanted = defaultdict(list)
+    try:
+        for where in (Where.of(text, titles, "the file") for text in choice.where):
+            wanted[where.column].append(where.value)
+    except ValueError as error:
+        raise TableError(str(error)) from error
+    rows = list(range(len(columns[0])))
+    for place, values in wanted.items():
+        cells = [*map(str.casefold, columns[place])]
+        found = {*map(str.casefold, values)} & {*cells}
+        if missing := [value for value in values if value.casefold() not in found]:
+            raise TableError(Where(place, missing[0]).no_row(titles, "the file"))
+        rows = [index for index in rows if cells[index] in found]
+    if not rows:
+        raise TableError("where: no row has all of these values")
+    return rows, {place: [*map(shown, values)] for place, values in wanted.items()}
+
+
+def _question_on(
+    titles: list[str], place: int, column: list[str], cells: dict[int, str], choice: Choice
+) -> Question | None:
+    """``cells`` are those of the chosen rows, by line."""
+    has_causes = titles[place] in (_LOOKS, _COPY)
+    meanings = (
+        {**dict.fromkeys(column, STOP), "": PAY} if has_causes else marks.meanings(titles, place, column)
+    )
+    found = [meanings.get(cell, PAY) for cell in cells.values()]
+    usual = PAY if PAY in found or found[0] == STOP else found[0]
+    if not (doubted := [line for line, meaning in zip(cells, found, strict=True) if meaning != usual]):
         return None
-    line, original_line, place = copies[0]
-    title = quote_cell(table.header[place].strip())
-    cause = f"the row is an exact copy of line {original_line}, also in the column {title}"
-    if copies[1:]:
-        cause += f" (more copies: {listed('line', [line for line, *_ in copies[1:]])})"
-    return Question(cause, line, [Offer(_COPIES, len(rows), True, choice._replace(allows_copies=True))])
+    spellings = {cell.casefold(): cell for cell in reversed(cells.values())}
+    counts = Counter(spellings[cell.casefold()] for cell in cells.values())
+    groups = defaultdict(list)
+    for rank, (value, _) in enumerate(counts.most_common() if len(counts) > 1 else ()):
+        groups[meanings[value] != PAY, 0 if has_causes else min(rank, LISTED_MAX)].append(value)
+    offers = []
+    for (is_risky, _), values in sorted(groups.items()):
+        label = f"{len(values):,} rarer values" if values[1:] else shown(values[0])
+        if has_causes:
+            label = titles[place] if is_risky else "the other rows"
+        where = choice.where + tuple(Where(place, value).text(titles) for value in values)
+        size = sum(counts[value] for value in values)
+        offers.append(Offer(label, size, is_risky, choice._replace(where=where)))
+    whole = choice._replace(allows_copies=True) if titles[place] == _COPY else choice._replace(all_rows=True)
+    says = f"says {quote_cell(cell)}" if (cell := cells[doubted[0]]) else "is empty"
+    cause = cell if has_causes else f"the column {_name(titles, place)} {says}"
+    cause += f" (rows in doubt: {len(doubted):,} of {len(cells):,})"
+    return Question(cause, doubted[0], [*offers, Offer("All rows", len(cells), True, whole)])

@@ -21,10 +21,14 @@ def quote_cell(cell: str) -> str:
     return repr(cell[:60])
 
 
+def shown(cell: str) -> str:
+    return quote_cell(cell) if cell else "empty"
+
+
 def listed(noun: str, items: Sequence[object]) -> str:
     return f"{noun}{'s' if len(items) > 1 else ''} {joined(items)}"
 
 
-def joined(items: Sequence[object]) -> str:
-    text = ", ".join(map(str, items[:LISTED_MAX]))
+def joined(items: Sequence[object], between: str = ", ") -> str:
+    text = between.join(map(str, items[:LISTED_MAX]))
     return f"{text} and {len(items) - LISTED_MAX:,} more" if len(items) > LISTED_MAX else text

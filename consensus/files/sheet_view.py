@@ -1,5 +1,6 @@
 """How a workbook's sheet presents its cells: their formats, and what it keeps from sight."""
 
+from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
@@ -14,10 +15,11 @@ _BLACK: Final = "000000"
 
 
 class Look(NamedTuple):
-    """The part of its number format that applies to a cell, and whether its font cannot be seen."""
+    """The part of its number format that applies to a cell, and what its font does to it."""
 
     format: str = GENERAL
     is_invisible: bool = False
+    is_struck_out: bool = False
 
 
 PLAIN: Final = Look()
@@ -43,17 +45,26 @@ class View:
         self._columns: list[tuple[range, bool]] = []
         self._are_other_columns_hidden = False
         self._sheet = sheet
-        self._styles: dict[int, tuple[str, bool]] = {}
+        self._styles: dict[int, Look] = {}
 
     def hides_column(self, place: int) -> bool:
         stated = [is_hidden for places, is_hidden in self._columns if place in places]
         return any(stated) if stated else self._are_other_columns_hidden
 
+    def covered_among(self, numbers: list[int], place: int) -> set[int]:
+        """The indexes of those of these ascending rows whose cell in this column is covered."""
+        indexes: set[int] = set()
+        done = 0  # areas may overlap, and no row is visited twice
+        for first, stop in sorted((rows.start, rows.stop) for rows, at in self.covered if place in at):
+            start, done = max(done, bisect_left(numbers, first)), max(done, bisect_left(numbers, stop))
+            indexes.update(range(start, done))
+        return indexes
+
     def look(self, style_id: int, value: object) -> Look:
         if style_id not in self._styles:
             self._styles[style_id] = _style(self._sheet, style_id)
-        code, is_invisible = self._styles[style_id]
-        return Look(code if code == GENERAL else section_for(code, value), is_invisible)
+        look = self._styles[style_id]
+        return look if look.format == GENERAL else look._replace(format=section_for(look.format, value))
 
     def links(self) -> dict[tuple[int, int], str]:
         """The target of each link, by the row and the place of its first cell."""
@@ -113,7 +124,7 @@ def _area(cells: Any) -> Area:
     return Area(range(cells.min_row, cells.max_row + 1), range(cells.min_col - 1, cells.max_col))
 
 
-def _style(sheet: Any, style_id: int) -> tuple[str, bool]:
+def _style(sheet: Any, style_id: int) -> Look:
     from openpyxl.cell.read_only import ReadOnlyCell
 
     cell: Any = ReadOnlyCell(sheet, 0, 0, None, style_id=style_id or 0)
@@ -124,7 +135,8 @@ def _style(sheet: Any, style_id: int) -> tuple[str, bool]:
     ground = _WHITE if fill is None or not fill.fill_type else _colour(getattr(fill, "fgColor", None), "")
     ink = _WHITE if "[white]" in code.lower() else _colour(font.color, _BLACK)
     is_patterned = fill is not None and fill.fill_type not in (None, "solid")
-    return code, (ink == ground and not is_patterned) or (font.sz or HEIGHT_MIN) < HEIGHT_MIN
+    is_invisible = (ink == ground and not is_patterned) or (font.sz or HEIGHT_MIN) < HEIGHT_MIN
+    return Look(code, is_invisible, bool(font.strike))
 
 
 def _colour(colour: Any, default: str) -> str:

@@ -13,6 +13,7 @@ from typing import IO, Any, Final, NamedTuple, TextIO
 from consensus.files import NoTextError, kinds
 
 SAVE_AS_UTF8: Final = "save the file as UTF-8"
+NOT_UTF8: Final = f"; the line is not UTF-8 text, so {SAVE_AS_UTF8}"
 BEGINNING_BYTES: Final = 4 << 20
 """A file that is read in pieces has the encoding of so many of its first bytes."""
 _ENCODINGS: Final = ("utf-8", "windows-1252", "latin-1")
@@ -31,10 +32,8 @@ class Decoded(NamedTuple):
 
     def advice_on(self, line: int) -> str:
         """The end of a message that refuses this line, if the cause may be a wrong code page."""
-        is_doubtful = (
-            is_guess(self.encoding) and not "".join(self.text.split("\n")[line - 1 : line]).isascii()
-        )
-        return f"; the line is not UTF-8 text, so {SAVE_AS_UTF8}" if is_doubtful else ""
+        is_ascii = "".join(self.text.split("\n")[line - 1 : line]).isascii()
+        return NOT_UTF8 if is_guess(self.encoding) and not is_ascii else ""
 
 
 def decode(data: bytes) -> Decoded:

@@ -9,7 +9,7 @@ import math
 import re
 import unicodedata
 from collections.abc import Callable, Collection, Iterator, Sequence
-from itertools import accumulate, takewhile, zip_longest
+from itertools import accumulate, islice, zip_longest
 from typing import Final, Literal
 
 _LABEL: Final = re.compile(
@@ -24,6 +24,8 @@ _LABEL: Final = re.compile(
 _NUMBER: Final = re.compile(r"[+-]?\d[\d\s']*(?:[.,]\d{3})*(?:[.,]\d+)?")
 ODDS_MIN: Final = 100_000
 """Without a label, the odds against a row's sums being chance must be at least this to one."""
+SUMS_MAX: Final = 100
+"""Each row of sums doubles the sum, so only negative amounts can make more such rows."""
 type _Kind = Literal["empty", "words", "code", "number", "date"]
 
 
@@ -32,7 +34,7 @@ def row_of_totals(
 ) -> int | None:
     """Its index. The ``columns`` are senders, receivers and amounts, from these ``places`` of the rows."""
     *accounts, amounts = columns
-    for index, others in _sums_among(amounts):
+    for index, others in islice(_sums_among(amounts), SUMS_MAX):
         table = zip_longest(rows[index], *rows[others], fillvalue="")
         cells = [[*map(str.strip, column)] for place, column in enumerate(table) if place not in places]
         compared = [(column[index], column[others]) for column in accounts]
@@ -42,13 +44,9 @@ def row_of_totals(
 
 
 def _sums_among(amounts: Sequence[int]) -> Iterator[tuple[int, slice]]:
-    """Each amount that is the sum of all above it, and the first if it is the sum of all below it.
-
-    There are few, since each doubles the sum. An amount below 1 refuses the file anyway.
-    """
-    sums = accumulate(takewhile(lambda amount: amount > 0, amounts))
-    for index, (total, amount) in enumerate(zip(sums, amounts[1:], strict=False), 1):
-        if amount == total:
+    """Each amount that is the sum of all above it, and the first if it is the sum of all below it."""
+    for index, (total, amount) in enumerate(zip(accumulate(amounts), amounts[1:], strict=False), 1):
+        if amount == total > 0:
             yield index, slice(index)
     if len(amounts) > 2 and amounts[0] == sum(amounts[1:]):
         yield 0, slice(1, None)

@@ -5,22 +5,23 @@ renumbers, skips or reorders: every row below the header is one transfer, or the
 A typed list may also have three values on each line, with spaces between them, and comments at its top.
 """
 
-import bisect
 import io
 import itertools
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Final, NamedTuple
 
-from consensus.files import NoTextError, apart, legends, number_formats, tables, workbooks
+from consensus.files import NoTextError, apart, legends, tables, workbooks
 from consensus.files.headers import CURRENCY, RARER_HEADINGS, USUAL_HEADINGS, normalise
-from consensus.files.numbers import CHARS_MAX, Numbers, whole_number
+from consensus.files.number_formats import shows_the_number, unit_of
+from consensus.files.numbers import Numbers, currency_of, whole_number
 from consensus.files.rows import RowError, joined, listed, quote_cell
 from consensus.files.sheet_view import PLAIN, View
 from consensus.files.tables import HEADER_LINES, Rank, find_header
-from consensus.files.text import Decoded, read_text
+from consensus.files.text import NOT_UTF8, is_guess, read_text
 from consensus.files.totals import row_of_totals
 from consensus.files.typed_lists import COMMENT, IN_BRACKETS, first_in_brackets, letter_account
 from consensus.files.workbooks import Row
@@ -52,14 +53,6 @@ class TableError(ValueError):
         self.is_of_transfers = False
 
 
-class Remark(NamedTuple):
-    """What one should know before paying. ``kind`` is ``title``, ``hidden`` or ``sheet``."""
-
-    kind: str
-    lines: list[int]
-    text: str
-
-
 @dataclass(frozen=True)
 class TransferTable:
     """The transfers of a file, in its order. Whether the bank allows their values has not been checked.
@@ -71,6 +64,9 @@ class TransferTable:
         places: the columns of sender, receiver and amount.
         titles: the rows above the header, or the comments above a table without one.
         header_line: 0 if there is no header.
+        currencies: that of each amount, from its text or its format; "" if it shows none.
+        looks: for each row, what a sheet hides of it, or that it is struck out; else "".
+        faults: by index, why an amount cannot be read. It is then 0.
     """
 
     senders: list[int]
@@ -81,43 +77,60 @@ class TransferTable:
     rows: list[list[str]]
     places: tuple[int, int, int]
     separator: str
-    remarks: list[Remark]
+    remarks: list[str]
     titles: list[Row]
     header_line: int
+    currencies: list[str]
+    looks: list[str]
+    faults: dict[int, str]
+
+    def check_amounts(self, indexes: Iterable[int]) -> None:
+        for index in filter(self.faults.__contains__, indexes):
+            raise TableError(f"amount: {self.faults[index]}", self.lines[index], self.places[2])
 
 
-def read(data: bytes, rows_max: int, *, allows_letters: bool = False) -> TransferTable:
+def read(data: bytes, rows_max: int, *, allows_letters: bool = False, is_whole: bool = True) -> TransferTable:
     """A header names the columns, and others are then ignored. Without one, there are just these three.
 
-    ``allows_letters`` lets accounts be letters, as in test sets.
+    ``allows_letters`` lets accounts be letters, as in test sets. Unless the file ``is_whole``, rows are yet
+    to be chosen from it, so its amounts may have ``faults`` and several currencies.
 
     Raises:
         TableError: the file cannot be read, is ambiguous, or does not have 1 to ``rows_max`` transfers.
     """
-    if workbooks.is_workbook(file := io.BytesIO(data)) and apart.is_due(file):
-        try:
-            return apart.call(partial(read, data, rows_max, allows_letters=allows_letters))
-        except NoTextError as error:
-            raise TableError(str(error)) from error
-    rows, separator, remarks, view, decoded = _filled_rows(data, HEADER_LINES + rows_max + 1)
+    others: list[str] = []
+    view, separator, encoding = None, "", "utf-8"
+    try:
+        if not workbooks.is_workbook(file := io.BytesIO(data)):
+            text, encoding = read_text(file, TEXT_BYTES_MAX)
+            all_rows, separator = _text_rows(text)
+        elif apart.is_due(file):
+            return apart.call(partial(read, data, rows_max, allows_letters=allows_letters, is_whole=is_whole))
+        else:
+            name, all_rows, others, view = workbooks.open_table(file)
+        rows = list(itertools.islice(filter(_filled_count, all_rows), HEADER_LINES + rows_max + 1))
+    except tables.QuoteError as error:
+        raise TableError("a quote is not closed at the end of its cell", error.line) from error
+    except NoTextError as error:
+        raise TableError(str(error)) from error
     try:
         rows = _split_at_spaces(rows, separator)
-        return _table_of(rows, separator, remarks, view, rows_max, allows_letters)
+        table = _table_of(rows, separator, encoding, view, rows_max, allows_letters)
+        if others:
+            table.remarks.append(f"Only the sheet {name!r} is read, not {joined([*map(repr, others)])}.")
+        if is_whole:
+            table.check_amounts(table.faults)
+            if len(found := [*dict.fromkeys(filter(None, table.currencies))]) > 1:
+                cause = f"amount: is in {found[1]}, and those above are in {found[0]}"
+                raise TableError(cause, table.lines[table.currencies.index(found[1])], table.places[2])
+        return table
     except TableError as error:
-        is_about_cell = error.place is not None and not error.cause.isascii()  # it quotes what is garbled
-        advice = decoded.advice_on(error.line) if decoded and error.line and is_about_cell else ""
-        refusal = TableError(error.cause + advice, error.line, error.place)
-        refusal.is_of_transfers = _begins_like_transfers(rows)
-        raise refusal from error
+        error.is_of_transfers = _begins_like_transfers(rows)
+        raise
 
 
 def _table_of(
-    rows: list[Row],
-    separator: str,
-    remarks: list[Remark],
-    view: View | None,
-    rows_max: int,
-    allows_letters: bool,
+    rows: list[Row], separator: str, encoding: str, view: View | None, rows_max: int, allows_letters: bool
 ) -> TransferTable:
     titles, header_row, body, places = _find_layout(rows)
     header = header_row.cells if header_row else []
@@ -127,58 +140,36 @@ def _table_of(
         _refuse_brackets(body[:HEADER_LINES])
     width = max(_filled_width(header), max(places) + 1)
     _check_shape(body, header, places, width, separator)
-    if titles:
-        lines = [row.number for row in titles]
-        remarks.append(title_remark(lines, " ".join(titles[0].cells), "header" if header else "list"))
-    senders, receivers, amounts = _parse_columns(body, places, allows_letters)
+    (senders, receivers, amounts), faults = _parse_columns(body, places, allows_letters, encoding)
     total = row_of_totals([row.cells for row in body], (senders, receivers, amounts), places)
     if total is not None:
         cause = "is a row of totals: it sums the other rows, and looks unlike them"
         raise TableError(f"{cause}; delete it, or pay it separately if it is a transfer", body[total].number)
-    if view is not None:
-        if header_row:
-            _refuse_hidden_rival(header_row, places, view)
-        _check_formats(body, places)
-        remarks += _hidden_remarks([header_row] if header_row else [], body, places, view)
+    if view and header_row:
+        _refuse_hidden_rival(header_row, places, view)
+    # What was typed to the right of the last title, however far, becomes one column without a title.
+    notes = [" ".join(filter(str.strip, row.cells[width:])) for row in body]
+    cells = [row.cells[:width] + [""] * (width - len(row.cells)) for row in body]
+    titles_at, above = [row.number for row in titles], "header" if header else "list"
     return TransferTable(
         senders,
         receivers,
         amounts,
         lines=[row.number for row in body],
-        header=header[:width],
-        rows=[row.cells[:width] + [""] * (width - len(row.cells)) for row in body],
+        header=header[:width] + [""] * any(notes),
+        rows=[[*row, note] for row, note in zip(cells, notes, strict=True)] if any(notes) else cells,
         places=places,
         separator=separator or ",",
-        remarks=remarks,
+        remarks=[title_remark(titles_at, " ".join(titles[0].cells), above)] if titles else [],
         titles=titles,
         header_line=header_row.number if header_row else 0,
+        currencies=[_currency_of(row, places[2]) for row in body],
+        looks=[*_looks_of(header_row, body, places, view)] if view else [""] * len(body),
+        faults=faults,
     )
 
 
 # --- rows ----------------------------------------------------------------------------------------
-
-
-def _filled_rows(
-    data: bytes, count_max: int
-) -> tuple[list[Row], str, list[Remark], View | None, Decoded | None]:
-    """The first filled rows, the separator (none in a workbook), remarks, and a sheet's view or the text."""
-    file, remarks, view, decoded = io.BytesIO(data), [], None, None
-    try:
-        if workbooks.is_workbook(file):
-            name, rows, others, view = workbooks.open_table(file)
-            separator = ""
-            if others:
-                text = f"Only the sheet {name!r} is read, not {listed('sheet', [*map(repr, others)])}."
-                remarks.append(Remark("sheet", [], text))
-        else:
-            decoded = read_text(file, TEXT_BYTES_MAX)
-            rows, separator = _text_rows(decoded.text)
-        filled_rows = (row for row in rows if any(map(str.strip, row.cells)))
-        return list(itertools.islice(filled_rows, count_max)), separator, remarks, view, decoded
-    except tables.QuoteError as error:
-        raise TableError("a quote is not closed at the end of its cell", error.line) from error
-    except NoTextError as error:
-        raise TableError(str(error)) from error
 
 
 def _text_rows(text: str) -> tuple[Iterator[Row], str]:
@@ -236,9 +227,14 @@ def _filled_width(cells: Sequence[str]) -> int:
 def _check_shape(
     body: list[Row], header: list[str], places: tuple[int, int, int], width: int, separator: str
 ) -> None:
-    """Refuse rows whose cells may have shifted, as they do when 1,200 is written without quotes."""
+    """Refuse rows that hold further rows, or whose cells may have shifted, as by 1,200 without quotes."""
     after_amount = places[2] + 1
     for line, cells, *_ in body:
+        if separator and "\n" in (text := separator.join(cells)):
+            parts = [each.split(separator) for each in text.split("\n")]
+            if sum(len(each) >= width and sum(map(_is_number, each)) >= len(_FIELDS) for each in parts) > 1:
+                cause = f"two quotes make one cell of the transfers down to line {line + len(parts) - 1}"
+                raise TableError(f"{cause}; delete those quotes", line)
         if len(cells) == width or (not separator and (header or len(cells) < width)):
             continue  # a workbook's cells cannot shift, and its rows end at their last value
         has_extra_text = any(map(str.strip, cells[max(width, len(header)) :]))
@@ -374,9 +370,8 @@ def _usual_columns_for(field: str, header: list[str]) -> list[int]:
     ]
 
 
-def title_remark(lines: list[int], first_title: str, above: str) -> Remark:
-    text = f"Left out above the {above}: {listed('line', lines)} ({printable(first_title[:1_000]):.60})."
-    return Remark("title", lines, text)
+def title_remark(lines: list[int], first_title: str, above: str) -> str:
+    return f"Left out above the {above}: {listed('line', lines)} ({printable(first_title[:1_000]):.60})."
 
 
 # --- what a sheet shows --------------------------------------------------------------------------
@@ -392,49 +387,30 @@ def _refuse_hidden_rival(header: Row, places: tuple[int, int, int], view: View) 
             raise TableError(cause, header.number)
 
 
-def _check_formats(body: list[Row], places: tuple[int, int, int]) -> None:
-    currency = ""
-    for row in body:
-        for field, place in zip(_FIELDS, places, strict=True):
-            section = row.looks.get(place, PLAIN).format
-            if not number_formats.shows_the_number(section):
-                cell = f"{_column_name(place)}{row.number}"
-                cause = f"{cell} holds {quote_cell(row.cells[place])}, which the format {section!r:.40}"
-                raise TableError(f"{field}: {cause} does not show; format it as a number", row.number, place)
-        if symbol := re.search(CURRENCY, number_formats.added_text(row.looks.get(places[2], PLAIN).format)):
-            currency = currency or symbol[0]
-            if symbol[0] != currency:
-                cause = f"amount: is in {symbol[0]}, and those above are in {currency}"
-                raise TableError(cause, row.number, places[2])
+def _check_format(row: Row, place: int) -> None:
+    if not shows_the_number(section := row.looks.get(place, PLAIN).format):
+        cause = f"{_column_name(place)}{row.number} holds {quote_cell(row.cells[place])}"
+        raise RowError(f"{cause}, which the format {section!r:.40} does not show; format it as a number")
 
 
-def _hidden_remarks(
-    header: list[Row], body: list[Row], places: tuple[int, int, int], view: View
-) -> Iterator[Remark]:
-    rows = header + body
-    if hidden := [row.number for row in rows if row.is_hidden]:
-        text = f"The sheet hides {listed('row', hidden)}. Hidden rows are paid like the others."
-        yield Remark("hidden", hidden, text)
-    if columns := [_column_name(place) for place in sorted(places) if view.hides_column(place)]:
-        text = f"The sheet hides {listed('column', columns)}. Hidden columns count like the others."
-        yield Remark("hidden", [rows[0].number], text)
-    if unseen := sorted(_unseen_cells(body, places, view)):
-        cells = listed("cell", [f"{_column_name(place)}{line}" for line, place in unseen])
-        text = f"The sheet may not show {cells}, because of a font, a merged cell or a conditional format. "
-        yield Remark("hidden", [line for line, _ in unseen], f"{text}The stored values are paid.")
+def _looks_of(header: Row | None, body: list[Row], places: tuple[int, int, int], view: View) -> Iterator[str]:
+    of_all = [f"column {_column_name(place)}" for place in sorted(places) if view.hides_column(place)]
+    of_all += [f"row {header.number}"] if header and header.is_hidden else []
+    covered = {place: view.covered_among([row.number for row in body], place) for place in places}
+    for index, row in enumerate(body):
+        unseen = [at for at in places if row.looks.get(at, PLAIN).is_invisible or index in covered[at]]
+        if hidden := of_all + [f"row {row.number}"] * row.is_hidden:
+            yield f"the sheet hides {joined(hidden)}"
+        elif unseen:
+            yield f"a font, a merged cell or a format may hide cell {_column_name(unseen[0])}{row.number}"
+        else:
+            is_struck_out = any(look.is_struck_out for look in row.looks.values())
+            yield f"the sheet strikes out row {row.number}" if is_struck_out else ""
 
 
-def _unseen_cells(rows: list[Row], places: tuple[int, int, int], view: View) -> set[tuple[int, int]]:
-    """Their lines and places. Of an area, only the first cell in each column is given."""
-    lines = [row.number for row in rows]
-    cells = {
-        (row.number, place) for row in rows for place in places if row.looks.get(place, PLAIN).is_invisible
-    }
-    for area in view.covered:
-        index = bisect.bisect_left(lines, area.rows.start)
-        if index < len(lines) and lines[index] in area.rows:
-            cells.update((lines[index], place) for place in places if place in area.places)
-    return cells
+def _currency_of(row: Row, place: int) -> str:
+    text = "".join(row.cells[place : place + 1])
+    return ("" if text.isdecimal() else currency_of(text)) or unit_of(row.looks.get(place, PLAIN).format)
 
 
 def _column_name(place: int) -> str:
@@ -447,25 +423,33 @@ def _column_name(place: int) -> str:
 
 
 def _parse_columns(
-    body: list[Row], places: tuple[int, int, int], allows_letters: bool
-) -> tuple[list[int], ...]:
+    body: list[Row], places: tuple[int, int, int], allows_letters: bool, encoding: str
+) -> tuple[tuple[list[int], ...], dict[int, str]]:
+    """Also the faults of the amounts. That of an account refuses the file."""
     texts = [
         [cells[place].strip() if place < len(cells) else "" for place in places] for _, cells, *_ in body
     ]
     if allows_letters and letter_account(texts[0][0]):
         _replace_letters(body, texts, places)
-    notation = _Notation({text for row in texts for text in row if not text.isdecimal()})
+    mark = _mark_among(text for row in texts for text in row)
     columns: tuple[list[int], ...] = ([], [], [])
-    for row, row_texts in zip(body, texts, strict=True):
+    faults = {}
+    for index, (row, row_texts) in enumerate(zip(body, texts, strict=True)):
         for column, field, text, place in zip(columns, _FIELDS, row_texts, places, strict=True):
             try:
                 is_plain = text.isdecimal() and len(text) < 20
-                column.append(int(text) if is_plain else notation.parse(text, is_money=field == "amount"))
+                number = int(text) if is_plain else _parse(text, mark, is_money=field == "amount")
+                if row.looks:
+                    _check_format(row, place)
             except RowError as error:
-                is_sum = row is body[-1] and field != "amount" and not any(map(str.isdecimal, row_texts[:2]))
-                advice = "; delete this row if it is a total or a note" if is_sum and len(body) > 1 else ""
-                raise TableError(f"{field}: {error}{advice}", row.number, place) from None
-    return columns
+                number, cause = 0, f"{error}{NOT_UTF8 if is_guess(encoding) and not text.isascii() else ''}"
+                if field != "amount":
+                    is_sum = index and row is body[-1] and not any(map(str.isdecimal, row_texts[:2]))
+                    advice = "; delete this row if it is a total or a note" if is_sum else ""
+                    raise TableError(f"{field}: {cause}{advice}", row.number, place) from None
+                faults[index] = cause
+            column.append(number)
+    return columns, faults
 
 
 def _replace_letters(body: list[Row], texts: list[list[str]], places: tuple[int, int, int]) -> None:
@@ -482,65 +466,43 @@ def make_numbers_readable(rows: list[list[str]], places: tuple[int, int, int]) -
 
     1,200 becomes 1200 if only the other rows showed that the comma is no decimal mark.
     """
-    texts = {cells[place].strip() for cells in rows for place in places}
-    notation = _Notation({text for text in texts if not text.isdecimal()})
+    mark = _mark_among(cells[place].strip() for cells in rows for place in places)
     for cells, place in itertools.product(rows, places):
         try:
-            notation.parse(cells[place].strip(), is_money=True)
-        except _AmbiguousError:
+            _parse(cells[place].strip(), mark, is_money=True)
+        except RowError:
             cells[place] = re.sub("[.,]", "", cells[place])
 
 
-class _AmbiguousError(RowError):
-    """A number's mark may divide thousands, or begin a fraction."""
+def _mark_among(texts: Iterable[str]) -> str:
+    """The one decimal mark that a file's numbers prove it to have, if any."""
+    marks = set()
+    for match in filter(None, map(_NUMBER.fullmatch, {text for text in texts if not text.isdecimal()})):
+        with suppress(RowError):  # 1,200 proves nothing
+            if (numbers := Numbers()).value(digits := match[2]) is not None:
+                # Without a decimal mark of its own, a number like 1,200,000 rules one of the two out.
+                marks.add(numbers.mark or ("." if "," in digits else "," if "." in digits else ""))
+    return max(marks) if len(marks - {""}) == 1 else ""
 
 
-class _Notation:
-    """How one file writes its numbers: with one decimal mark, and in one currency."""
-
-    def __init__(self, texts: set[str]) -> None:
-        marks = {_decimal_mark(match[2]) for text in texts if (match := _match_number(text))} - {""}
-        self._mark = marks.pop() if len(marks) == 1 else ""
-        self._currency = ""
-
-    def parse(self, text: str, *, is_money: bool) -> int:
-        if (number := whole_number(text)) is not None:
-            return number
-        not_whole = RowError(f"must be a whole number, not {quote_cell(text)}")
-        match = _match_number(text)
-        if match is None or (not is_money and (match[1] or match[3])):
-            raise not_whole
-        for currency in filter(None, (match[1], match[3])):
-            self._currency = self._currency or currency
-            if currency != self._currency:
-                raise RowError(f"{quote_cell(text)} is not in {self._currency}, as the amounts above are")
-        digits = match[2]
-        try:
-            value = Numbers().value(digits)
-        except RowError:  # 1,200 is a thousand and more only if the file's other numbers have a decimal point
-            if not self._mark or self._mark in digits:
-                plain = re.sub("[.,]", "", digits)
-                raise _AmbiguousError(
-                    f"{quote_cell(text)} may be {plain} or {plain[:-3]} and a fraction; "
-                    "save the numbers without a thousands separator, or with two decimals"
-                ) from None
-            value = Numbers(self._mark).value(digits)
-        if value is None or value != int(value):
-            raise not_whole
-        return int(value)
-
-
-def _match_number(text: str) -> re.Match[str] | None:
-    return _NUMBER.fullmatch(text) if len(text) < CHARS_MAX else None
-
-
-def _decimal_mark(digits: str) -> str:
-    """The decimal mark that this number proves its file to have, if any."""
-    numbers = Numbers()
+def _parse(text: str, mark: str, *, is_money: bool) -> int:
+    if (number := whole_number(text)) is not None:
+        return number
+    not_whole = RowError(f"must be a whole number, not {quote_cell(text)}")
+    match = _NUMBER.fullmatch(text)
+    if match is None or len({match[1], match[3]} - {None}) > is_money:  # only money has a currency, and one
+        raise not_whole
+    digits = match[2]
     try:
-        if numbers.value(digits) is None:
-            return ""
-    except RowError:
-        return ""
-    # Without a decimal mark of its own, a number like 1,200,000 rules one of the two out.
-    return numbers.mark or ("." if "," in digits else "," if "." in digits else "")
+        value = Numbers().value(digits)
+    except RowError:  # 1,200 is a thousand and more only if the file's other numbers have a decimal point
+        if not mark or mark in digits:
+            plain = re.sub("[.,]", "", digits)
+            raise RowError(
+                f"{quote_cell(text)} may be {plain} or {plain[:-3]} and a fraction; "
+                "save the numbers without a thousands separator, or with two decimals"
+            ) from None
+        value = Numbers(mark).value(digits)
+    if value is None or value != int(value):
+        raise not_whole
+    return int(value)

@@ -89,7 +89,7 @@ def test_preview_of_a_wide_file_shows_its_amounts_and_statuses(
     page = visit(width=width).open_live_page("/transactions/")
     preview(page, file)
     expect(page.locator(".remarks")).to_contain_text("'Status' says 'cancelled'")
-    page.get_by_role("button", name="Only 'cancelled'").click()
+    page.get_by_role("button", name="All rows").click()
     expect(page.get_by_role("button", name="Try every row")).to_be_visible()
     amount = page.locator(".bulk-rows").get_by_role("cell", name="1250000")
     page.locator("#rows-title").evaluate("title => title.scrollIntoView()")

@@ -35,7 +35,7 @@ def record_with(transfer_many):
     async def look_up(file, size):
         return ["not_run"] * size
 
-    async def overlaps(columns):
+    async def overlaps(columns, rows):
         return []
 
     record = SimpleNamespace(open=look_up, overlaps=overlaps, pay=lambda columns, *_: transfer_many(*columns))
@@ -278,6 +278,8 @@ async def test_a_doubtful_file_is_refused_until_options_answer(tmp_path):
     await session.type(line)
     assert session.backend.calls == [[(3, 4, 5), (3, 4, 5)]]
     assert "usage: load" in await session.type(f"{line} --agian", fails=True)
+    await session.type(f"load {tmp_path}/pay.csv --all-rows")
+    assert len(session.backend.calls[1]) == 3
 
 
 CHAIN = "(1,2,5)\n(2,3,4)\n(3,4,3)\n(4,5,2)\n"

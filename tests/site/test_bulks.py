@@ -507,12 +507,33 @@ DOUBTFUL = (
 
 async def test_a_preview_pays_nothing_until_each_question_has_had_its_click(clerk: Clerk, bank: FakeBank):
     url = await clerk.preview(DOUBTFUL)
-    for line in (4, 5, 3):
+    for line, offer in ((4, "0"), (5, "0"), (3, "2")):
         await clerk.confirm(url)
         assert f"Line {line}:" in await clerk.read(url) and not bank.submitted
-        (url,) = {(await clerk.site.form(url, offer="0")).headers["location"] for _ in range(2)}
+        (url,) = {(await clerk.site.form(url, offer=offer)).headers["location"] for _ in range(2)}
     await clerk.confirm(url)
     assert [bank.balances[account] for account in (2, 3, 4)] == [12, 10, 10]
+
+
+async def test_the_ticked_values_are_paid_whatever_the_amounts_of_the_others(clerk: Clerk, bank: FakeBank):
+    url = await clerk.preview("from,to,amount,Status\n1,2,1,open\n1,3,2,later\n1,4,tbd,void\n1,5,0,void\n")
+    boxes = re.findall(
+        r'value="(\d)"\s*(checked)?>\s*<span class="breaks">&#x27;(\w+)', await clerk.read(url)
+    )
+    assert boxes == [("0", "checked", "open"), ("1", "", "void"), ("2", "", "later")]
+    assert (await clerk.site.form(url, offer="3")).headers["location"] == url
+    assert "line 4: amount" in await clerk.read(url)
+    await clerk.confirm((await clerk.site.form(url, offer="0&offer=2")).headers["location"])
+    assert [bank.balances[account] for account in (2, 3, 4)] == [11, 12, 10]
+
+
+async def test_all_rows_over_rest_leaves_out_only_what_may_be_paid(site: Site, bank: FakeBank):
+    body = b"from,to,amount,Hold,status\n1,2,1,y,not_run\n1,3,1,n,not_run\n1,4,1,n,unknown\n"
+    headers = {"Idempotency-Key": "k", "content-type": "text/csv"}
+    assert "all_rows=true" in (await site.post(URL, body, headers=headers)).json["detail"]
+    answer = (await site.post(f"{URL}?all_rows=true", body, headers=headers)).json
+    assert any("'Hold'" in remark for remark in answer["remarks"])
+    assert [bank.balances[account] for account in (2, 3, 4)] == [11, 11, 10]
 
 
 async def test_send_the_rest_does_not_pay_what_a_later_request_has_paid(clerk: Clerk, bank: FakeBank):

@@ -80,7 +80,7 @@ class Tally:
             further_columns.values_remark(self._titles[index], counts, _VERB)
             for index, counts in self._counts.items()
         ]
-        remarks.append(further_columns.currencies_remark("The column of amounts", self._currencies, _VERB))
+        remarks.append(further_columns.values_remark("currency", self._currencies, _VERB))
         if copies := self._lines_of_copies():
             remarks.append(further_columns.copies_remark(self._titles[self._references[0]], copies, _VERB))
         return [*filter(None, remarks)]

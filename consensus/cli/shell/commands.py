@@ -70,8 +70,8 @@ COMMANDS: Final[dict[str, Command]] = {
     ),
     "load": Command(
         "FILE [OPTION…]",
-        "pay a list of transfers once (--where COLUMN=VALUE, --allow-copies, --allow-repeats, --again), "
-        "or read test sets",
+        "pay a list of transfers once (--where COLUMN=VALUE, --all-rows, --allow-copies, --allow-repeats, "
+        "--again), or read test sets",
     ),
     "next": Command("", "reset the bank and run the next set of the file"),
     "skip": Command("", "leave the next set out"),
@@ -344,7 +344,9 @@ class Shell:
         options = payments.parse_options(arguments)
         path = Path(options.file).expanduser()
         try:
-            content = payments.read(path, Choice(tuple(options.where), options.allow_copies))
+            content = payments.read(
+                path, Choice(tuple(options.where), options.allow_copies, options.all_rows)
+            )
         except OSError as error:
             raise ShellError(f"{path}: {error.strerror}") from error
         except ValueError as error:  # the file is malformed

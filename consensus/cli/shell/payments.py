@@ -66,6 +66,7 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("file", metavar="FILE")
     parser.add_argument("--where", action="append", default=[], metavar="COLUMN=VALUE")
     parser.add_argument("--allow-copies", action="store_true")
+    parser.add_argument("--all-rows", action="store_true")
     parser.add_argument("--allow-repeats", action="store_true")
     parser.add_argument("--again", action="store_true")
     return parser.parse_args(arguments)
@@ -80,13 +81,13 @@ def read(path: Path, choice: Choice = ALL_ROWS) -> Payments | list[TestSet]:
     """
     data = read_data(path)
     try:
-        table = plain_list.table_of_transfers(data, COMMANDS_MAX)
+        table = plain_list.table_of_transfers(data, COMMANDS_MAX, is_whole=False)
     except TableError, FaultError:
         table = None  # unless the file is in another form, parsing it meets this error again
     if table and not has_sets(data):
         decision = decide(table, choice)
         if decision.question:
-            raise decision.question.refusal("--where {}", "--allow-copies")
+            raise decision.question.refusal("--where {}", "--allow-copies", "--all-rows")
         return _checked(list(plain_list.commands_of(table)), decision.rows, decision.remarks)
     if choice.where:
         raise ValueError("--where chooses rows of a table of transfers, which this is not")

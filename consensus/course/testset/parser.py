@@ -180,8 +180,7 @@ def _table_with_headings_like_sets(data: bytes, top_rows: list[Row], error_as_se
 
 def _set_of_table(data: bytes) -> TestSet:
     table = plain_list.table_of_transfers(data, COMMANDS_MAX)
-    remarks = tuple(remark.text for remark in table.remarks if remark.kind == "title")
-    return _set_with_all_live(list(plain_list.commands_of(table)), remarks)
+    return _set_with_all_live(list(plain_list.commands_of(table)), tuple(table.remarks))
 
 
 def _set_with_all_live(commands: list[Command], remarks: tuple[str, ...]) -> TestSet:

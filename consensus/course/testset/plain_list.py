@@ -73,9 +73,9 @@ _TAB_BETWEEN_NUMBERS: Final = re.compile(r"(?<=\d)\t(?= *\d)")
 _SPACED_TRANSFER: Final = re.compile(rf"({_ACCOUNT})[^\S\n]+({_ACCOUNT})[^\S\n]+(\d+)", re.IGNORECASE)
 
 
-def table_of_transfers(data: bytes, rows_max: int) -> TransferTable:
+def table_of_transfers(data: bytes, rows_max: int, *, is_whole: bool = True) -> TransferTable:
     """Raises ``TableError`` if the file is no such table, and ``FaultError`` if it is meant to have sets."""
-    table = transfer_table.read(data, rows_max, allows_letters=True)
+    table = transfer_table.read(data, rows_max, allows_letters=True, is_whole=is_whole)
     for line, cells, *_ in table.titles:
         title = _as_one_cell([Cell(text, line, 1) for text in cells])
         _refuse_live_nodes(title, _LIVE_NODES)
@@ -177,7 +177,7 @@ def title_remarks(titles: list[Row], above: str) -> tuple[str, ...]:
     lines = [line for line in map(_as_one_cell, titles) if _without_comment(line)]
     if not lines:
         return ()
-    return (transfer_table.title_remark([each.line for each in lines], lines[0].text, above).text,)
+    return (transfer_table.title_remark([each.line for each in lines], lines[0].text, above),)
 
 
 def listed_commands(rows: Iterable[Row]) -> Iterator[Command]:
