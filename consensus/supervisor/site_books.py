@@ -7,7 +7,7 @@ host. Here they are only lines, of which one at a time is in memory.
 import asyncio
 import http.client
 import time
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from http import HTTPStatus
 from itertools import chain
@@ -158,7 +158,7 @@ class Restoration:
         """``incarnation`` is that of the restored bank."""
         await self._send(self._chunks(self._disputed.copy()), incarnation)
 
-    def _chunks(self, numbers: Container[int] | None) -> Iterator[tuple[int, bytes]]:
+    def _chunks(self, numbers: set[int] | None) -> Iterator[tuple[int, bytes]]:
         lines = enumerate(self._archive.lines(CHUNKS_MEMBER) if numbers is None or numbers else ())
         chosen = (line for line in lines if numbers is None or line[0] in numbers)
         return chain(chosen, [(-1, self._archive.read(END_MEMBER))] if END_MEMBER in self._archive else [])

@@ -169,7 +169,9 @@ def _references(rows: _Transactions) -> None:
     references.insert(
         [
             (
-                Announcement(row.tx, row.reference, row.body, row.legs, row.source, row.actor, row.is_keyed),
+                Announcement(
+                    row.tx, row.reference, row.body, row.legs, row.source, row.actor, bool(row.is_keyed)
+                ),
                 row.incarnation or 0,
                 row.bank or "",
             )
@@ -226,7 +228,7 @@ def _bulk(merge: Merge, here: Owners, bulk: chunks.Bulk) -> bool:
         Bulk.objects.filter(pk=rival.pk).update(
             key=bulks.forgotten_key(rival.pk), is_dropped=not rival.is_draft
         )
-    if (present.owner, present.key) != (owner, row.key):
+    if present.key != row.key or (row.owner in here.by_former and present.owner != owner):
         stored.update(owner=owner, key=row.key)
     return True
 

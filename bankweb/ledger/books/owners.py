@@ -13,6 +13,7 @@ from itertools import count
 from typing import Any, Final, NamedTuple
 
 import msgspec
+from django.conf import settings
 from django.contrib.auth import get_user_model
 from django.db import connection
 
@@ -149,8 +150,9 @@ class _Users:
         return pk if user.username == person.name or has_same_age else None
 
     def _may_be(self, user: Any, person: chunks.Person) -> bool:
-        """False if the user is known to have been somebody else in one of the person's databases."""
-        return self._databases_by_owner.get(_owner(user.pk), set()).isdisjoint(person.owners)
+        """False for the bank's token, and for one who was somebody else in a database of the person."""
+        databases = self._databases_by_owner.get(_owner(user.pk), set())
+        return user.username != settings.BANK_ACTOR and databases.isdisjoint(person.owners)
 
     def add(self, person: chunks.Person, pk: int | None) -> Any:
         numbered = (f"{person.name[:140]}-{number}" for number in count(2))
