@@ -68,7 +68,8 @@ async def test_backup_under_load_restores_a_consistent_state(bank: LocalBank, tm
             assert balance == 0
         statuses = await admin.statuses()
         assert len({status["incarnation"] for status in statuses.values()}) == 1
-    assert progress_messages[0] == "The clusters agree on a moment." and len(progress_messages) == 8
+    steps = [message for message in progress_messages if "%" not in message]
+    assert steps[0] == "The clusters agree on a moment." and len(steps) == 9
 
 
 async def test_restore_needs_a_majority(tmp_path: Path) -> None:
