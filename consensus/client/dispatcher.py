@@ -223,6 +223,8 @@ class Dispatcher:
                 self.sessions.retire(session)
         else:
             outcome = REFUSED
+            if session.is_reserved(number):  # a successor that has only the id must be able to abort it
+                self.sessions.await_recording(session, number)
             session.settle(number)
         latency_ms = (self.now() - pending.started_s) * 1e3
         tx_id, legs = TxId(session.id, number), pending.item.legs

@@ -100,6 +100,22 @@ async def test_a_program_has_until_its_next_transaction_to_record_the_outcomes_o
 
 
 @on_virtual_bank(TWO)
+async def test_a_successor_learns_that_refused_ids_have_not_run(bank):
+    async with bank.client() as client:
+        await client.ready()
+        *refused, paid = (client.new_tx_id() for _ in range(FEW + 1))
+        bank.kill(1)
+        await asyncio.sleep(0.1)
+        transfers = [client.transfer(1, 2, 1, tx_id=tx, deadline_s=0.1) for tx in refused]
+        results = await asyncio.gather(*transfers, client.transfer(21, 22, 1, tx_id=paid))
+        assert [result.outcome for result in results] == ["refused"] * FEW + ["committed"]
+        bank.start(1)
+        await asyncio.sleep(QUIET_S)
+    async with bank.client() as successor:
+        assert (await successor.resolve(refused[0], payer=1)).outcome == "aborted"
+
+
+@on_virtual_bank(TWO)
 async def test_requests_that_carry_the_number_need_no_entry_beside_them(bank):
     alone = []
     async with bank.client() as client:
