@@ -47,6 +47,10 @@ The client's remaining capacity is for single transactions. The limit also prote
 transaction's deadline starts when it is sent, so a slow machine would miss the deadlines if thousands were
 sent together.
 """
+LARGE_BATCHES_MAX: Final = 4
+"""Further large batches wait. The bank holds all outcomes of a batch until the whole batch is stored."""
+SMALL_BATCH: Final = 100
+"""A batch of at most this many transactions does not wait behind the large ones."""
 YIELD_EVERY: Final = 250
 _HISTORY_CODES: Final = {"busy": "overloaded", "reset": "conflict", "unbalanced": "conflict"}
 _NO_ID: Final = TxId(b"", 0)
@@ -110,6 +114,7 @@ class Gateway:
         self.origins: dict[ClusterId, tuple[int, str, Origin]] = {}
         """For :mod:`.undone`: each cluster's origin, after the incarnation and the bank that told it."""
         self._batch_slots = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)
+        self._large_batches = asyncio.Semaphore(LARGE_BATCHES_MAX)
 
     async def client(self) -> BankClient:
         if self._client is None:
@@ -199,22 +204,23 @@ class Gateway:
             if not pending_count:
                 all_answered.set()
 
-        for index, legs in enumerate(batch):
-            await self._batch_slots.acquire()
-            tx_id = tx_ids[index] if tx_ids else None
-            try:
-                if began_in and client.incarnation != began_in:  # a batch is stored under one incarnation
-                    raise ClientError("the bank was reset or restored")
-                client.submit_nowait(legs, partial(on_result, index), tx_id=tx_id)
-            except ClientError as error:
-                reason = "overloaded" if isinstance(error, ClientSaturatedError) else "unavailable"
-                clusters = client.clusters_of(legs)
-                refusal = TxResult(
-                    tx_id or _NO_ID, REFUSED, reason, clusters, legs, stored=None, epoch=0, latency_ms=0.0
-                )
-                on_result(index, refusal)
-            if index % YIELD_EVERY == YIELD_EVERY - 1:
-                await asyncio.sleep(0)
+        async with self._large_batches if len(batch) > SMALL_BATCH else contextlib.nullcontext():
+            for index, legs in enumerate(batch):
+                await self._batch_slots.acquire()
+                tx_id = tx_ids[index] if tx_ids else None
+                try:
+                    if began_in and client.incarnation != began_in:  # a batch is stored under one incarnation
+                        raise ClientError("the bank was reset or restored")
+                    client.submit_nowait(legs, partial(on_result, index), tx_id=tx_id)
+                except ClientError as error:
+                    reason = "overloaded" if isinstance(error, ClientSaturatedError) else "unavailable"
+                    clusters = client.clusters_of(legs)
+                    refusal = TxResult(
+                        tx_id or _NO_ID, REFUSED, reason, clusters, legs, stored=None, epoch=0, latency_ms=0.0
+                    )
+                    on_result(index, refusal)
+                if index % YIELD_EVERY == YIELD_EVERY - 1:
+                    await asyncio.sleep(0)
         if pending_count:
             await all_answered.wait()
         return [results[index] for index in range(len(batch))]

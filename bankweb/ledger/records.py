@@ -432,14 +432,14 @@ def store_transactions(ended: list[Record]) -> list[None]:
             if record.reference
         ]
     )
-    _complete_items([record for record in ended if record.is_item and record.is_final])
+    _complete_items({record.tx: record.body for record in ended if record.is_item and record.is_final})
     _prune_if_due(len(ended))
     return [None] * len(ended)
 
 
-def _complete_items(items: list[Record]) -> None:
+def _complete_items(body_by_tx: dict[str, bytes]) -> None:
     """Put outcomes that were unknown into their batches, which outlive the items' own rows."""
-    body_by_id = {parse_tx_id(item.tx): item.body for item in items}
+    body_by_id = {parse_tx_id(tx): body for tx, body in body_by_tx.items()}
     for session in sorted({tx_id.session for tx_id in body_by_id}):
         bodies = {tx_id.number: body for tx_id, body in body_by_id.items() if tx_id.session == session}
         spans = Span.objects.filter(session=session.hex(), first__lte=max(bodies), last__gte=min(bodies))
@@ -496,6 +496,8 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
                 Span(batch_id=batch_id, session=session, first=first, last=last, offset=offset)
                 for session, first, last, offset in batch.spans
             )
+            # An item may have been resolved and stored while this write was held up.
+            _complete_items(final_bodies([item.tx for item in batch.singles if item.is_open]))
         if batch.claim is not None:
             Claim.objects.filter(pk=batch.claim.id, tx_ids=_text_of(batch.claim.tx_ids)).update(
                 batch=batch_id

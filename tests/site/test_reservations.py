@@ -10,7 +10,7 @@ from consensus.client import BankClient
 from consensus.protocol.topology_file import generate
 from consensus.protocol.types import parse_tx_id
 from tests.virtual.bank import Setup, on_virtual_bank
-from tests.virtual.test_settling import held_later
+from tests.virtual.test_settling import held, held_later
 
 URL = "/api/transactions/"
 TRANSFER = {"sender": 1, "receiver": 2, "amount": 3}
@@ -87,3 +87,51 @@ async def test_twenty_batches_at_once_run_and_their_outcomes_go_once_they_are_st
         each.release()
     assert await held_later(bank) == len(batch)  # of the session in use, whose next request deletes them
     await site.close()
+
+
+@pytest.mark.long
+@on_virtual_bank(Setup(clusters=1, nodes=1, constants={"consensus.client.session:SPAN_MAX": 32}))
+async def test_the_bank_holds_the_outcomes_of_only_a_few_large_batches_at_a_time(bank, monkeypatch):
+    monkeypatch.setattr(gateway, "client_factory", bank.client)
+    monkeypatch.setattr(gateway, "BATCH_OUTSTANDING_MAX", 1)
+    monkeypatch.setattr(gateway, "SMALL_BATCH", 1)
+    site, large, counts = gateway.Gateway(), [(1, -1, 2, 1)] * 30, []
+
+    async def run(batch):
+        reservation = await site.reserve(len(batch))
+        await site.submit_all(batch, reservation.tx_ids)
+        counts.append(held(bank))
+        reservation.release()
+
+    all_large = asyncio.gather(*(run(large) for _ in range(30)))
+    await run(large[:1])
+    assert len(counts) == 1  # a small batch does not wait behind them
+    await all_large
+    assert max(counts) < 15 * len(large)
+    await site.close()
+
+
+async def test_an_item_that_is_resolved_before_its_batch_is_stored_is_put_into_the_batch(
+    site, bank, monkeypatch
+):
+    from bankweb.ledger import outcomes
+    from bankweb.ledger.models import Kept
+    from bankweb.ledger.unstored import unstored
+
+    monkeypatch.setattr("bankweb.ledger.resolver.FIRST_WAIT_S", 60)
+    bank.verdicts, writes = ["commit", "unknown"], []
+    send = partial(site.post, f"{URL}batch/", [TRANSFER] * 2, headers=KEY)
+
+    async def store_later(*write):
+        writes.append(write)
+        return True
+
+    with monkeypatch.context() as patch:
+        patch.setattr(unstored(), "store", store_later)
+        await send()
+    [(batch, on_stored)] = writes
+    [item] = await outcomes.resolve(batch.singles)
+    await unstored().store(batch, on_stored)
+    assert bank.has_forgotten(parse_tx_id(item.tx))
+    await Kept.objects.all().adelete()
+    assert [each["outcome"] for each in (await send()).json["results"]] == ["committed"] * 2
