@@ -112,13 +112,13 @@ async def test_rows_that_a_running_load_has_yet_to_send_are_not_paid_as_another_
     url, bank.gate = await clerk.preview("3,4,3\n"), asyncio.Event()
     running = asyncio.create_task(operator.load(text="1,2,1\n3,4,3\n"))
     await until(lambda: bank.submitted)
-    gate, bank.gate = bank.gate, None
-    if way == "page":
-        await site.form(url, shown_in="1")
-    else:
-        await Operator(site, tmp_path_factory.mktemp("other")).load(text="3,4,3\n", fails=True)
-    gate.set()
-    await running
+    other = Operator(site, tmp_path_factory.mktemp("other"))
+    rival = asyncio.create_task(
+        site.form(url, shown_in="1") if way == "page" else other.load(text="3,4,3\n", fails=True)
+    )
+    await until(lambda: rival.done() or len(bank.submitted) > 1)
+    bank.gate.set()
+    await asyncio.gather(running, rival)
     assert bank.balances[4] == 13
 
 
