@@ -48,6 +48,13 @@ def pairs(text):
         Status = Open|Parked
         Status = Queued|Parked
         Status = open|open?
+        Status = Approved|Pending
+        Status = open|No, cancelled
+        Status = open|to be cancelled
+        Status = open|not cleared
+        Status = open|N/A
+        Dispute = |open
+        Hold = |*
         Status = 1|2
         Status = |invalid
         Zahlungsstatus = offen|zurückgestellt
@@ -89,6 +96,7 @@ def test_rows_that_differ_are_asked_about(title, cells):
         Status = PendingApproval
         Status = Payment failed
         Status = expired
+        Status = Do not release
         Status = nicht genehmigt
         Statut = ANNULE
         Statut = PAYE

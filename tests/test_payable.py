@@ -67,7 +67,7 @@ def test_a_doubt_names_its_column_and_line_and_each_offer_settles_it(title, cell
     ("title", "cells"),
     [
         ("State", "NY|CA|OK|PA"),
-        ("Status", "pending|unpaid|Not paid|to be paid|not yet sent|approved|"),
+        ("Status", "pending|unpaid|Not paid|to be paid|not yet sent|"),
         ("status", "insufficient_funds|unknown_account|invalid|not_run|undone"),
         ("Marital status", "single|married"),
         ("Approved", "yes|Y|TRUE|1|2027-01-04"),

@@ -28,22 +28,23 @@ _STOPPED: Final = (
     "|(?:on ?)?hold|held|error|aborted|denied|refunded|returned|blocked|stop(?:ped)?|struck out|abgelehnt"
 )
 _APPROVED: Final = "approv(?:ed?|al)|authori[sz]ed|genehmigt|freigegeben"
-_NOT: Final = r"(?:not?|never|cannot|\w+n t|dont|(?:noch )?nicht|non|pas)(?: yet| encore)?"
+_NOT: Final = r"(?:not?|never|cannot|\w+n t|(?:noch )?nicht|non|pas)(?: yet| encore)?"
 _HALTED: Final = f"{_PAID}|{_DONE}|{_STOPPED}"
-_NOT_YET: Final = re.compile(rf"\b(?:{_NOT}|to be) (?:{_HALTED})")
+_NOT_YET: Final = re.compile(rf"\b(?:{_NOT} (?:{_HALTED})|to be (?:{_PAID}|{_DONE}))")
 _FORBIDDEN: Final = re.compile(
-    rf"\b(?:(?:do)?{_NOT} ?(?:to )?(?:be \w+|pay(?:er)?\b|send|zahlen|pagar)|approval pending"
-    rf"|(?:un|dis|{_NOT} )(?:{_APPROVED})|(?:awaiting|pending|needs|requires|for) approval)"
+    rf"\b(?:do ?n[o ]?t ?\w|{_NOT} (?:to )?(?:be \w|pay(?:er|able)?\b|\w*zahlen|pagar)"
+    rf"|(?:un|dis|{_NOT} )(?:{_APPROVED})|(?:awaiting|pending|needs|requires|for) approval|approval pending)"
 )
 _STOP: Final = re.compile(
-    rf"\b(?:{_HALTED}|paye|draft|refused|expired|withdrawn|revoked|suspended|frozen|withheld|removed|excluded"
-    r"|fraud|transferred|acsc|rjct|gesperrt|fehlgeschlagen)(?!\w)|[✗✘❌]"
+    rf"\b(?:{_HALTED}|paye|draft|refused|expired|withdrawn|revoked|recalled|suspended|paused|frozen|withheld"
+    r"|removed|excluded|ignored|superseded|obsolete|written off|chargeback|fraud\w*|transferred|acs[cp]|rjct"
+    r"|gesperrt|fehlgeschlagen)(?!\w)|[✗✘❌]"
 )
 """Its further words count in a value, but not in a title."""
 _PAY: Final = re.compile(
-    r"(?:\b(?:open|new|(?:over)?due|pending|unpaid|outstanding|ready|approved|to do|pay(?:able)?|offen|ouvert"
-    r"|[aà] payer|pendiente|(?:to|for|pending|awaiting) (?:pay|send|payment)"
-    rf"|(?:{_NOT}|to be) (?:{_HALTED}))\b ?)+"
+    rf"(?:(?:(?:to|for|pending|awaiting) (?:pay|send|payment)|(?!no paid)(?:{_NOT}|to be) (?:{_PAID}|sent)"
+    r"|open|new|(?:over)?due|pending|unpaid|outstanding|ready|approved|to do|pay(?:able)?|offen|ouvert"
+    r"|[aà] payer|pendiente)(?: |$))++"
 )
 _YES: Final = re.compile("y(?:es)?|t(?:rue)?|1|ok|ja?|wahr|oui|vrai|s[ií]|[✓✔☑✅]\ufe0f?")
 _NO: Final = re.compile("no?|not yet|f(?:alse)?|0+(?: 0+)*|nein|falsch|non|faux|☐")
@@ -72,8 +73,8 @@ _BETWEEN_WORDS: Final = re.compile(r"(?<=[a-z])(?=[A-Z])|[\s!-/:->@\[-`{-~’–
 
 
 def words(text: str) -> str:
-    """``OnHold`` and ``ON_HOLD`` become ``on hold``."""
-    return _BETWEEN_WORDS.sub(" ", text).strip().casefold()
+    """``OnHold`` and ``ON_HOLD`` become ``on hold``. A lone ``*`` stays, but an accountant's ``$ -`` goes."""
+    return _BETWEEN_WORDS.sub(" ", text[:1_000]).strip().casefold() or text.strip("-–— $€£")
 
 
 def is_status(cell: str) -> bool:
@@ -110,7 +111,10 @@ def meanings(header: Sequence[str], place: int, cells: Sequence[str]) -> dict[st
         return {}
     is_consent = re.search(f"(?:{_APPROVED}|^pay|receipt)$", _point_of(name)) and not _stops(name)
     meaning = _as_consent if is_consent else partial(_as_status, name)
-    return {value: meaning(words(value)) for value in ("", *values)}
+    found = {value: meaning(words(value)) for value in ("", *values)}
+    if "approved" in map(words, values) and not is_consent:  # then it is the approval that may be pending
+        found |= {value: "pending" for value in values if words(value) == "pending"}
+    return found
 
 
 def _looks_like_statuses(header: Sequence[str], place: int, cells: Sequence[str]) -> bool:
@@ -135,11 +139,11 @@ def _as_consent(text: str) -> str:
 
 
 def _as_status(name: str, text: str) -> str:
-    if _BLANK.fullmatch(text) or (_NO.fullmatch(text) and _stops(name)):
+    if text in ("", "null") or (_stops(name) and (_NO.fullmatch(text) or _BLANK.fullmatch(text))):
         return PAY
     if _stops(text):
         return STOP
-    if _PAY.fullmatch(text):
+    if _PAY.fullmatch(text) and not re.search(_STOPPED, name):  # an open dispute is no open invoice
         return PAY
     if _DATE.fullmatch(text) and not _is_question_to_stop(name, f"{_PAID}|{_STOPPED}"):
         return "<date>"  # "Posted on" may be about the invoice
