@@ -270,6 +270,11 @@ def test_a_question_that_an_earlier_release_has_stored_can_be_answered():
     assert sheet.question.answer(["0"]) == Choice(("Status=new",))
 
 
+def test_the_preview_shows_the_column_in_doubt_beside_the_amounts():
+    table = table_of(text_with("Memo;Status", "a;open|b;parked"))
+    assert paid_sheet.of_table(table, decide(table, Choice()), b"").shown_places() == [0, 1, 2, 4, 3]
+
+
 def test_a_memo_may_have_several_lines():
     assert table_of('from,to,amount,memo\n1,2,5,"Ann Lee\n12, High Street, 3, Leeds"\n').amounts == [5]
 

@@ -30,8 +30,9 @@ class Sheet(msgspec.Struct):
     source: bytes = b""
 
     def shown_places(self) -> list[int]:
-        """The columns that are paid come first, so that no others push them out of sight."""
-        return sorted(range(len(self.header)), key=lambda place: place not in self.places)
+        """The columns that are paid or asked about come first, so that no others push them out of sight."""
+        is_other = [not self.question or title.strip() != self.question.title for title in self.header]
+        return sorted(range(len(self.header)), key=lambda place: (place not in self.places, is_other[place]))
 
     def shown_columns(self) -> list[tuple[str, str]]:
         """Each column's title, and what it was read as, if at all."""

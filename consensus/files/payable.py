@@ -40,7 +40,7 @@ class Offer(NamedTuple):
 
 
 class Question(NamedTuple):
-    """Why a table is not paid as it is. ``line`` is the first that raises the doubt.
+    """Why a table is not paid as it is. ``line`` is the first that raises the doubt, under ``title``.
 
     The last offer is for all rows. Any others divide the rows among them.
     """
@@ -48,6 +48,7 @@ class Question(NamedTuple):
     cause: str
     line: int
     offers: list[Offer]
+    title: str | None = None
 
     def answer(self, numbers: list[str]) -> Choice | None:
         """The choice that leaves the rows of these offers, which count from 0."""
@@ -189,4 +190,4 @@ def _question_on(
     says = f"says {quote_cell(cell)}" if (cell := cells[doubted[0]]) else "is empty"
     cause = cell if has_causes else f"the column {_name(titles, place)} {says}"
     cause += f" (rows in doubt: {len(doubted):,} of {len(cells):,})"
-    return Question(cause, doubted[0], [*offers, Offer("All rows", len(cells), True, whole)])
+    return Question(cause, doubted[0], [*offers, Offer("All rows", len(cells), True, whole)], titles[place])
