@@ -278,6 +278,8 @@ async def test_a_key_that_was_repeated_before_the_restore_names_the_restored_pay
     await backup.save()
     await lose_the_database(site)
     restore_to(bank, workers)
+    await pay(site, route)
+    await site.post("/api/lost-keys/accept/")  # the fake bank keeps its sessions in a reset
     second = (await pay(site, route)).json
     await backup.restore(incarnation=2)  # only the keys: the second payment is in the bank
     assert (await pay(site, route)).json == second

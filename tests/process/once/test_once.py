@@ -290,6 +290,7 @@ async def command(stage: Stage, *arguments: str | Path) -> str:
     return done.stdout
 
 
+@pytest.mark.timeout(300)
 @pytest.mark.parametrize("is_postgres_new", [False, pytest.param(True, marks=pytest.mark.deep)])
 async def test_a_restore_on_a_new_machine(
     stage: Stage, row: Row, tmp_path: Path, is_postgres_new: bool
