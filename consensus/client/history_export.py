@@ -94,8 +94,9 @@ class Export:
                 self._place_bookmark(replicas)
             write(HEADER)
             await _merge([self._rows_of(replicas) for replicas in clusters], write)
-        for cluster, origin in self._origins.items():
-            self.end.note_ancestors(cluster, origin)
+            for replicas in clusters:
+                if origin := self._origins.get(cluster := replicas.source.cluster):
+                    self.end.note_ancestors(cluster, origin, replicas.restored_without_history)
         self.gaps.sort(key=attrgetter("cluster"))
 
     def _continues_history(self, replicas: Replicas) -> bool:

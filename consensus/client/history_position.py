@@ -96,12 +96,17 @@ class Position(msgspec.Struct, frozen=True):
             return own[-1].bookmark  # the log has forgotten its oldest ancestors, so ``last`` must prove it
         return max(shared, key=lambda bookmark: bookmark.reach, default=None)
 
-    def note_ancestors(self, cluster: ClusterId, origin: Origin) -> None:
-        """What was read of this log was also read of its ancestors, whose backups may be restored again."""
+    def note_ancestors(self, cluster: ClusterId, origin: Origin, restored_without_history: Slot) -> None:
+        """What was read of this log was also read of its ancestors, whose backups may be restored again.
+
+        That is not true of an ancestor whose history was left out. A later restore may still bring it.
+        """
         for ancestor in origin.ancestors:
+            is_left_out = ancestor.slot <= restored_without_history
+            read = Bookmark() if is_left_out else self.clusters[cluster].up_to(ancestor.slot)
             log = (ancestor.bank, ancestor.incarnation, cluster)
             known = [each.bookmark for each in self.earlier if each.is_in(*log)]
-            furthest = max([*known, self.clusters[cluster].up_to(ancestor.slot)], key=lambda each: each.reach)
+            furthest = max([*known, read], key=lambda each: each.reach)
             self.earlier[:] = [
                 *(each for each in self.earlier if not each.is_in(*log)),
                 Earlier(*log, furthest),

@@ -23,7 +23,6 @@ from consensus.core.bank.machine import Machine
 from consensus.core.bank.origin import Ancestor, Origin
 from consensus.core.replica.recovery import genesis
 from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, OutgoingTransfer
-from consensus.history.parcels import Inventory
 from consensus.protocol import topology_hosts
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
@@ -242,8 +241,9 @@ async def _restore(
                 f"{archive.name} is torn: {'; '.join(faults)}. To restore it as it is, add --force"
             )
         report(f"The backup is torn: {'; '.join(faults)}.")
-    # The history would not add up to the balances of a torn backup.
-    inventories = await asyncio.to_thread(_check_other_members, archive, history and not faults)
+    await asyncio.to_thread(backup_history.verify_all_else, archive)
+    with_history = history and not faults  # it would not add up to the balances of a torn backup
+    inventories = await asyncio.to_thread(backup_history.inventories_in, archive) if with_history else {}
     if not inventories:
         report("No history is restored, so statements will begin with the restored balances.")
     async with fleet.exclusive("A restore"):
@@ -276,11 +276,6 @@ async def _restore(
     if not faults and cut.total != contents.metadata.total:
         raise UnconfirmedError(f"the bank has {cut.total:,}, the backup had {contents.metadata.total:,}")
     return contents.metadata._replace(total=cut.total)
-
-
-def _check_other_members(archive: Archive, history: bool) -> dict[ClusterId, Inventory]:
-    archive.verify(lambda member: not member.startswith(backup_history.PREFIX))
-    return backup_history.inventories_in(archive) if history else {}
 
 
 async def _require_this_bank(topology: Topology, command: sealing.Sealing) -> None:

@@ -25,9 +25,9 @@ from consensus.storage.history import FILE_BYTES_MAX
 from consensus.supervisor.backup_archive import Archive, BackupError, Draft
 from consensus.supervisor.backup_file import Cut
 
-PREFIX: Final = "history"
+_PREFIX: Final = "history"
 """The names of all its members begin with this."""
-INVENTORY_FILE: Final = f"{PREFIX}.json"
+INVENTORY_FILE: Final = f"{_PREFIX}.json"
 PART_BYTES = FILE_BYTES_MAX
 CHUNK_BYTES = 200_000
 PATIENCE_S: Final = 10.0
@@ -54,7 +54,7 @@ class _Progress:
 
 
 def _member(cluster: ClusterId, part: Span) -> str:
-    return f"{PREFIX}/{cluster}/{part.first}-{part.last}"
+    return f"{_PREFIX}/{cluster}/{part.first}-{part.last}"
 
 
 # --- backup --------------------------------------------------------------------------------------
@@ -145,14 +145,23 @@ def _inventory(parts: list[Span], heard: list[Holdings], last: Slot, incarnation
 # --- restore -------------------------------------------------------------------------------------
 
 
+def verify_all_else(archive: Archive) -> None:
+    """A damaged history must not keep the rest of a backup from being restored."""
+    archive.verify(lambda member: not member.startswith(_PREFIX))
+
+
 def inventories_in(archive: Archive) -> dict[ClusterId, Inventory]:
     """Check the whole history against its checksums. The result is empty if the backup has no history."""
     try:
-        archive.verify(lambda member: member.startswith(PREFIX))
+        archive.verify(lambda member: member.startswith(_PREFIX))
         if INVENTORY_FILE not in archive:
             return {}
         with archive.reporting_damage():
-            return msgspec.json.decode(archive.read(INVENTORY_FILE), type=dict[ClusterId, Inventory])
+            inventories = msgspec.json.decode(archive.read(INVENTORY_FILE), type=dict[ClusterId, Inventory])
+            members = (_member(own, part) for own, each in inventories.items() for part in each.parts)
+            if lacking := next((member for member in members if member not in archive), None):
+                raise ValueError(f"it lacks {lacking}")
+        return inventories
     except BackupError as error:
         raise BackupError(f"{error}. {LEAVE_OUT}") from error
 

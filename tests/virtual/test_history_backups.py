@@ -284,7 +284,7 @@ def test_a_kill_at_any_step_of_a_restore_leaves_one_whole_history(victim):
     assert count > 8
 
 
-@pytest.mark.parametrize("trouble", ["a damaged history", "a full disk"])
+@pytest.mark.parametrize("trouble", ["a damaged history", "a missing part", "a full disk"])
 @on_virtual_bank(PAIR)
 async def test_a_history_that_cannot_be_restored_changes_nothing_and_can_be_left_out(
     bank, monkeypatch, trouble
@@ -298,7 +298,10 @@ async def test_a_history_that_cannot_be_restored_changes_nothing_and_can_be_left
         with zipfile.ZipFile(path := bank.folder / "backup") as archive:
             member = next(each for each in archive.infolist() if each.filename.startswith("history/2/"))
         data = bytearray(path.read_bytes())
-        data[member.header_offset + 100] ^= 1
+        if trouble == "a missing part":
+            data = data.replace(member.filename.encode(), member.filename.upper().encode())
+        else:
+            data[member.header_offset + 100] ^= 1
         path.write_bytes(data)
     with pytest.raises(BackupError, match="--no-history"):
         await restore(bank)
@@ -430,3 +433,19 @@ async def test_a_bank_that_was_restored_from_a_third_does_not_take_the_position(
     await restore(bank)
     with pytest.raises(OperatorError, match="each needs its own"):
         await archive.add()
+
+
+@pytest.mark.parametrize("is_position_new", [False, True])
+@on_virtual_bank(PAIR)
+async def test_an_export_gets_the_history_that_an_earlier_restore_had_left_out(bank, is_position_new):
+    archive = Archive(bank)
+    await pay(bank, numbered(1))
+    if not is_position_new:
+        await archive.add()
+    await pay(bank, numbered(2))
+    await save(bank)
+    await restore(bank, history=False)
+    await pay(bank, numbered(3))
+    assert payments_of(archive, await archive.add()) == numbered(3)
+    await restore(bank)
+    assert await add(archive, began_anew=True) == numbered(1) * is_position_new + numbered(2)
