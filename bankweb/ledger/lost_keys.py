@@ -124,8 +124,9 @@ class Watch:
             async with asyncio.timeout(wait_s):
                 await self._until_listed(session, payers)
                 if not self.lost and not self.is_clear(session, payers):
-                    # A read teaches the client the present owners, without waiting for any other cluster.
-                    await gateway().balances(list(payers), Level.LINEARIZABLE)
+                    # This teaches the client the present owners. A stronger read would wait for a dead
+                    # cluster, if one of its transactions has locked a payer.
+                    await gateway().balances(list(payers), Level.EVENTUAL)
                     await self._until_listed(session, payers)
                 if not self.lost:
                     return
