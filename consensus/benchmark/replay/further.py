@@ -9,6 +9,7 @@ import numpy as np
 from consensus.benchmark.replay.cells import Block, IntArray
 from consensus.benchmark.replay.table import Table
 from consensus.files import further_columns
+from consensus.files.marks import is_status
 from consensus.files.numbers import currency_of
 from consensus.files.where import Where
 
@@ -64,7 +65,7 @@ class Tally:
             return
         for index, counts in self._counts.items():
             for value, count in _counted(block, index, rows):
-                if value in counts or len(counts) < DISTINCT_MAX or further_columns.is_status(value):
+                if value in counts or len(counts) < DISTINCT_MAX or is_status(value):
                     counts[value] += count
         if self._amount is not None:
             for value, count in _counted(block, self._amount, rows):
