@@ -66,3 +66,47 @@ def test_a_decision_keeps_its_rows_with_and_without_gaps(step):
         rows = list(range(first, first + step * count, step))
         decision = restored.decision_of(Flight(TxId(b"s", 1), 1, 0, rows), slot=1)
         assert restored.rows_of(decision).tolist() == rows
+
+
+THREE = Setup(clusters=3, nodes=1, accounts=900, balance=1_000)
+
+
+async def calls_at_once(bank, columns):
+    """The results, and the most bulks that were unanswered at one time."""
+    async with bank.client() as client:
+        await client.transfer_many([1, 301, 601], [301, 601, 1], [1] * 3)
+        calls = asyncio.gather(*(client.transfer_many(*each, [1] * len(each[0])) for each in columns))
+        most = 0
+        while not calls.done():
+            most = max(most, client.dispatcher.sessions.outstanding)
+            await asyncio.sleep(0.001)
+    assert all(result.committed == len(result.codes) for result in calls.result())
+    return calls.result(), most
+
+
+@on_virtual_bank(THREE)
+async def test_small_calls_that_share_few_accounts_do_not_wait_for_each_other_and_fail_at_most_once(bank):
+    senders = [range(start, start + 10) for start in (1, 301, 11, 311, 21, 321)]
+    columns = [
+        (each, [900, *(601 + 10 * call + row for row in range(9))]) for call, each in enumerate(senders)
+    ]
+    results, most = await calls_at_once(bank, columns)
+    assert (most, max(len(result.runs) for result in results)) == (6, 2)
+
+
+@pytest.mark.parametrize(
+    "columns",
+    [
+        [([start + 1, start + 2], [900, 900]) for start in (0, 300, 10, 310)],
+        [
+            (range(1, 71), range(601, 671)),
+            ([301, 302], [601, 900]),
+            (range(311, 381), [900, *range(700, 769)]),
+        ],
+    ],
+    ids=["a busy account", "wide bulks"],
+)
+@on_virtual_bank(THREE)
+async def test_small_calls_still_take_turns_at(bank, columns):
+    results, most = await calls_at_once(bank, columns)
+    assert (most, {len(result.runs) for result in results}) == (1, {1})
