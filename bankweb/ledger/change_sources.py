@@ -42,46 +42,58 @@ def rows_of(bulk_id: str, runs: Iterable[Run]) -> list[BulkChanges]:
     ]
 
 
+class _Change(NamedTuple):
+    ran_in: int | None
+    bank: str | None
+    version: int
+    balance: int
+    source: Source
+
+
 async def known_changes(account: AccountId) -> Known:
-    known = await read(_changes_by_bulks, account)
-    await _add_inherited(known)
-    return known
+    changes = await read(_changes_by_bulks, account)
+    own = (each for each in changes if not undone.is_other_bank(each.bank))
+    known = {(each.ran_in, each.version): (each.source, each.balance) for each in own}
+    return known | await _inherited([each for each in changes if undone.is_past(each.ran_in, each.bank)])
 
 
-async def _add_inherited(known: Known) -> None:
+async def _inherited(past: list[_Change]) -> Known:
     """The changes of a bulk request that restores have kept whole also belong to the later incarnations."""
-    if not any(undone.is_past(ran_in) for ran_in, _ in known):
-        return
+    if not past:
+        return {}
     lineage = await undone.lineage()
-    inherited = {key: change for key, change in known.items() if key[0] in lineage[1:]}
-    whole = await read(
-        _whole_bulks, {source.bulk_id for source, _ in inherited.values()}, await undone.origins()
-    )
-    for (ran_in, version), change in inherited.items():
-        if change[0].bulk_id in whole:
-            known |= {(later, version): change for later in lineage if later > (ran_in or 0)}
+    ids = {each.source.bulk_id for each in past if each.ran_in in lineage[1:]}
+    whole = await read(_whole_bulks, ids, await undone.origins())
+    return {
+        (later, each.version): (each.source, each.balance)
+        for each in past
+        for later in lineage
+        if each.source.bulk_id in whole and later >= (each.ran_in or 0)
+    }
 
 
 def _whole_bulks(ids: set[str], origins: dict[ClusterId, Origin]) -> set[str]:
     from consensus.client.restored import is_whole  # loads NumPy
 
-    progresses = {row.id: progress_of(row) for row in Bulk.objects.filter(id__in=ids)}
-    return {id for id, data in progresses.items() if data and is_whole(decode_progress(data), origins)}
+    def is_held(row: Bulk) -> bool:
+        of_its_bank = {cluster: origin.of_bank(row.bank or "") for cluster, origin in origins.items()}
+        return (data := progress_of(row)) is not None and is_whole(decode_progress(data), of_its_bank)
+
+    return {row.id for row in Bulk.objects.filter(id__in=ids) if is_held(row)}
 
 
-def _changes_by_bulks(account: AccountId) -> Known:
-    known: Known = {}
+def _changes_by_bulks(account: AccountId) -> list[_Change]:
+    changes = []
     rows = BulkChanges.objects.filter(block=account // BLOCK_ACCOUNTS).order_by("-pk")[:ROWS_READ_MAX]
-    for packed, incarnation, bank, *source in rows.values_list(
+    for packed, ran_in, bank, *source in rows.values_list(
         "changes", "bulk__incarnation", "bulk__bank", "bulk_id", "bulk__name"
     ):
-        if undone.is_other_bank(bank):
-            continue
         values = array("q", bytes(packed))
         for index, its_account in enumerate(values[::3]):
             if its_account == account:
-                known[incarnation, values[3 * index + 1]] = Source(*source), values[3 * index + 2]
-    return known
+                version, balance = values[3 * index + 1], values[3 * index + 2]
+                changes.append(_Change(ran_in, bank, version, balance, Source(*source)))
+    return changes
 
 
 def gap_document(gap: Gap, known: Known) -> schemas.Gap:

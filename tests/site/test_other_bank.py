@@ -91,3 +91,16 @@ async def test_a_bulk_request_is_neither_resumed_nor_answered_in_another_bank(si
     assert (found["state"], found["statuses"]) == ("incomplete", ["unknown"] * 2)
     await become("first")
     assert (await site.post(f"{URL}bulk/", COLUMNS, headers=KEY)).json["statuses"] == ["committed"] * 2
+
+
+@pytest.mark.parametrize("backed_up_bank", ["first", "second"])
+async def test_only_a_bulk_request_of_the_backups_bank_is_named_for_an_accounts_changes(
+    site, become, backed_up_bank
+):
+    """The bank "first" is restored on a new machine, or is itself the new machine."""
+    await site.post(f"{URL}bulk/", COLUMNS, headers=KEY)
+    name = "second" if backed_up_bank == "first" else "first"
+    await become(name, Ancestor(1, 9, bank=backed_up_bank), incarnation=2)
+    await site.post(URL, {"sender": 2, "receiver": 5, "amount": 1})
+    [gap] = (await site.get(f"{URL}?account=2")).json["gaps"]
+    assert bool(gap["sources"]) == (backed_up_bank == "first")
