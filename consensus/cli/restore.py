@@ -18,7 +18,7 @@ from consensus.cli.common import command, target_bank
 from consensus.cli.shell import folder_record_copy
 from consensus.cli.shell.backend import BackendError
 from consensus.client.admin_client import AdminClient
-from consensus.supervisor import backup, backup_archive, site_books
+from consensus.supervisor import backup, backup_archive, backup_history, site_books
 from consensus.supervisor.backup import UnconfirmedError
 from consensus.supervisor.backup_archive import Archive, BackupError
 from consensus.supervisor.temporary_bank import to_stderr
@@ -56,9 +56,12 @@ async def _restore(options: dict[str, Any]) -> int:
         try:
             with backup_archive.opened(options["file"]) as archive:
                 books = _Books(archive, options)
-                if options.get("only_keys"):
-                    return await _add_only_keys(admin, archive, books)
-                return await _restore_all(admin, books, options)
+                try:
+                    if options.get("only_keys"):
+                        return await _add_only_keys(admin, archive, books)
+                    return await _restore_all(admin, books, options)
+                finally:  # a repeated command would find these users, and not list them
+                    books.list_added_people()
         except BackupError as error:
             command.print_error("restore", error)
             return EXIT_UNCONFIRMED if isinstance(error, UnconfirmedError) else command.EXIT_FAILED
@@ -84,7 +87,7 @@ async def _restore_all(admin: AdminClient, books: _Books, options: dict[str, Any
 async def _add_only_keys(admin: AdminClient, archive: Archive, books: _Books) -> int:
     if site_books.HEAD_MEMBER not in archive and folder_record_copy.MEMBER not in archive:
         raise BackupError(f"{archive.name} holds no keys; nothing was done")
-    await asyncio.to_thread(archive.verify)
+    await asyncio.to_thread(backup_history.verify_all_else, archive)
     async with admin.exclusive("A restore"):
         await books.add()
         await books.conclude(admin)
@@ -134,9 +137,11 @@ class _Books:
             await folder_record_copy.restore(folder, self._archive, to_stderr, wait_s)
             self._are_loads_due = False
 
-    def report(self) -> None:
+    def list_added_people(self) -> None:
         if names := ", ".join(self._restoration.added_people):
             sys.stdout.write(f"back without access, until an admin lets them in under People: {names}\n")
+
+    def report(self) -> None:
         if self._site.exists and site_books.END_MEMBER not in self._archive:
             to_stderr("This backup lacks keys. If the site lacks one too, it refuses new keys and files.")
         for failure in self.failures:

@@ -1,0 +1,55 @@
+"""The steps of the command ``restore`` around the nodes' own, with a site that only notes what it gets."""
+
+import argparse
+import contextlib
+import zipfile
+from types import SimpleNamespace
+
+import pytest
+
+from consensus.cli import restore
+from consensus.supervisor import site_books
+from consensus.supervisor.backup import UnconfirmedError
+
+
+@pytest.fixture
+def run(tmp_path, monkeypatch):
+    """The backup has one chunk, which brings the user ann back, and a damaged history."""
+
+    async def statuses():
+        return {1: {"incarnation": 2}}
+
+    async def ask(body, incarnation):
+        added = b'["ann"]' if not bodies else b"[]"
+        bodies.append(body)
+        return site_books._Answer(b'{"has_disputes": false, "added_people": %s}' % added, "")
+
+    async def run(*flags):
+        restore.add_arguments(parser := argparse.ArgumentParser())
+        return await restore._restore(vars(parser.parse_args([str(path), *flags])))
+
+    path, bodies = tmp_path / "backup.zip", []
+    with zipfile.ZipFile(path, "w") as archive:
+        for member in (site_books.HEAD_MEMBER, site_books.CHUNKS_MEMBER, site_books.END_MEMBER):
+            archive.writestr(member, "{}")
+        archive.writestr("history/1/1-9", "intact")
+    path.write_bytes(path.read_bytes().replace(b"intact", b"broken"))
+    admin = SimpleNamespace(exclusive=contextlib.nullcontext, statuses=statuses)
+    monkeypatch.setattr(restore.target_bank, "connected", lambda *_, **__: contextlib.nullcontext(admin))
+    monkeypatch.setattr(restore.target_bank, "site", lambda options: SimpleNamespace(exists=True, ask=ask))
+    return run
+
+
+async def test_the_keys_can_be_added_although_the_history_is_damaged(run, capsys):
+    assert await run("--only-keys") == 0
+    assert ": ann\n" in capsys.readouterr().out
+
+
+async def test_a_restore_that_fails_lists_the_users_whom_a_repeat_will_not_add(run, monkeypatch, capsys):
+    async def fail(*_, before_upload, **__):
+        await before_upload()
+        raise UnconfirmedError("the restore is not confirmed")
+
+    monkeypatch.setattr(restore.backup, "restore", fail)
+    assert await run() == restore.EXIT_UNCONFIRMED
+    assert ": ann\n" in capsys.readouterr().out
