@@ -224,6 +224,8 @@ class FormerOwner(models.Model):
     """Its ``random_id``. After a slash follows what tells it from a copy with other users."""
     former = models.CharField(max_length=150)
     owner = models.CharField(max_length=150, db_index=True)
+    merged = models.JSONField(default=dict)
+    """In the row with empty owners: the highest id that was merged from each bounded table, by its name."""
 
     class Meta:
         constraints = (models.UniqueConstraint(fields=("database", "former"), name="former_owner"),)

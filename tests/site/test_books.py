@@ -292,6 +292,52 @@ async def test_a_key_that_was_repeated_before_the_restore_names_the_restored_pay
     assert ids((await pay(site, route)).json) == ids(first) != ids(second)
 
 
+async def test_a_key_without_an_answer_in_the_backup_names_the_restored_payment(site, bank, workers, backup):
+    """Such a key is the likeliest to be repeated, also in a new bank before its restore."""
+    bank.incarnation = 1
+    first = (await pay(site)).json
+    await Claim.objects.aupdate(answer=None, created=long_ago(1))
+    await backup.save()
+    await lose_the_database(site)
+    restore_to(bank, workers)
+    await pay(site)
+    await site.post("/api/lost-keys/accept/")  # the fake bank keeps its sessions in a reset
+    assert (await pay(site)).json["id"] != first["id"]
+    restore_to(bank, workers, (1, 99, 99))
+    await backup.restore(incarnation=3)
+    again = (await pay(site)).json
+    assert (again["id"], again["outcome"]) == (first["id"], "committed")
+
+
+async def test_a_key_without_an_answer_never_displaces_a_payment_that_the_bank_holds(
+    site, bank, workers, backup
+):
+    """The first request did nothing. Its backup gives only its keys, after a later backup was restored."""
+    bank.incarnation = 1
+    await pay(site)
+    await Claim.objects.aupdate(answer=None)
+    await backup.save()
+    await Claim.objects.aupdate(tx_ids="[]")
+    paid = (await pay(site)).json
+    restore_to(bank, workers, (1, 99, 99))
+    await backup.restore(incarnation=2)
+    assert (await pay(site)).json["id"] == paid["id"]
+
+
+async def test_a_person_whose_id_and_name_are_both_taken_comes_back_once(site, bank, backup):
+    await token_of("ben", long_ago(1))
+    await pay(site, token=await token_of("ann", long_ago(2)))
+    await backup.save()
+    await lose_the_database(site, keeps_id=True)
+    await token_of("ann", long_ago(1))  # ben, renamed
+    await token_of("eve")
+    assert await backup.restore() == ["ann-2"]
+    await User.objects.filter(username="ann-2").aupdate(username="anne")
+    assert await backup.restore() == []
+    await pay(site, token=await token_of("anne"))
+    assert bank.balances[2] == 11
+
+
 async def test_a_bulk_request_of_an_older_copy_gets_the_later_progress(site, backup):
     first = await pay(site, "bulk/")
     await backup.save()
@@ -303,7 +349,10 @@ async def test_a_bulk_request_of_an_older_copy_gets_the_later_progress(site, bac
     assert (await site.get(f"{URL}bulk/{first.json['id']}/")).json == first.json
 
 
-async def test_what_the_bounds_have_deleted_does_not_come_back_in_place_of_newer_rows(site, backup, settings):
+@pytest.mark.parametrize("has_moved", [False, True])
+async def test_what_the_bounds_have_deleted_does_not_come_back_in_place_of_newer_rows(
+    site, backup, settings, has_moved
+):
     settings.KEPT_KEYS_MAX = settings.KEPT_REFERENCES_MAX = 2
 
     async def use(*names):
@@ -313,6 +362,9 @@ async def test_what_the_bounds_have_deleted_does_not_come_back_in_place_of_newer
 
     await use("a", "b")
     await backup.save()
+    if has_moved:
+        await lose_the_database(site)
+        await backup.restore()
     await use("c")
     await backup.restore()
     await use("d")

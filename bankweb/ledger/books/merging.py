@@ -29,6 +29,7 @@ from bankweb.ledger.models import (
     BulkPart,
     BulkTransfers,
     Claim,
+    FormerOwner,
     Kept,
     Referenced,
     SpentKey,
@@ -50,12 +51,15 @@ class Merge(NamedTuple):
 
     def awards(self, backed_up: chunks.Key | chunks.BulkRow, present: Claim | Bulk) -> bool:
         """Whether a disputed key goes to the backup's payment."""
-        is_inherited = any(
-            ancestor.incarnation == backed_up.incarnation
+        return self.inherits(backed_up) and undone.is_past(present.incarnation, present.bank)
+
+    def inherits(self, row: chunks.Key | chunks.BulkRow | Claim) -> bool:
+        """Whether the bank has some of the incarnation in which ``row`` was sent."""
+        return any(
+            ancestor.incarnation == row.incarnation
             for origin in self.origins.values()
-            for ancestor in origin.of_bank(backed_up.bank or "").ancestors
+            for ancestor in origin.of_bank(row.bank or "").ancestors
         )
-        return is_inherited and undone.is_past(present.incarnation, present.bank)
 
 
 def merge(merges: list[Merge]) -> list[Merged]:
@@ -105,21 +109,28 @@ def _keys(merge: Merge, here: Owners, rows: list[chunks.Key]) -> list[str]:
     for (owner, text), row in by_key.items():
         values = asdict(row) | {"actor": owner, "batch": None}
         del values["owner"]
-        claim, is_answered = present.get((owner, text)), row.answer is not None or row.batch is not None
-        if claim is None:
+        if (claim := present.get((owner, text))) is None:
             new.append(Claim(**values))
         elif claim.tx_ids == row.tx_ids:
             if row.answer is not None and claim.answer is None:
                 claims.filter(pk=claim.pk).update(answer=row.answer)
-        elif claim.tx_ids == _NO_IDS or (is_answered and merge.awards(row, claim)):
+        elif row.tx_ids == _NO_IDS:
+            pass
+        elif claim.tx_ids == _NO_IDS or _takes_the_key(merge, row, claim):
             claims.filter(pk=claim.pk).update(**values)
-        elif is_answered:
+        else:
             disputed.append(text)
     Claim.objects.bulk_create(new, ignore_conflicts=True)  # another site may just have got the key
     for (owner, text), row in by_key.items():
         if row.batch is not None:
             _batch(owner, text, row.tx_ids, row.batch)
     return disputed
+
+
+def _takes_the_key(merge: Merge, row: chunks.Key, claim: Claim) -> bool:
+    """A request without an answer may have done nothing, and the site's claim may be its repeat."""
+    is_answered = row.answer is not None or row.batch is not None
+    return merge.awards(row, claim) and (is_answered or not merge.inherits(claim))
 
 
 def _batch(owner: str, key: str, tx_ids: str, batch: chunks.Batch) -> None:
@@ -135,14 +146,24 @@ def _batch(owner: str, key: str, tx_ids: str, batch: chunks.Batch) -> None:
 
 
 def _spent_keys(here: Owners, chunk: chunks.SpentKeys) -> None:
-    surplus = _last_surplus(SpentKey.objects.all(), settings.KEPT_KEYS_MAX, here)
+    surplus = _last_surplus(SpentKey.objects.all(), settings.KEPT_KEYS_MAX, here, chunk.last_number)
     first_number = chunk.last_number - len(chunk.rows) + 1
     spent_keys.add_hashes(list(map(here.hash_here, chunk.rows[max(0, surplus - first_number + 1) :])))
 
 
-def _last_surplus(table: QuerySet[Any], rows_max: int, here: Owners) -> int:
-    """The last id that the table's bound has deleted. Such a row would come back in place of a newer one."""
-    return max(0, (table.aggregate(last=Max("pk"))["last"] or 0) - rows_max) if here.is_own else 0
+def _last_surplus(table: QuerySet[Any], rows_max: int, here: Owners, last_number: int) -> int:
+    """The backup's rows up to this number were here before, and the table's bound may have deleted them.
+
+    Such a row would come back in place of a newer one. ``last_number`` is noted as merged.
+    """
+    surplus = max(0, (table.aggregate(last=Max("pk"))["last"] or 0) - rows_max)
+    if here.is_own:
+        return surplus
+    source = FormerOwner.objects.select_for_update().get(database=here.database, former="")
+    merged_before: int = source.merged.get(name := table.model.__name__, 0)
+    source.merged[name] = max(merged_before, last_number)
+    source.save()
+    return merged_before if surplus else 0
 
 
 # --- transactions --------------------------------------------------------------------------------
@@ -158,7 +179,7 @@ def _worth_storing(
     table: QuerySet[Any], rows_max: int, here: Owners, rows: list[chunks.Transaction]
 ) -> _Transactions:
     outcomes = dict(table.filter(tx__in=[row.tx for row in rows]).values_list("tx", "outcome"))
-    surplus = _last_surplus(table, rows_max, here)
+    surplus = _last_surplus(table, rows_max, here, rows[-1].number if rows else 0)
     return _Transactions(
         [row for row in rows if row.tx not in outcomes and row.number > surplus],
         [row for row in rows if outcomes.get(row.tx) == UNKNOWN != row.outcome],

@@ -59,6 +59,15 @@ def _owner(pk: int) -> str:
     return f"{USER_MARK}{pk}"
 
 
+def _pk(owner: str) -> int:
+    return int(owner.removeprefix(USER_MARK))
+
+
+def _has_same_age(user: Any, person: chunks.Person) -> bool:
+    """Django's admin, which can rename a user, drops the fractions of the second."""
+    return bool(user.date_joined.replace(microsecond=0) == person.joined.replace(microsecond=0))
+
+
 def head() -> chunks.Head:
     own = _own_database()
     by_owner = {
@@ -118,8 +127,12 @@ class _Users:
         rows = FormerOwner.objects.values_list("database", "former", "owner")
         self._recorded = {(database, former): owner for database, former, owner in rows}
         self._databases_by_owner: dict[str, set[str]] = {}
-        for (database, _), owner in self._recorded.items():
+        self._moved: dict[str, list[int]] = {}
+        """Where earlier merges have put those whose id this copy of the database had given to another."""
+        for (database, former), owner in self._recorded.items():
             self._databases_by_owner.setdefault(owner, set()).add(database)
+            if owner and database.startswith(f"{own}/"):
+                self._moved.setdefault(former, []).append(_pk(owner))
 
     def find(self, persons: Iterable[chunks.Person]) -> list[int | None]:
         """The id of each person. No user may have it yet, and it is None if any new one will do."""
@@ -139,15 +152,15 @@ class _Users:
     def _known_pk(self, person: chunks.Person) -> int | None:
         for former in person.owners.items():
             if former in self._recorded:
-                return int(self._recorded[former].removeprefix(USER_MARK))
+                return _pk(self._recorded[former])
         if self._own not in person.owners:
             return None
-        pk = int(person.owners[self._own].removeprefix(USER_MARK))
-        if (user := self.by_pk.get(pk)) is None:
-            return pk
-        # Django's admin, which can rename a user, drops the fractions of the second.
-        has_same_age = user.date_joined.replace(microsecond=0) == person.joined.replace(microsecond=0)
-        return pk if user.username == person.name or has_same_age else None
+        owner = person.owners[self._own]
+        for pk in self._moved.get(owner, ()):
+            if pk in self.by_pk and _has_same_age(self.by_pk[pk], person):
+                return pk
+        user = self.by_pk.get(pk := _pk(owner))
+        return pk if user is None or user.username == person.name or _has_same_age(user, person) else None
 
     def _may_be(self, user: Any, person: chunks.Person) -> bool:
         """False for the bank's token, and for one who was somebody else in a database of the person."""

@@ -19,6 +19,7 @@ class Migration(migrations.Migration):
                 ("database", models.CharField(max_length=64)),
                 ("former", models.CharField(max_length=150)),
                 ("owner", models.CharField(db_index=True, max_length=150)),
+                ("merged", models.JSONField(default=dict)),
             ],
             options={
                 "constraints": [models.UniqueConstraint(fields=("database", "former"), name="former_owner")],
