@@ -236,7 +236,8 @@ class BankClient:
             IncompleteError: a transfer was not run or has no known outcome, and ``raises`` is true.
             CancelledError: with the result so far as ``error.result``, which is also in :attr:`interrupted`.
         """
-        from consensus.client.bulk_call import Call, check_transfers  # loads NumPy
+        from consensus.client.bulk_call import Call  # loads NumPy
+        from consensus.client.bulk_columns import check_transfers
 
         transfers = check_transfers(senders, receivers, amounts)
         self.require_running()

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 import numpy as np
 from numpy.typing import NDArray
 
-from consensus.client.bulks import Decision, Flight, Progress
+from consensus.client.bulks import Bulks, Decision, Flight, Progress
 from consensus.client.reopened import may_be_reopened
 from consensus.client.results import IN_DOUBT, NEVER_ARRIVED, TxResult
 from consensus.core.bank.origin import Origin
@@ -62,6 +62,28 @@ def _holds(
     if decision.payer and holds is False and may_be_reopened(tx, incarnation, origins, clusters):
         return None
     return holds
+
+
+async def origins_for(
+    bulks: Bulks, progress: Progress, bank: str, home: ClusterId, grant_time: Callable[[], None]
+) -> dict[ClusterId, Origin] | None:
+    """What the clusters have inherited from ``bank``, where the call began. None in an unrelated bank.
+
+    ``grant_time`` is called after all clusters were asked, since a silent one can use up the call's time.
+    """
+    clusters = {decision.cluster for decision in progress.decisions}
+    is_elsewhere = bulks.host.identity.excludes(bank)
+    origins = await bulks.origins(clusters | {home} if is_elsewhere else clusters)
+    if is_elsewhere and not any(origin.descends_from(bank) for origin in origins.values()):
+        return None
+    if lacks_a_single_transfer(progress, _of_bank(origins, bank)):
+        origins = await bulks.origins(set(bulks.host.topology.cluster_by_id))
+        grant_time()
+    return _of_bank(origins, bank)
+
+
+def _of_bank(origins: dict[ClusterId, Origin], bank: str) -> dict[ClusterId, Origin]:
+    return {cluster: origin.of_bank(bank) for cluster, origin in origins.items()}
 
 
 def lacks_a_single_transfer(progress: Progress, origins: Mapping[ClusterId, Origin]) -> bool:

@@ -15,8 +15,8 @@ from unittest.mock import Mock
 import pytest
 
 from consensus.client import canaries
-from consensus.client.bulk_call import BID_MIN
 from consensus.client.results import SESSION_EXPIRED
+from consensus.client.resuming import BID_MIN
 from consensus.client.session import Session, Unsettled
 from consensus.core.bank.sessions import FORGETFUL
 from consensus.core.step_io import Move

@@ -1,0 +1,99 @@
+"""Sorts the transfers of a call into lanes, and packs them into bulks (docs/protocol/bulks.md). Internal.
+
+A *lane* is the transfers of a call that one cluster pays. In a large call, the transfers within the cluster
+may have a lane of their own. A transfer is named by its *row* in the call's columns.
+"""
+
+import math
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from consensus.client.call_record import Transfers
+from consensus.protocol.messages.bulk import SubmitPackedBulk, fullness_at
+from consensus.protocol.messages.packed_arrays import Integers, highest, pack
+from consensus.protocol.types import ClusterId
+
+ANYWHERE: Final = -1
+"""The ``to`` of a lane whose receivers may be in any cluster."""
+_SORT_FACTOR: Final = 500
+"""Sorting an id costs as much as this many places in a table of all ids."""
+
+
+class Lane(NamedTuple):
+    home: ClusterId
+    to: ClusterId
+
+
+def lanes_of(
+    rows: Integers, homes: NDArray[np.uint16], destinations: NDArray[np.uint16], bulk_max: int
+) -> dict[Lane, Integers]:
+    """A lane for each paying cluster, and another for its local transfers if that saves two-phase commits."""
+    local: dict[Lane, Integers] = {}
+    others: dict[Lane, Integers] = {}
+    for home, part in grouped(rows, homes):
+        others[Lane(home, ANYWHERE)] = part
+        if len(part) <= bulk_max:
+            continue
+        crosses = destinations.compress(homes == home) != home
+        # The decision lists the receivers in other clusters, so a bulk holds about half as many of these.
+        if 0 < math.ceil(2 * np.count_nonzero(crosses) / bulk_max) < math.ceil(len(part) / bulk_max):
+            local[Lane(home, home)] = part.compress(~crosses)
+            others[Lane(home, ANYWHERE)] = part.compress(crosses)
+    return local | others  # in this order, the local lanes get their turns at the same time
+
+
+def grouped(rows: Integers, clusters: NDArray[np.uint16]) -> list[tuple[ClusterId, Integers]]:
+    if are_all_equal(clusters):
+        return [(clusters.item(0), rows)]
+    return [
+        (each, rows.compress(clusters == each)) for each in np.flatnonzero(np.bincount(clusters)).tolist()
+    ]
+
+
+def pack_bulk(
+    transfers: Transfers,
+    rows: Integers,
+    home: ClusterId,
+    owners_of: Callable[[Integers], NDArray[np.uint16]],
+    batch_bytes: int,
+) -> SubmitPackedBulk:
+    """As many of the first ``rows`` as fit a slot. The id and the age are still missing."""
+    while True:
+        accounts, indexes = _distinct(transfers.pairs.take(rows, axis=0))
+        homes, amounts = _homes(owners_of(accounts)), pack(transfers.amounts[rows])
+        bulk = SubmitPackedBulk(b"", 0, 0, 0, *homes, pack(accounts), indexes.tobytes(), amounts)
+        fullness = fullness_at(home, bulk, batch_bytes)
+        if fullness <= 1:
+            return bulk
+        rows = rows[: int(0.95 * len(rows) / fullness)]
+
+
+def _homes(owners: NDArray[np.uint16]) -> tuple[tuple[ClusterId, ...], bytes]:
+    """The ``clusters`` and ``homes`` of a packed bulk."""
+    if are_all_equal(owners):
+        return (owners.item(0),), bytes(len(owners))
+    clusters, homes = _distinct(owners.astype(np.int64))
+    return tuple(clusters.tolist()), homes.astype(np.uint8).tobytes()
+
+
+def are_all_equal(clusters: NDArray[np.uint16]) -> bool:
+    """False if there are none."""
+    data = clusters.tobytes()
+    return bool(data) and data == data[:2] * clusters.size
+
+
+def _distinct(pairs: Integers) -> tuple[Integers, NDArray[np.uint16]]:
+    """The accounts in ascending order, and ``pairs`` as indexes into them."""
+    span = highest(pairs) + 1
+    if span > _SORT_FACTOR * pairs.size:
+        accounts = np.array(sorted({*pairs.ravel().tolist()}), np.int64)
+        return accounts, accounts.searchsorted(pairs).astype("<u2")
+    is_named = np.zeros(span, np.bool_)
+    is_named[pairs] = True
+    (accounts,) = is_named.nonzero()
+    index_of = np.empty(len(is_named), "<u2")
+    index_of[accounts] = np.arange(len(accounts), dtype=np.uint16)
+    return accounts, index_of.take(pairs)
