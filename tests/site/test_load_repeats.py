@@ -21,7 +21,7 @@ async def test_rows_that_were_chosen_elsewhere_are_not_paid_again(operator, cler
     if "REST" in payer:
         await send_chosen(site, MARKED, "Status=open")
     else:
-        chosen = await site.form(await clerk.preview(MARKED), offer="1")
+        chosen = await site.form(await clerk.preview(MARKED), offer="0")
         await clerk.confirm(chosen.headers["location"])
     output = await operator.load(BOTH, MARKED, fails=True)
     assert "of line 2 were paid" in output and payer in output and times_paid(bank) == [1, 0, 0]
