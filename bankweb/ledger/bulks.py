@@ -22,6 +22,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from django.conf import settings
 from django.db import Error as DatabaseError
+from django.db import connection
 from django.db.models import F, Q, QuerySet, Value
 from django.db.models.functions import Concat
 from django.utils.timezone import now
@@ -568,7 +569,9 @@ def _update_own(
                 map(copy.copy, changes)
             )  # an attempt that fails leaves ids in them
             BulkPart.objects.bulk_create(parts, ignore_conflicts=True)  # a flight can be in several saves
-            lost_keys.store_ids((tx.session.hex(), tx.number) for tx in (parse_tx_id(p.tx) for p in parts))
+            ids = [parse_tx_id(part.tx) for part in parts]
+            with connection.cursor() as cursor:
+                lost_keys.store_ids(cursor, [(tx.session.hex(), tx.number) for tx in ids])
     return counts
 
 

@@ -14,7 +14,7 @@ import logging
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
-from typing import Final
+from typing import Any, Final
 
 from django.db import Error as DatabaseError
 
@@ -86,12 +86,10 @@ class Watch:
         """For a request whose payers are not known yet, or may be anywhere."""
         try:
             with _database_errors_as_problems():
-                if self._has_looked_in != incarnation():
-                    await self.look()
-            await self.refuse_if_lost()
+                await (self.compare() if self._has_looked_in == incarnation() else self.look())
         except Problem as refusal:
             return refusal
-        return None
+        return problem() if self.lost else None
 
     async def refuse_if_lost(self) -> None:
         if self.lost:  # a newer database may be in place, or another site may have accepted the loss
@@ -260,9 +258,9 @@ async def hindrance(session: SessionId, payer: AccountId, wait_s: float) -> tupl
     return None
 
 
-def store_ids(ids: Iterable[tuple[str, int]]) -> None:
+def store_ids(cursor: Any, ids: Iterable[tuple[str, int]]) -> None:
     """Call it in the transaction that stores the keys or the progress for ``ids``, on the writer's thread."""
-    stored_sessions.advance(stored_sessions.highest(ids), watch().confirmed)
+    stored_sessions.advance_with(cursor, stored_sessions.highest(ids), watch().confirmed)
 
 
 @cache

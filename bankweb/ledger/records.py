@@ -315,6 +315,12 @@ def claim(attempts: list[Claiming]) -> list[StoredClaim | None]:
         )
         id_by_content = {held[1:]: held[0] for held in cursor.fetchall()}
         spent = spent_keys.among_with(cursor, (row[:2] for row in rows))
+        new = [
+            attempt
+            for attempt, row in zip(attempts, rows, strict=True)
+            if row[:2] not in spent and row[:4] in id_by_content
+        ]
+        lost_keys.store_ids(cursor, _last_ids(new))
     claims: list[StoredClaim | None] = []
     for attempt, row in zip(attempts, rows, strict=True):
         if row[:2] in spent:
@@ -328,8 +334,6 @@ def claim(attempts: list[Claiming]) -> list[StoredClaim | None]:
             )
         else:
             claims.append(_earlier_claim(Claim.objects.get(actor=attempt.actor, key=attempt.key)))
-    new = [attempt for attempt, held in zip(attempts, claims, strict=True) if held and held.is_new]
-    lost_keys.store_ids(_last_ids(new))
     _insert_references(new)
     return claims
 

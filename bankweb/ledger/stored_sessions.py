@@ -8,7 +8,7 @@ No row is ever deleted, since the restore of an old backup can bring any session
 
 from collections.abc import Collection, Iterable, Mapping
 from itertools import batched
-from typing import Final
+from typing import Any, Final
 
 from django.db import connection
 
@@ -26,9 +26,12 @@ _ADVANCE: Final = """
         THEN excluded.last ELSE ledger_storedsession.last END
 """
 _ADVANCE_ALWAYS: Final = _ADVANCE.format("TRUE")
-_ADVANCE_IF_HELD: Final = _ADVANCE.format(
-    "EXISTS (SELECT 1 FROM ledger_storedsession WHERE id = %s AND last >= %s)"
+_IS_HELD: Final = "EXISTS (SELECT 1 FROM ledger_storedsession WHERE id = %s AND last >= %s)"
+_ADVANCE_IF_HELD: Final = _ADVANCE.format(_IS_HELD)
+_RAISE_IF_HELD: Final = (
+    f"UPDATE ledger_storedsession SET last = %s WHERE id = %s AND last < %s AND {_IS_HELD}"
 )
+"""The usual case. It is faster, because SQLite needs no temporary table for it."""
 
 
 class WentBackError(Exception):
@@ -43,18 +46,26 @@ def highest(ids: Iterable[tuple[str, int]]) -> dict[str, int]:
     return numbers
 
 
-def advance(numbers: Numbers, confirmed: tuple[str, int] | None = None) -> None:
+def advance(numbers: Numbers) -> None:
+    with connection.cursor() as cursor:
+        advance_with(cursor, numbers, confirmed=None)
+
+
+def advance_with(cursor: Any, numbers: Numbers, confirmed: tuple[str, int] | None) -> None:
     """Store ``numbers``, unless the database lacks the id ``confirmed``. They would hide that loss.
 
     Raises:
         WentBackError: it lacks that id.
     """
     sql = _ADVANCE_IF_HELD if confirmed else _ADVANCE_ALWAYS
-    with connection.cursor() as cursor:
-        for row in sorted(numbers.items()):  # sites that share the database lock the rows in one order
-            cursor.execute(sql, (*row, *(confirmed or ())))
-            if not cursor.rowcount:
-                raise WentBackError
+    for row in sorted(numbers.items()):  # sites that share the database lock the rows in one order
+        if confirmed:
+            cursor.execute(_RAISE_IF_HELD, (row[1], *row, *confirmed))
+            if cursor.rowcount:
+                continue
+        cursor.execute(sql, (*row, *(confirmed or ())))
+        if not cursor.rowcount:
+            raise WentBackError
 
 
 def _rows(sessions: Collection[str]) -> dict[str, StoredSession]:

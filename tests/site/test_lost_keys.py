@@ -46,7 +46,7 @@ async def test_an_older_database_answers_its_keys_and_takes_no_others(site, bank
     assert (await site.post(URL, transfer(1))).json["outcome"] == "committed"
 
 
-@pytest.mark.parametrize("route", ["", "batch/"])
+@every_route
 async def test_a_database_that_goes_back_under_the_running_site_is_noticed_at_once(site, bank, route):
     await pay(site, route, "known")
     await pay_and_lose_the_key(site, route)
