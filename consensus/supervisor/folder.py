@@ -105,7 +105,8 @@ class DataFolder:
         path = self.path / name
         with self._translate_os_errors():
             if not path.exists():
-                write_durably(path, f"{secrets.token_urlsafe(32)}\n", mode=0o600)
+                # In hex, since a token that began with "-" would pass for an option after --token.
+                write_durably(path, f"{secrets.token_hex(32)}\n", mode=0o600)
             secret = path.read_text(encoding="utf-8").strip()
         if not secret:
             raise FolderError(f"{path} is empty; delete it, and a new one will be created")

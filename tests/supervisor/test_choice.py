@@ -150,6 +150,11 @@ def test_stale_pid_file_is_ignored(folder: DataFolder) -> None:
     assert folder.running_pid() == os.getpid()
 
 
+def test_no_token_passes_for_an_option(folder: DataFolder, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("secrets.token_bytes", lambda count: b"\xf8" * count)  # "-" in URL-safe Base64
+    assert folder.secret("token").isalnum()
+
+
 def test_secrets_are_stable_and_differ_by_name(folder: DataFolder) -> None:
     assert folder.secret() == folder.secret()
     assert folder.secret() != folder.secret("token")
