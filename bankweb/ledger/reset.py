@@ -11,7 +11,7 @@ from bankweb.identity.action_log import actor_of
 from bankweb.identity.roles import is_admin
 from bankweb.ledger import bulks
 from bankweb.ledger.gateway import gateway, identity
-from bankweb.ledger.models import Claim, SpentKey
+from bankweb.ledger.models import Claim, FormerOwner, SpentKey
 from bankweb.ledger.unstored import unstored
 from bankweb.orchestration import actions, schemas
 from bankweb.orchestration.node_connections import connections
@@ -85,6 +85,7 @@ async def _forget_keys(incarnation: int) -> None:
     try:
         await unstored().flush()
         await bulks.forget_keys(since_reset)
+        await writer().write(_forget_merges, None)
         # The hashes come last, since a key that expires meanwhile leaves one.
         for earlier in (Claim.objects.exclude(since_reset), SpentKey.objects.all()):
             after_pk: int | None = 0
@@ -95,6 +96,12 @@ async def _forget_keys(incarnation: int) -> None:
             "the bank was reset, but the site's database failed before all keys were forgotten; ask again"
         )
         raise Problem("unconfirmed", detail) from error
+
+
+def _forget_merges(calls: list[None]) -> list[None]:
+    """A restore must not take the forgotten keys of its backup for those that the bound has deleted."""
+    FormerOwner.objects.update(merged={})
+    return calls
 
 
 def _delete_portions(portions: list[tuple[QuerySet[Any], int]]) -> list[int | None]:

@@ -17,7 +17,7 @@ from bankweb.identity import personal_tokens
 from bankweb.identity.models import PersonalToken
 from bankweb.identity.people import _store
 from bankweb.identity.roles import Role
-from bankweb.ledger import scope, spent_keys
+from bankweb.ledger import reset, scope, spent_keys
 from bankweb.ledger.models import Bulk, BulkPart, Claim, Database, Referenced, SpentKey, StoredSession
 from consensus.protocol.types import SCOPED_PREFIX
 from consensus.supervisor import backup_archive, site_books
@@ -371,6 +371,21 @@ async def test_what_the_bounds_have_deleted_does_not_come_back_in_place_of_newer
     assert [row.reference async for row in Referenced.objects.order_by("pk")] == ["c", "d"]
     kept = await sync_to_async(spent_keys.among)(("local", name) for name in "abcd")
     assert kept == {("local", "c"), ("local", "d")}
+
+
+async def test_a_restore_brings_back_the_spent_keys_that_a_reset_has_forgotten(
+    site, backup, settings, monkeypatch
+):
+    settings.KEPT_KEYS_MAX, keys = 2, {("local", "a"), ("local", "b")}
+    monkeypatch.setattr("bankweb.ledger.books.copying.HASHES_MAX", 1)
+    await sync_to_async(spent_keys.add)(keys)
+    await backup.save()
+    await lose_the_database(site)
+    await backup.restore()
+    await reset._forget_keys(0)
+    assert not await SpentKey.objects.aexists()
+    await backup.restore()
+    assert await sync_to_async(spent_keys.among)(keys) == keys
 
 
 async def test_the_books_of_format_1_are_merged(site, bank, backup, settings):
