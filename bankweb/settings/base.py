@@ -274,6 +274,7 @@ SPECTACULAR_SETTINGS = {
                 "metrics": "Feed a monitoring system",
                 "health": "Ask whether the bank is up",
                 "names.csv": "Match a file's names to account numbers",
+                "lost-keys": "Notice lost idempotency keys, and accept their loss",
                 "reset": "Start the bank anew",
             },
         }.items()
