@@ -53,7 +53,6 @@ async def supervisor(site: Site, settings: Any) -> AsyncIterator[FakeSupervisor]
     server = await control_socket.serve(path, fake.handle)
     yield fake
     server.close()
-    path.unlink()
 
 
 async def _wait_for_reports(workers: Workers) -> None:

@@ -127,8 +127,8 @@ def _random_partition(graph: GraphArrays, k: int, limit: Ints, seeds: Seeds, fix
         for column in range(2):
             share = graph.vertex_weight[vertex, column] / max(limit[column], 1)
             share_of_limit[at] = max(share_of_limit[at], share)
-    for at in np.argsort(-share_of_limit, kind="mergesort"):
-        vertex = order[at]
+    for heavy in np.argsort(-share_of_limit, kind="mergesort"):
+        vertex = order[heavy]
         if part[vertex] < 0:
             part[vertex] = _lightest_block(block_weight, limit, k)
             _add_weight(graph, block_weight, part[vertex], vertex)
