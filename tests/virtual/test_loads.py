@@ -111,6 +111,34 @@ async def test_a_load_again_whose_rows_abort_is_completed_by_the_next_load(bank,
     assert "31: 22 " in await type_in_new_shell(bank, tmp_path, "send 2 1 5", load, "balance 31")
 
 
+@pytest.mark.parametrize("is_heard_of", [True, False])
+@on_virtual_bank(SMALL)
+async def test_a_reset_between_two_parts_ends_the_load(bank, tmp_path, monkeypatch, is_heard_of):
+    load, transfer_many, parts = load_of(tmp_path), folder_record.BankClient.transfer_many, []
+
+    async def reset():
+        await type_in_new_shell(bank, tmp_path, "flush")
+
+    async def interrupted(client, *columns, save):
+        async def reset_after(progress):
+            save(progress)
+            if len(parts) == 2 and not is_heard_of:
+                parts.append(await reset())
+
+        parts.append(columns)
+        result = await transfer_many(client, *columns, save=reset_after)
+        if len(parts) == 1 and is_heard_of:
+            await reset()
+            await client.wait_for_incarnation(2)
+        return result
+
+    with monkeypatch.context() as patch:
+        patch.setattr(folder_record.BankClient, "transfer_many", interrupted)
+        output = " ".join((await type_in_new_shell(bank, tmp_path, load, fails=True)).split())
+    assert "reset or restored" in output and "1 of 3 committed" not in output
+    assert "32: 40 " in await type_in_new_shell(bank, tmp_path, load, "balance 32")
+
+
 @on_virtual_bank(SMALL)
 async def test_the_record_has_a_bound_a_format_and_one_user(bank, tmp_path, monkeypatch):
     monkeypatch.setattr(folder_record, "FILES_MAX", 2)

@@ -12,13 +12,14 @@ from typing import Final
 
 import msgspec
 
-from consensus.cli.shell.backend import BackendError
+from consensus.cli.shell.backend import RESTORED, BackendError
 from consensus.client.bank import BankClient
 from consensus.client.bulks import Progress, codes_of, encode_progress
 from consensus.client.loaded_files import NOT_RUN, UNDONE, Columns, Comparison, Overlap, Part, statuses_of
 from consensus.client.results import COMMITTED, BulkResult
 from consensus.client.seen_versions import SeenVersions
 from consensus.files.marks import MAY_BE_PAID
+from consensus.protocol.messages import bulk
 
 FILE_NAME: Final = "loads.sqlite3"
 FORMAT: Final = 1
@@ -51,6 +52,7 @@ class FolderRecord:
         self._database, self._client, self._seen = database, client, seen
         self._file, self._name = "", name.encode(errors="replace").decode()
         self._parts: dict[int, Part] = {}
+        self._incarnation = client.incarnation
 
     async def open(self, file: str, size: int) -> list[str]:
         self._file = file
@@ -93,6 +95,9 @@ class FolderRecord:
             self._add(Part([], rows), ([], [], []), encode_progress(Progress(0, b"", [])))
 
     async def pay(self, columns: Columns, rows: list[int]) -> BulkResult:
+        if self._client.incarnation != self._incarnation:  # what `open` told is out of date
+            codes = bytes([bulk.NOT_RUN]) * len(rows)
+            return BulkResult(codes, RESTORED, "the bank was reset or restored meanwhile")
         part_id: int | None = None
 
         def save(progress: bytes) -> None:

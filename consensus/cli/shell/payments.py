@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, NoReturn
 
 from consensus.cli.shell.backend import OVERTAKEN, PROGRESS_EVERY_S, RESTORED, BackendError, Balance
 from consensus.client.loaded_files import NOT_RUN, checked_rows, digest
-from consensus.client.results import COMMITTED, UNKNOWN, BulkResult
+from consensus.client.results import COMMITTED, RESET, UNKNOWN, BulkResult
 from consensus.course.testset import plain_list
 from consensus.course.testset.commands import Command
 from consensus.course.testset.errors import FaultError
@@ -212,7 +212,7 @@ async def pay(
             if so_far := getattr(interruption, "result", None):
                 note(indexes, so_far.statuses)
             raise
-        if result.reason == RESTORED:
+        if result.reason in (RESTORED, RESET):
             statuses[:] = [UNKNOWN if status == COMMITTED else status for status in statuses]
         if result.reason == OVERTAKEN:
             statuses[:] = [UNKNOWN if status == NOT_RUN else status for status in statuses]
