@@ -73,13 +73,23 @@ def pairs(text):
         CurrencyIsoCode = USD|MXN
         Currency of payment = 840|484
         Code = USD|MXN
+        Currency = USD|MXN at 17.2
+        Asset = ETH|MATIC
+        datepaid = |2027-01-04
+        managerapproval = Ann|
+        paymentstate = queued|parked
+        txresult = queued|parked
+        estadopago = abierto|en espera
+        Stato = aperto|annullato
+        Country;State = DE;queued|DE;cancelled
+        Email address;Payment state = a;queued|a;parked
     """),
 )
 def test_rows_that_differ_are_asked_about(title, cells):
     table = table_of(text_with(title, cells))
     assert decide(table, Choice()).question.line == 3
     whole = decide(table, ALL)
-    assert len(whole.rows) == len(table.rows) and any(title in remark for remark in whole.remarks)
+    assert len(whole.rows) == len(table.rows) and title.split(";")[-1] in " ".join(whole.remarks)
 
 
 @pytest.mark.parametrize(
@@ -100,11 +110,32 @@ def test_rows_that_differ_are_asked_about(title, cells):
         Status = nicht genehmigt
         Statut = ANNULE
         Statut = PAYE
+        Paid on = 2027-01-04 10:00 CET
+        Paid on = Monday, 4 January
+        Paid = yes, by card
+        Paid = cash
+        Do not pay = *
+        alreadypaid = x
+        bezahltam = 04.01.2027
+        receiptstatus = 0
     """),
 )
 def test_rows_that_plainly_agree_on_a_stop_are_asked_about(title, value):
     question = question_on(text_with(title, f"{value}|{value}"))
     assert (question.line, [offer.choice for offer in question.offers]) == (2, [ALL])
+
+
+@pytest.mark.parametrize(
+    "value",
+    re.split(
+        r",\s+",
+        """CANC, dup, dupe, remove, ignore, exclude, omit, omitted, withhold, charge back, approval required,
+        approval needed, not to send, no transfer, cannot process, can't release, eliminado, doppelt,
+        gelöscht, doublon, supprimé, supprimée""",
+    ),
+)
+def test_a_status_that_plainly_stops_every_row_is_asked_about(value):
+    assert question_on(text_with("Status", f"{value}|{value}"))
 
 
 @pytest.mark.parametrize(
@@ -133,6 +164,14 @@ def test_rows_that_plainly_agree_on_a_stop_are_asked_about(title, value):
         Urgent = no|no
         Memo = yes|no
         Product = Stop sign|Paid parking
+        Status = to be transferred|to be transferred
+        Status = not yet transferred|not yet transferred
+        Posted on = Monday, 4 January|Monday, 4 January
+        Approval required = yes|yes
+        ispaid = 0|0
+        iserror = f|NULL
+        Real estate = flat|house
+        Branch = Skipton|Skipton
     """),
 )
 def test_harmless_columns_are_paid(title, cells):
@@ -196,7 +235,11 @@ def test_one_currency_of_the_amounts_can_be_chosen(data):
 
 
 @pytest.mark.parametrize(
-    "title", ["Bill No", "Rechnungsnummer", "Invoice Num", "PO #", "Beleg-Nr.", "orderid", "N° facture"]
+    "title",
+    [
+        *("Bill No", "Rechnungsnummer", "Invoice Num", "PO #", "Beleg-Nr.", "N° facture"),
+        *("orderid", "payrollid", "invoicecode", "Ref1"),
+    ],
 )
 def test_a_copy_is_asked_about_under_any_title_for_a_number(title):
     table = table_of(f"from;to;amount;{title}\n1;2;5;A17\n1;2;5;A17\n")

@@ -5,15 +5,15 @@ A replay only remarks on them. :mod:`.payable` decides what they mean for a paym
 
 import re
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from typing import Final
 
 from consensus.files.marks import has_currencies, is_status, names_statuses, words
-from consensus.files.rows import LISTED_MAX, joined, listed, quote_cell, shown
+from consensus.files.rows import LISTED_MAX, joined, quote_cell, shown
 
 _REFERENCE_TITLE: Final = re.compile(
-    r"(?:(?<![aol])id|identifier|(?<!yes )no|n[r°º]|n[uú]m(?:ber|mer|[eé]ro)?|r[eé]f(?:[eé]ren\w+)?|invoice"
-    r"|hash|uetr|key)(?!\w| date| amount)"
+    r"(?:(?<!pa|vo)(?<!val)id|identifier|(?<!yes )no|n[r°º]|n[uú]m(?:ber|mer|[eé]ro)?|r[eé]f(?:[eé]ren\w+)?"
+    r"|invoice|hash|uetr|key)(?:code|\d)?(?!\w| date| amount)"
 )
 """It may end a word, as in "Rechnungsnummer" and "orderid", but "paid" and "yes/no" are no references."""
 
@@ -41,13 +41,6 @@ def values_remark(title: str, counts: Counter[str], verb: str) -> str:
     return (
         f"Rows are {verb} whatever the column {quote_cell(title)} says: {_counted(named)}." if named else ""
     )
-
-
-def copies_remark(title: str, lines: Sequence[int], verb: str) -> str:
-    """``lines`` repeat earlier rows that have a reference in the column ``title``."""
-    are = "is an exact copy of an earlier row" if len(lines) == 1 else "are exact copies of earlier rows"
-    again = f"{'is' if len(lines) == 1 else 'are'} {verb} again"
-    return f"{listed('Line', lines)} {are}, with the same {quote_cell(title)}, and {again}."
 
 
 def _counted(counts: Counter[str]) -> str:

@@ -22,23 +22,27 @@ MAY_BE_PAID: Final = ("committed", "unknown")
 _OWN_STATUSES: Final = {*MAY_BE_PAID, "insufficient_funds", "unknown_account", "invalid", "not_run", "undone"}
 
 _PAID: Final = r"paid|settled|bezahlt|pay[^ -~]\S*|pagad[oa]"  # payé, in whatever code page
-_DONE: Final = r"committed|completed?|succe\w+|done|sent|processed|executed|cleared|posted|booked|erledigt"
+_DONE: Final = (
+    r"committed|completed?|succe\w+|done|sent|transferred|processed|executed|cleared|posted|booked|erledigt"
+)
 _STOPPED: Final = (
-    r"(?:cancel|void|fail|reject|declin|revers|revert|disput|dupli|delet|skip|storn|ann?ul|rejet|rechaz)\w*"
-    "|(?:on ?)?hold|held|error|aborted|denied|refunded|returned|blocked|stop(?:ped)?|struck out|abgelehnt"
+    r"(?:cancel|void|fail|reject|declin|revers|revert|disput|dupli|delet|storn|ann?ul|rejet|rechaz)\w*|error"
+    "|(?:on ?)?hold|held|aborted|denied|refunded|returned|blocked|(?:stop|skip)(?:ped)?|struck out|abgelehnt"
 )
 _APPROVED: Final = "approv(?:ed?|al)|authori[sz]ed|genehmigt|freigegeben"
 _NOT: Final = r"(?:not?|never|cannot|\w+n t|(?:noch )?nicht|non|pas)(?: yet| encore)?"
+_TO_PAY: Final = r"pay(?:er|able)?|send|process|transfer|release|\w*zahlen|pagar"
 _HALTED: Final = f"{_PAID}|{_DONE}|{_STOPPED}"
 _NOT_YET: Final = re.compile(rf"\b(?:{_NOT} (?:{_HALTED})|to be (?:{_PAID}|{_DONE}))")
 _FORBIDDEN: Final = re.compile(
-    rf"\b(?:do ?n[o ]?t ?\w|{_NOT} (?:to )?(?:be \w|pay(?:er|able)?\b|\w*zahlen|pagar)"
+    rf"\b(?:do ?n[o ]?t ?\w|{_NOT} (?:to )?(?:be \w|(?:{_TO_PAY})\b)"
     rf"|(?:un|dis|{_NOT} )(?:{_APPROVED})|(?:awaiting|pending|needs|requires|for) approval|approval pending)"
 )
 _STOP: Final = re.compile(
-    rf"\b(?:{_HALTED}|paye|draft|refused|expired|withdrawn|revoked|recalled|suspended|paused|frozen|withheld"
-    r"|removed|excluded|ignored|superseded|obsolete|written off|chargeback|fraud\w*|transferred|acs[cp]|rjct"
-    r"|gesperrt|fehlgeschlagen)(?!\w)|[✗✘❌]"
+    rf"\b(?:{_HALTED}|paye|draft|refused|expired|withdrawn|revoked|recalled|suspended|paused|frozen|withh[eo]ld"
+    r"|removed?|excluded?|ignored?|omit(?:ted)?|dupe?|superseded|obsolete|written off|charge ?back|fraud\w*"
+    r"|approval (?:required|needed)|acs[cp]|rjct|canc|gesperrt|fehlgeschlagen|gel.{1,2}scht|doppelt|doublon"
+    r"|supprim\S+|eliminad[oa])(?!\w)|[✗✘❌]"
 )
 """Its further words count in a value, but not in a title."""
 _PAY: Final = re.compile(
@@ -50,15 +54,17 @@ _YES: Final = re.compile("y(?:es)?|t(?:rue)?|1|ok|ja?|wahr|oui|vrai|s[ií]|[✓�
 _NO: Final = re.compile("no?|not yet|f(?:alse)?|0+(?: 0+)*|nein|falsch|non|faux|☐")
 _BLANK: Final = re.compile("|null|none|n a|na ?[nt]?")
 _TICK: Final = re.compile(f"{_YES.pattern}|{_NO.pattern}|{_BLANK.pattern}|[x✗✘❌]")
+_WHEN_OR_HOW: Final = re.compile(rf"\d|^(?:{_YES.pattern}|\*|cash|che(?:ck|que)|by|via)(?!\S)")
 _STATUSES_MAX: Final = 50
 _DATE: Final = re.compile(r"(?:\d+ \w+|[a-z]{3,9} \d\d?) \d\d[\d tz]*(?:[ap]m|utc)?")
 
+_BEFORE, _AFTER = "(?:is|date|already|payment|manager)", "(?:at|on|date|am|status)"  # also without a space
 _STATUS_TITLE: Final = re.compile(
-    rf"statu[st]|payment block|\b(?:is)?(?:outcome|result|estado|[eé]tat|zustand"
-    rf"|{_PAID}|{_STOPPED}|{_APPROVED})(?:at|on|date)?\b"
+    r"statu[st]|estado|payment block|(?:payment|transfer|transaction|tx) ?state|(?:outcome|result)\b"
+    rf"|\b{_BEFORE}?(?:stato|[eé]tat|zustand|{_PAID}|{_STOPPED}|{_APPROVED}){_AFTER}?\b"
 )
 _BESIDE_THE_POINT: Final = re.compile(
-    r"^is ?|(?:at|on|date)$|\b(?:already|date|payment|for|status|flag|y n|yes no|am|by .*)\b|\?"
+    rf"^{_BEFORE} ?|{_AFTER}$|\b(?:already|date|payment|for|status|flag|y n|yes no|am|by .*)\b|\?"
 )
 """What is left of "Date paid", "Paid (Y/N)" and "is_paid" without these words is "paid"."""
 _HARMLESS: Final = re.compile(rf"marital status|\bpaid (?:to|from|for)\b|(?:paid|{_APPROVED}) by(?: name)?$")
@@ -68,7 +74,7 @@ _TEXT_TITLE: Final = re.compile(
 _NO_TITLE: Final = re.compile(r"|(?:unnamed|column) ?\d+")  # as pandas and Excel fill one in
 _ADDRESS_TITLE: Final = re.compile("city|zip|postal|street|address|country", re.IGNORECASE)
 _CURRENCY_TITLE: Final = re.compile(r"currenc|ccy|\bcurr?\b|w.{1,3}hrung|devise|moneda")
-_CURRENCY_CODE: Final = re.compile(r"[A-Z$]{3,4}|[a-z]{3}|\D{1,2}")
+_CURRENCY_CODE: Final = re.compile(r"[A-Z$]{3,5}|[a-z]{3}|\D{1,2}")
 _BETWEEN_WORDS: Final = re.compile(r"(?<=[a-z])(?=[A-Z])|[\s!-/:->@\[-`{-~’–—€£]+")
 
 
@@ -91,7 +97,8 @@ def names_statuses(title: str) -> bool:
 def has_currencies(title: str, values: Collection[str]) -> bool:
     name, filled = words(title), [*filter(None, values)]
     if _CURRENCY_TITLE.search(name):
-        return not any(re.search(r"\d[.,]\d", value) for value in filled)  # as under "Currency rate"
+        has_fractions = any(re.search(r"\d[.,]\d", value) for value in filled)  # as under "Currency rate"
+        return not has_fractions or any(re.search("[A-Z]{3}", value) for value in filled)
     are_codes = all(map(_CURRENCY_CODE.fullmatch, filled))
     return are_codes and (name == "asset" or any(re.fullmatch(CURRENCY, value.upper()) for value in filled))
 
@@ -119,8 +126,10 @@ def meanings(header: Sequence[str], place: int, cells: Sequence[str]) -> dict[st
 
 def _looks_like_statuses(header: Sequence[str], place: int, cells: Sequence[str]) -> bool:
     name, values = words(header[place]), set(cells) - {""}
-    if "state" in name.split() and not any(map(_ADDRESS_TITLE.search, header)):
-        return not all(len(value) == 2 and value.isupper() for value in values)
+    if "state" in name.split():
+        are_codes = all(len(value) == 2 and value.isupper() for value in values)
+        is_address = are_codes or any(map(_ADDRESS_TITLE.search, header))
+        return not is_address or any(_stops(words(value)) for value in values)
     is_ticked = all(_TICK.fullmatch(words(value)) for value in values)
     is_numbered = len(values) == len(cells) and all(map(str.isdecimal, values))
     if _TEXT_TITLE.search(name) or (is_numbered and (place == 0 or not is_ticked)):
@@ -139,15 +148,18 @@ def _as_consent(text: str) -> str:
 
 
 def _as_status(name: str, text: str) -> str:
-    if text in ("", "null") or (_stops(name) and (_NO.fullmatch(text) or _BLANK.fullmatch(text))):
+    is_no = _NO.fullmatch(text) or _BLANK.fullmatch(text)
+    if text in ("", "null") or (is_no and (_stops(name) or _is_question_to_stop(name))):
         return PAY
     if _stops(text):
         return STOP
     if _PAY.fullmatch(text) and not re.search(_STOPPED, name):  # an open dispute is no open invoice
         return PAY
-    if _DATE.fullmatch(text) and not _is_question_to_stop(name, f"{_PAID}|{_STOPPED}"):
+    if _WHEN_OR_HOW.search(text) and _is_question_to_stop(name, f"{_PAID}|{_STOPPED}"):
+        return STOP
+    if _DATE.fullmatch(text):
         return "<date>"  # "Posted on" may be about the invoice
-    is_yes = _YES.fullmatch(text) or _DATE.fullmatch(text) or re.fullmatch(r"x|[\d ]+", text)
+    is_yes = _YES.fullmatch(text) or re.fullmatch(r"x|[\d ]+", text)
     return STOP if is_yes and _is_question_to_stop(name) else text
 
 

@@ -11,6 +11,7 @@ from consensus.benchmark.replay.table import Table
 from consensus.files import further_columns
 from consensus.files.marks import is_status
 from consensus.files.numbers import currency_of
+from consensus.files.rows import listed, quote_cell
 from consensus.files.where import Where
 
 VALUE_BYTES_MAX: Final = 100
@@ -83,7 +84,7 @@ class Tally:
         ]
         remarks.append(further_columns.values_remark("currency", self._currencies, _VERB))
         if copies := self._lines_of_copies():
-            remarks.append(further_columns.copies_remark(self._titles[self._references[0]], copies, _VERB))
+            remarks.append(_copies_remark(self._titles[self._references[0]], copies))
         return [*filter(None, remarks)]
 
     def _lines_of_copies(self) -> list[int]:
@@ -96,6 +97,13 @@ class Tally:
         _, originals = np.unique(np.concatenate(self._hashes), return_index=True)
         lines: list[int] = np.delete(np.concatenate(self._lines), originals).tolist()
         return lines
+
+
+def _copies_remark(title: str, lines: Sequence[int]) -> str:
+    """``lines`` repeat earlier rows that have a reference in the column ``title``."""
+    are = "is an exact copy of an earlier row" if len(lines) == 1 else "are exact copies of earlier rows"
+    again = f"{'is' if len(lines) == 1 else 'are'} {_VERB} again"
+    return f"{listed('Line', lines)} {are}, with the same {quote_cell(title)}, and {again}."
 
 
 def _counted(block: Block, index: int, rows: IntArray) -> list[tuple[str, int]]:
