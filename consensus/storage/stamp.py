@@ -78,10 +78,12 @@ def _has_sqlite_leftovers(incarnation: Path) -> bool:
 def _mixture(folder: Path, vouched: Path) -> WrongFolder:
     return WrongFolder(
         f"{folder} has the files of two times, because one copy was put over another. If the latest state "
-        "was copied last and completely, with the bank stopped, as in a backup folder that is refreshed, run "
+        "was copied last and completely, with the bank stopped, as in a backup folder that is refreshed, and "
+        "the bank was never taken back to an earlier copy in between, run "
         f"`touch {shlex.quote(str(vouched))}` and start again. If an earlier copy was put over the bank, "
         "either take the whole bank back: stop it, empty the data folder of every node, and put that copy "
-        "back again; or keep the bank as it is on the other nodes: empty only this folder"
+        "back again; or keep the bank as it is on the other nodes: empty only this folder. In any other "
+        "case, copy the bank into an empty folder, or restore a backup"
     )
 
 

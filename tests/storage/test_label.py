@@ -112,7 +112,7 @@ def test_a_copy_over_one_that_it_does_not_descend_from_is_refused(tmp_path):
     for name in ("bank", "branch", "branch"):
         start(tmp_path / name)
     copy(tmp_path / "branch", tmp_path / "bank")
-    assert "two times" in refusal(tmp_path / "bank")
+    assert re.search("two times.*never taken back.*`touch", refusal(tmp_path / "bank"))
 
 
 def test_a_write_ahead_log_that_may_be_of_the_earlier_copy_is_refused(tmp_path):
