@@ -25,7 +25,6 @@ from consensus.cli.bench import replay as bench_replay
 from consensus.cli.bench.main import add_arguments, bench_options, floor_loads
 from consensus.cli.common.command import UsageError
 from consensus.protocol.topology_file import generate
-from consensus.protocol.types import NodeId
 from consensus.supervisor.launcher import StartError
 from consensus.supervisor.served_bank import served_bank
 from consensus.supervisor.temporary_bank import topology_of
@@ -212,8 +211,8 @@ async def test_floor_comparison_reports_met_and_missed_targets(capsys, monkeypat
 @pytest.mark.long
 async def test_start_error_of_served_bank_names_the_port_in_use() -> None:
     topology = topology_of(1, 1, 90, 10)
-    blocking_socket = socket.create_server(("127.0.0.1", topology.nodes[NodeId(1)].port))
-    with blocking_socket, pytest.raises(StartError, match=f"port {topology.nodes[NodeId(1)].port}"):
+    blocking_socket = socket.create_server(("127.0.0.1", topology.nodes[1].port))
+    with blocking_socket, pytest.raises(StartError, match=f"port {topology.nodes[1].port}"):
         async with served_bank(topology):
             raise AssertionError("the bank started although its port is in use")
 

@@ -450,16 +450,16 @@ async def test_the_result_is_the_clerks_own_file_and_paid_rows_are_not_paid_agai
     clerk: Clerk, bank: FakeBank
 ):
     header = "Name;Amount;From;To;Status"
-    url = await clerk.confirm(await clerk.preview(f"May\n{header}\nZoë;3;1;2;new\n\nAl;99;1;3;old\n"))
+    url = await clerk.confirm(await clerk.preview(f"May\n{header}\nZoë;3;1;2;new\n\nAl;99;1;3;open\n"))
     assert re.search(r'<td class="num muted">5</td>.*?>Al<', await clerk.read(url), re.DOTALL)
     unpaid = await clerk.read(f"{url}?format=csv&rows=unpaid")
-    assert unpaid.splitlines() == [f"{header};transfer status", "Al;99;1;3;old;insufficient_funds"]
+    assert unpaid.splitlines() == [f"{header};transfer status", "Al;99;1;3;open;insufficient_funds"]
     mended = (await clerk.read(f"{url}?format=csv")).replace("99", "4")
     assert ((await send(clerk.site, mended.encode())).json["line"], len(bank.submitted)) == (2, 2)
     url = await clerk.confirm(await clerk.preview(mended))
     assert [bank.balances[account] for account in (1, 2, 3)] == [3, 13, 14]
     result = await clerk.read(f"{url}?format=csv")
-    assert result.splitlines() == [f"{header};transfer status", "Al;4;1;3;old;committed"]
+    assert result.splitlines() == [f"{header};transfer status", "Al;4;1;3;open;committed"]
     assert (await clerk.upload(result)).status == 422
 
 

@@ -38,7 +38,6 @@ async def process_statuses(site: Site, settings: Any, monkeypatch: pytest.Monkey
     for folder in folders:
         folder.rmdir()
     server.close()
-    path.unlink()
 
 
 @pytest.fixture

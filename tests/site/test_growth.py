@@ -118,7 +118,6 @@ async def supervisor(
     server = await control_socket.serve(path, fake.handle)
     yield fake
     server.close()
-    path.unlink()
 
 
 async def logged_actions() -> list[tuple[str, str, dict[str, Any], str]]:

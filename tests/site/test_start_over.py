@@ -34,7 +34,6 @@ async def supervisor(site, settings, monkeypatch):
     server = await control_socket.serve(path, fake.handle)
     yield fake
     server.close()
-    path.unlink()
 
 
 async def test_the_answer_names_the_new_bank_before_the_site_may_be_stopped(site, supervisor, workers):

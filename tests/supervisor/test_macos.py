@@ -50,7 +50,7 @@ def test_children_exit_when_their_parent_is_killed() -> None:
 async def test_bank_runs_without_a_fork_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process_lifetime, "_LIBC", None)
     monkeypatch.setattr(launcher, "CAN_ADOPT_ORPHANS", False)
-    monkeypatch.delattr(os, "pidfd_open")
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
     async with launcher.LocalBank(small_topology(clusters=1, nodes=1), tmp_path) as bank:
         bank.restart(1)
         await bank.wait_ready()

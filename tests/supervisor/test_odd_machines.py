@@ -36,7 +36,7 @@ def no_pidfd(monkeypatch: pytest.MonkeyPatch) -> None:
     def unsupported_pidfd_open(pid: int) -> int:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
-    monkeypatch.setattr(os, "pidfd_open", unsupported_pidfd_open)
+    monkeypatch.setattr(os, "pidfd_open", unsupported_pidfd_open, raising=False)
 
 
 async def kill_node_and_await_restart(data_dir: Path) -> tuple[int | None, list[str]]:
