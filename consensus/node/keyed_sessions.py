@@ -4,7 +4,9 @@ from heapq import nsmallest
 from itertools import chain
 from typing import Any, Final
 
+from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import BankState
+from consensus.protocol.messages.client import Status
 from consensus.protocol.types import KEPT_PREFIX, KEYED_MARK, SessionId
 
 PAGE_MAX: Final = 4_000
@@ -15,7 +17,7 @@ _PREFIXES: Final = (KEYED_MARK, KEPT_PREFIX + KEYED_MARK)
 def page(state: BankState, after: SessionId) -> dict[str, Any]:
     """The highest number that is settled, decided or prepared, for the sessions that follow ``after``."""
     ids = nsmallest(PAGE_MAX, (id for id in state.sessions if id.startswith(_PREFIXES) and id > after))
-    highest = {id: max(0, state.sessions[id].settled_below - 1, *state.sessions[id].outcomes) for id in ids}
+    highest = {id: _highest_sent(state.sessions[id]) for id in ids}
     for id, number in chain(state.cross.prepared, state.cross.in_convoy):
         if id in highest:
             highest[id] = max(highest[id], number)
@@ -24,3 +26,13 @@ def page(state: BankState, after: SessionId) -> dict[str, Any]:
         "next": ids[-1].hex() if len(ids) == PAGE_MAX else None,
         "epoch": state.epoch,
     }
+
+
+def _highest_sent(session: Session) -> int:
+    """A resolve has paid nothing. After a restore, the site also resolves ids from after the backup's cut."""
+    sent = (
+        number
+        for number, outcome in session.outcomes.items()
+        if outcome.status != Status.COORDINATOR_TIMEOUT and not outcome.is_fence
+    )
+    return max(0, session.settled_below - 1, *sent)

@@ -8,8 +8,10 @@ from consensus.core.bank.state import BankState
 from consensus.node import keyed_sessions
 from consensus.node.operator import REPLY_BYTES_MAX
 from consensus.protocol import codec
+from consensus.protocol.messages.client import Outcome, Status
 from consensus.protocol.messages.control import CommandReply
-from consensus.protocol.types import KEPT_PREFIX, KEYED_MARK, NOTED_MARK, TxId
+from consensus.protocol.messages.txn import MOVED
+from consensus.protocol.types import KEPT_PREFIX, KEYED_MARK, NOTED_MARK, Ballot, TxId
 
 
 def state_with(*ids, settled_below=0):
@@ -23,11 +25,19 @@ def test_settled_decided_and_prepared_numbers_count_but_only_of_marked_sessions(
     others = [prefix.ljust(16) for prefix in (b"", KEPT_PREFIX, NOTED_MARK)]
     state = state_with(*ids, *others)
     state.sessions[ids[0]].settled_below = 8
-    state.sessions[ids[1]].outcomes = dict.fromkeys((5, 3))
+    state.sessions[ids[1]].outcomes = dict.fromkeys((5, 3), Outcome(Status.COMMITTED, 1, 0, Ballot(1, 1), ()))
     state.cross.prepared = dict.fromkeys((TxId(ids[2], 4), TxId(others[0], 9)))
     state.cross.in_convoy.add((ids[3], 2))
     expected = {id.hex(): number for id, number in zip(ids, (7, 5, 4, 2, 0), strict=True)}
     assert keyed_sessions.page(state, b"")["numbers"] == expected
+
+
+def test_what_a_resolve_has_logged_does_not_count():
+    """A backup under load has ids beyond its highest numbers, which the site resolves after the restore."""
+    state = state_with(id := KEYED_MARK.ljust(16), settled_below=3)
+    for number, status in ((4, Status.COMMITTED), (6, Status.COORDINATOR_TIMEOUT), (8, MOVED)):
+        state.sessions[id].outcomes[number] = Outcome(status, 1, 0, Ballot(1, 1), (), payer=1)
+    assert keyed_sessions.page(state, b"")["numbers"] == {id.hex(): 4}
 
 
 async def test_the_leaders_long_list_comes_in_pages_that_fit_a_frame():
