@@ -56,9 +56,9 @@ from bankweb.ledger.models import UNFINISHED, Bulk, BulkChanges, BulkPart, BulkT
 from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.runs.jobs import Jobs
-from consensus.client.bulks import bank_of, decode_progress
+from consensus.client.bulks import Save, bank_of, decode_progress
 from consensus.client.results import FENCED, IN_DOUBT, KEYS_LOST, OUT_OF_REACH, SESSION_EXPIRED, BulkResult
-from consensus.protocol.types import parse_tx_id
+from consensus.protocol.types import TxId, parse_tx_id
 
 UPLOAD_DAYS: Final = 90
 """How long an upload is stored, so that the same file is recognized."""
@@ -219,7 +219,7 @@ async def _run(row: Bulk, transfers: Transfers) -> Bulk:
             await undone.hear_of(row.incarnation)
             if undone.is_other_bank(row.bank):
                 raise _OtherBankError
-            result = await client.transfer_many(*transfers, save=partial(_save, row), resume=progress_of(row))
+            result = await client.transfer_many(*transfers, save=_saver(row), resume=progress_of(row))
         except _OtherBankError:
             await _end(row, None, "no_answer", "")
         else:
@@ -232,8 +232,23 @@ async def _run(row: Bulk, transfers: Transfers) -> Bulk:
     return row
 
 
-async def _save(row: Bulk, progress: bytes) -> None:
-    """While the database is full or away, this waits, and nothing more is sent."""
+def _saver(row: Bulk) -> Save:
+    """Only a new flight is the latest id in the database. An earlier one may be saved again for long."""
+    earlier = progress_of(row)
+    stored = {flight.id for flight in decode_progress(earlier).flights} if earlier else set()
+
+    async def save(progress: bytes) -> None:
+        nonlocal stored
+        ids = await _save(row, progress)
+        if new := [tx for tx in ids if tx not in stored]:
+            lost_keys.watch().confirm(new[-1])
+        stored = set(ids)
+
+    return save
+
+
+async def _save(row: Bulk, progress: bytes) -> list[TxId]:
+    """Returns the ids of the flights. While the database is full or away, this waits, and nothing is sent."""
     decoded = decode_progress(progress)
     began_in = decoded.incarnation or row.incarnation
     if row.incarnation not in (None, began_in):
@@ -243,8 +258,7 @@ async def _save(row: Bulk, progress: bytes) -> None:
     await _update(
         row, parts=parts, progress=zlib.compress(progress, level=1), incarnation=began_in, bank=bank
     )
-    if decoded.flights:
-        lost_keys.watch().confirm(decoded.flights[-1].id)
+    return [flight.id for flight in decoded.flights]
 
 
 async def _end(row: Bulk, result: BulkResult | None, reason: str, detail: str) -> None:
@@ -552,10 +566,16 @@ def _drop(requests: list[tuple[str, str]]) -> list[None]:
 def _forget_keys(resets: list[Q]) -> list[None]:
     for since_reset in resets:
         earlier = Bulk.objects.exclude(since_reset).exclude(key__startswith=_FORGOTTEN)
-        earlier.filter(ended__isnull=True).update(ended=now(), reason="interrupted", detail=INTERRUPTED)
-        earlier.filter(UNFINISHED).update(is_dropped=True, updated=now())
+        end_for_good(earlier)
         earlier.update(key=Concat(Value(_FORGOTTEN), F("id")), runner="")
     return [None] * len(resets)
+
+
+def end_for_good(rows: QuerySet[Bulk]) -> None:
+    """Drop the rest of these requests. One that is running stops at its next save."""
+    running = rows.filter(ended__isnull=True)
+    running.update(ended=now(), reason="interrupted", detail=INTERRUPTED, runner="")
+    rows.filter(UNFINISHED).update(is_dropped=True, updated=now())
 
 
 def _update_own(

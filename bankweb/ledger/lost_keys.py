@@ -56,7 +56,7 @@ class Watch:
         """The latest id that the database has stored for this process. It must not lack that one either."""
         self._bank, self._incarnation = "", 0
         self._listed: dict[ClusterId, KeyedSessions] = {}
-        """The latest answer of each cluster that has been compared with the database."""
+        """What each cluster has answered, once that has been compared with the database."""
         self._has_looked_in: int | None = None
         self._asking: dict[ClusterId, asyncio.Task[DatabaseError | None]] = {}
         self._comparing = asyncio.Lock()
@@ -168,6 +168,10 @@ class Watch:
                 await self._compare([*known.items(), *answer.numbers.items()])
             except DatabaseError as error:
                 return error
+            if earlier := self._listed.get(cluster):
+                # An evicted session stays listed, since the client replaces it only once it has been refused.
+                has_moved = earlier.has_moved or answer.has_moved
+                answer = answer._replace(numbers=earlier.numbers | answer.numbers, has_moved=has_moved)
             self._listed[cluster] = answer
         return None
 

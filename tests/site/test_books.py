@@ -269,6 +269,29 @@ async def test_a_key_that_the_new_site_has_refused_gives_way(site, bank, backup)
     assert (await pay(site)).json["outcome"] == "committed" and bank.balances[2] == 11
 
 
+@pytest.mark.parametrize("has_paid_a_row", [False, True])
+async def test_a_bulk_request_that_began_before_the_loss_was_noticed_does_not_pay_again(
+    site, bank, backup, has_paid_a_row
+):
+    """Account 9 is in the cluster that knows of the loss, and is silent at first."""
+
+    async def send(*verdicts):
+        bank.verdicts = list(verdicts)
+        body = {"senders": [1, 9], "receivers": [2, 3], "amounts": [1, 1]}
+        return await site.post(URL + "bulk/", body, headers={"Idempotency-Key": "rent"})
+
+    first = await send()
+    await backup.save()
+    await lose_the_database(site)
+    bank.closed = {1, 2}
+    assert (await send(*["commit"] * has_paid_a_row, "refused:unavailable")).status == 202
+    bank.closed = set()
+    await backup.restore()
+    again = await send()
+    assert bank.balances[3] == 11
+    assert again.status == 409 if has_paid_a_row else again.json == first.json
+
+
 @every_route
 async def test_a_key_that_was_repeated_before_the_restore_names_the_restored_payment(
     site, bank, workers, backup, route

@@ -6,11 +6,12 @@ import pytest
 from asgiref.sync import sync_to_async
 
 from bankweb.identity.models import Action
-from bankweb.ledger import lost_keys, scope, stored_sessions
+from bankweb.ledger import bulks, lost_keys, resolver, scope, stored_sessions
 from bankweb.ledger.gateway import gateway
 from bankweb.ledger.models import Bulk, Claim, StoredSession
 from bankweb.orchestration.node_connections import connections
 from consensus.client.keyed_sessions import KeyedSessions
+from consensus.client.results import TxResult
 from consensus.protocol.types import KEYED_MARK, NOTED_MARK
 from tests.site.fakes import until
 from tests.site.restart import kill_site
@@ -20,10 +21,12 @@ REFUSED = (409, "keys_lost", "no")
 ACCEPT = "/api/lost-keys/accept/"
 
 
-async def pay_and_lose_the_key(site, route="", key="k"):
+async def pay_and_lose_the_key(site, route="", key="k", meanwhile=None):
     """The site keeps running."""
     copy = [row async for row in StoredSession.objects.all()]
     assert (await pay(site, route, key)).status == 200
+    if meanwhile:
+        await meanwhile
     for rows in (Claim.objects.filter(key=key), Bulk.objects.filter(key=key), StoredSession.objects.all()):
         await rows.adelete()
     await StoredSession.objects.abulk_create(copy)
@@ -55,6 +58,19 @@ async def test_a_database_that_goes_back_under_the_running_site_is_noticed_at_on
     assert (bank.balances[2], bank.reserved) == (16, set())
     await site.post(ACCEPT)
     assert (await pay(site, route, "new")).status == 200
+
+
+async def test_settling_an_earlier_bulk_does_not_hide_that_the_database_goes_back(site, bank, monkeypatch):
+    async def stay_in_doubt(tx_id, **_):
+        return TxResult(tx_id, "unknown", "session_expired", (1,), (), None, 0, 0.0)
+
+    bank.verdicts = ["unknown"]
+    await pay(site, "bulk/", "begun")
+    await kill_site()
+    monkeypatch.setattr(bank, "resolve", stay_in_doubt)
+    monkeypatch.setattr(resolver, "FIRST_WAIT_S", 0.0)
+    await pay_and_lose_the_key(site, meanwhile=bulks._settle(await Bulk.objects.aget()))
+    assert (await pay(site, "")).status == 409 and bank.balances[2] == 16
 
 
 async def test_an_admin_accepts_the_loss_once_and_for_good(site, bank):
@@ -141,6 +157,17 @@ async def test_a_deposed_leaders_old_list_does_not_count(site, bank, monkeypatch
     assert told(await pay(site, "")) == REFUSED
     old_lists += [KeyedSessions("", 0, {}, False)] * 2
     assert (await site.get("/api/lost-keys/")).json == {"lost": True}
+
+
+async def test_an_evicted_session_is_still_sent_in_so_that_the_client_replaces_it(site, bank, monkeypatch):
+    async def without_the_session(_):
+        return KeyedSessions("", 0, {}, False)
+
+    await pay(site, "")
+    monkeypatch.setattr(bank, "keyed_sessions", without_the_session)
+    await lost_keys.watch().look()
+    assert await lost_keys.hindrance(bank.session, 1, 0.01) is None
+    assert (await pay(site, "", "new")).status == 200
 
 
 async def test_a_reset_ends_the_alarm_and_a_restore_brings_it_back(site, bank):

@@ -20,7 +20,7 @@ from bankweb.identity import action_log
 from bankweb.ledger import bulks, records, references, spent_keys, stored_sessions, undone
 from bankweb.ledger.books import chunks, owners
 from bankweb.ledger.books.owners import Owners
-from bankweb.ledger.bulk_statuses import INTERRUPTED
+from bankweb.ledger.bulk_statuses import INTERRUPTED, saved_codes
 from bankweb.ledger.gateway import Legs
 from bankweb.ledger.models import (
     Batch,
@@ -37,6 +37,7 @@ from bankweb.ledger.models import (
 )
 from bankweb.ledger.references import Announcement
 from consensus.client.results import UNKNOWN
+from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.supervisor.site_books import Merged
 
 _NO_IDS: Final = "[]"
@@ -243,8 +244,10 @@ def _bulk(merge: Merge, here: Owners, bulk: chunks.Bulk) -> bool:
     if bulks.forgotten_key(row.id) == row.key:
         return True
     if rival := Bulk.objects.filter(owner=owner, key=row.key).exclude(pk=row.id).select_for_update().first():
-        has_sent_nothing = rival.ended is not None and rival.progress is None
+        has_sent_nothing = rival.ended is not None and set(saved_codes(rival)) <= {NOT_RUN}
         if not has_sent_nothing and not merge.awards(row, rival):
+            if not undone.is_past(row.incarnation, row.bank):  # its rest may be what the backup's has paid
+                bulks.end_for_good(Bulk.objects.filter(pk=rival.pk))
             return False
         Bulk.objects.filter(pk=rival.pk).update(
             key=bulks.forgotten_key(rival.pk), is_dropped=not rival.is_draft
