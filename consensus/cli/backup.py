@@ -70,6 +70,11 @@ async def _add_books(draft: Draft, options: dict[str, Any]) -> list[str]:
     site, folder, gaps = target_bank.site(options), target_bank.folder_of(options), []
     try:
         if site.exists:
+            if await site_books.has_lost_keys(site):
+                gaps.append(
+                    "this backup lacks keys that the site has lost, so new keys and files are refused, also "
+                    f"after a restore. {site_books.LOST_KEYS_REMEDY}. Then repeat the backup"
+                )
             await site_books.save(site, draft, to_stderr)
     except site_books.SiteError as error:
         gaps.append(

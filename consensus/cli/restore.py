@@ -94,7 +94,7 @@ async def _add_only_keys(admin: AdminClient, archive: Archive, books: _Books) ->
     if not books.failures:
         sys.stdout.write(f"the keys, references and paid files of {archive.name} are added\n")
     books.report()
-    return command.EXIT_FAILED if books.failures else 0
+    return command.EXIT_FAILED if books.failures or books.are_keys_lost else 0
 
 
 class _Books:
@@ -107,6 +107,7 @@ class _Books:
         self._site_takes_part = site_books.HEAD_MEMBER in archive
         self._are_loads_due = folder_record_copy.MEMBER in archive
         self.failures: list[str] = []
+        self.are_keys_lost = False
 
     async def add(self) -> None:
         """Before the nodes change."""
@@ -117,10 +118,14 @@ class _Books:
     async def conclude(self, admin: AdminClient) -> None:
         incarnation = max((status["incarnation"] for status in (await admin.statuses()).values()), default=0)
         await self._at_site(partial(self._restoration.conclude, incarnation))
+        await self._at_site(self._ask_for_lost_keys)
         try:
             await self._add_loads(folder_record_copy.PATIENCE_S)
         except BackendError as error:
             self.failures.append(f"a shell's `load` would pay the backup's files again: {error}")
+
+    async def _ask_for_lost_keys(self) -> None:
+        self.are_keys_lost = await site_books.has_lost_keys(self._site)
 
     async def _at_site(self, step: Callable[[], Awaitable[None]]) -> None:
         try:
@@ -142,7 +147,13 @@ class _Books:
             sys.stdout.write(f"back without access, until an admin lets them in under People: {names}\n")
 
     def report(self) -> None:
-        if self._site.exists and site_books.END_MEMBER not in self._archive:
+        if self.are_keys_lost:
+            command.print_error(
+                "restore",
+                "keys are still missing: the bank has payments that neither the site nor this backup knows, "
+                f"so the site refuses new keys and files. {site_books.LOST_KEYS_REMEDY}",
+            )
+        elif self._site.exists and site_books.END_MEMBER not in self._archive:
             to_stderr("This backup lacks keys. If the site lacks one too, it refuses new keys and files.")
         for failure in self.failures:
             command.print_error("restore", failure)

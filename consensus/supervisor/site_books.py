@@ -34,6 +34,10 @@ PATIENCE_S: Final = 10.0
 RETRY_S: Final = 0.25
 ANSWER_TIMEOUT_S: Final = 60.0
 REPORT_EVERY_S: Final = 2.0
+LOST_KEYS_REMEDY: Final = (
+    "Add them from a backup that has them, with `restore FILE --only-keys`, or let an admin accept the loss "
+    "on the site's page /lost-keys/"
+)
 
 type Report = Callable[[str], None]
 
@@ -137,6 +141,11 @@ async def save(site: Site, draft: Draft, report: Report) -> None:
             if not cursor:
                 break
     draft.add(END_MEMBER, end.data)
+
+
+async def has_lost_keys(site: Site) -> bool:
+    """Whether the bank knows of payments that the site's database lacks. Raises SiteError."""
+    return msgspec.json.decode((await site.ask(cursor="lost")).data, type=bool)
 
 
 class Restoration:

@@ -19,6 +19,7 @@ from bankweb.identity.people import _store
 from bankweb.identity.roles import Role
 from bankweb.ledger import reset, scope, spent_keys
 from bankweb.ledger.models import Bulk, BulkPart, Claim, Database, Referenced, SpentKey, StoredSession
+from consensus.cli import backup as backup_command
 from consensus.protocol.types import SCOPED_PREFIX
 from consensus.supervisor import backup_archive, site_books
 from tests.site.fakes import Site, restore_to
@@ -33,6 +34,8 @@ TABLES = [*apps.get_app_config("ledger").get_models(), PersonalToken, User.group
 
 class Wire:
     """The commands' connection to the site. It breaks after ``requests_left``."""
+
+    exists = True
 
     def __init__(self, site, requests_left=-1):
         self.site, self.requests_left = Site(site.application), requests_left
@@ -258,6 +261,34 @@ async def test_books_that_were_cut_short_do_not_claim_to_be_complete(site, backu
     await lose_the_database(site)
     await backup.restore()
     assert await Claim.objects.aexists() and not await StoredSession.objects.aexists()
+
+
+async def test_a_backup_says_that_the_site_has_lost_keys(site, bank, backup, monkeypatch, tmp_path):
+    async def gaps():
+        with backup_archive.drafted(tmp_path / "later.zip") as draft:
+            return await backup_command._add_books(draft, {"topology": None, "bank": tmp_path})
+
+    monkeypatch.setattr(backup_command.target_bank, "site", lambda options: Wire(site))
+    await pay(site)
+    await backup.save()
+    await pay(site, key="after the backup")
+    assert await gaps() == []
+    await lose_the_database(site)
+    await backup.restore()
+    [gap] = await gaps()
+    assert "lacks keys that the site has lost" in gap and "/lost-keys/" in gap
+
+
+async def test_the_commands_hear_of_a_loss_that_an_electing_cluster_knows(site, bank, backup, monkeypatch):
+    async def after_an_election(cluster):
+        asked.append(cluster)
+        return await keyed_sessions(cluster) if asked.count(cluster) > 2 else None
+
+    await pay(site)
+    await lose_the_database(site)
+    keyed_sessions, asked = bank.keyed_sessions, []
+    monkeypatch.setattr(bank, "keyed_sessions", after_an_election)
+    assert await site_books.has_lost_keys(Wire(site))
 
 
 async def test_a_key_that_the_new_site_has_refused_gives_way(site, bank, backup):

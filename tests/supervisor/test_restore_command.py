@@ -19,7 +19,9 @@ def run(tmp_path, monkeypatch):
     async def statuses():
         return {1: {"incarnation": 2}}
 
-    async def ask(body, incarnation):
+    async def ask(body=None, incarnation=0, cursor=""):
+        if cursor == "lost":
+            return site_books._Answer(b"true" if run.are_keys_lost else b"false", "")
         added = b'["ann"]' if not bodies else b"[]"
         bodies.append(body)
         return site_books._Answer(b'{"has_disputes": false, "added_people": %s}' % added, "")
@@ -28,6 +30,7 @@ def run(tmp_path, monkeypatch):
         restore.add_arguments(parser := argparse.ArgumentParser())
         return await restore._restore(vars(parser.parse_args([str(path), *flags])))
 
+    run.are_keys_lost = False
     path, bodies = tmp_path / "backup.zip", []
     with zipfile.ZipFile(path, "w") as archive:
         for member in (site_books.HEAD_MEMBER, site_books.CHUNKS_MEMBER, site_books.END_MEMBER):
@@ -53,3 +56,17 @@ async def test_a_restore_that_fails_lists_the_users_whom_a_repeat_will_not_add(r
     monkeypatch.setattr(restore.backup, "restore", fail)
     assert await run() == restore.EXIT_UNCONFIRMED
     assert ": ann\n" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("are_keys_lost", [False, True])
+@pytest.mark.parametrize("flags", [(), ("--only-keys",)])
+async def test_a_restore_says_that_keys_are_still_missing(run, monkeypatch, capsys, flags, are_keys_lost):
+    async def succeed(*_, before_upload, **__):
+        await before_upload()
+        return SimpleNamespace(made_at="Monday", total=10)
+
+    monkeypatch.setattr(restore.backup, "restore", succeed)
+    run.are_keys_lost = are_keys_lost
+    assert await run(*flags) == (1 if flags and are_keys_lost else 0)
+    said = capsys.readouterr().err
+    assert ("keys are still missing" in said) == ("/lost-keys/" in said) == are_keys_lost

@@ -5,7 +5,9 @@ The commands have no token of the site. Like a node, they show the bank's secret
 """
 
 import asyncio
+from contextlib import suppress
 from http import HTTPStatus
+from typing import Final
 
 import msgspec
 from django.db import Error as DatabaseError
@@ -14,12 +16,15 @@ from django.views.decorators.csrf import csrf_exempt
 
 from bankweb.authorization import has_bank_secret
 from bankweb.database_errors import describe_database_error
-from bankweb.ledger import resolver, scope, undone
+from bankweb.ledger import lost_keys, resolver, scope, undone
 from bankweb.ledger.books import chunks, copying, merging, owners
 from bankweb.ledger.gateway import gateway
+from bankweb.orchestration.bank import topology
 from bankweb.rest.problems import Problem
 from bankweb.store import StoreError, read, writer
 from consensus.supervisor.site_books import NEXT_HEADER
+
+ELECTION_WAIT_S: Final = 5.0
 
 
 class _RefusedError(Exception):
@@ -28,7 +33,7 @@ class _RefusedError(Exception):
 
 @csrf_exempt
 async def books(request: HttpRequest) -> HttpResponse:
-    """A GET answers the ``head``, the ``end``, or the chunk at ``cursor``.
+    """A GET answers the ``head``, the ``end``, whether keys are ``lost``, or the chunk at ``cursor``.
 
     A POST has the head on its first line, and a chunk on its second. It names the ``incarnation`` of the
     bank once that is restored.
@@ -68,7 +73,20 @@ async def _copy(request: HttpRequest) -> HttpResponse:
         chunk, following = copying.chunk_at(cursor)
         return msgspec.json.encode(chunk), following
 
-    return _answer(*await read(encoded, request.GET.get("cursor", "")))
+    if (cursor := request.GET.get("cursor", "")) == "lost":
+        return _answer(msgspec.json.encode(await _has_lost_keys()))
+    return _answer(*await read(encoded, cursor))
+
+
+async def _has_lost_keys() -> bool:
+    """A look leaves out a cluster without a leader, and just after a restore no cluster may have one."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(ELECTION_WAIT_S):
+            for cluster in topology().clusters:
+                while await gateway().keyed_sessions(cluster.id) is None:  # noqa: ASYNC110
+                    await asyncio.sleep(lost_keys.ASK_AGAIN_S)
+    await lost_keys.watch().look()
+    return bool(lost_keys.watch().lost)
 
 
 async def _merge(request: HttpRequest) -> HttpResponse:
