@@ -9,7 +9,14 @@ from typing import Any, Final
 _FULL: Final = "its disk is full; free some space there, and it will resume by itself"
 _LOCKED: Final = "another process holds it locked; it will resume when the lock is released"
 _READ_ONLY: Final = "it is read-only; let the site's user write to its file and folder"
-_DAMAGED: Final = "its file is damaged; stop the site and put a copy from a backup in its place"
+_ADD_KEYS: Final = (
+    "run `paxos-bank restore FILE --only-keys` with the newest backup; users and tokens must be made anew"
+)
+_DAMAGED: Final = (
+    "its file is damaged; stop the site, move site.sqlite3 with its -wal and -shm files out of the data "
+    f"folder, start the site, and {_ADD_KEYS}"
+)
+_GONE: Final = f"its file site.sqlite3 is gone; put it back, or else restart the site and {_ADD_KEYS}"
 _TEXT_BY_SQLITE_CODE: Final = {
     "SQLITE_FULL": _FULL,
     "SQLITE_BUSY": _LOCKED,
@@ -42,6 +49,8 @@ def describe_database_error(error: BaseException) -> str:
     driver_error: Any = error
     while driver_error.__cause__ is not None:
         driver_error = driver_error.__cause__
+    if isinstance(driver_error, FileNotFoundError):
+        return _GONE
     sqlite_code = getattr(driver_error, "sqlite_errorname", None)
     if sqlite_code:
         primary_code = "_".join(sqlite_code.split("_")[:2])  # SQLITE_IOERR_WRITE becomes SQLITE_IOERR

@@ -180,11 +180,13 @@ def reconnect_if_stale() -> None:
         stat = os.stat(database.settings_dict["NAME"])
     except OSError as error:
         database.close()
+        if isinstance(error, FileNotFoundError):
+            raise OperationalError("the database's file is gone") from error
         # Imitate the error of the driver, so that ``database_errors.describe_database_error`` finds the
         # remedy.
         cause = sqlite3.OperationalError(str(error))
         cause.sqlite_errorname = "SQLITE_CANTOPEN"
-        raise OperationalError("the database's file is gone") from cause
+        raise OperationalError("the database's file cannot be reached") from cause
     file_id = (stat.st_dev, stat.st_ino)
     opened_file_id = getattr(_thread_state, "file_id", file_id)
     if database.connection is not None and opened_file_id != file_id:

@@ -150,3 +150,9 @@ def test_each_kind_of_error_says_what_to_do() -> None:
         error = OperationalError("wrapped")
         error.__cause__ = _PostgresError(sqlstate)
         assert expected_text in describe_database_error(error)
+
+
+def test_the_advice_for_a_damaged_file_names_the_file_and_needs_no_copy_of_it(tmp_path) -> None:
+    (path := tmp_path / "site.sqlite3").write_text("no database")
+    advice = describe_database_error(_sqlite_error(f"ATTACH '{path}' AS damaged"))
+    assert "move site.sqlite3 with its -wal and -shm files" in advice and "--only-keys" in advice

@@ -265,7 +265,7 @@ async def test_missing_database_file_is_noticed(site: Site, bank: FakeBank) -> N
     ]
     refused = await site.post(URL, TRANSFER, headers={"Idempotency-Key": "other"})
     assert (refused.status, len(bank.submitted)) == (503, 1)
-    assert "cannot be opened" in refused.json["detail"]
+    assert "site.sqlite3 is gone; put it back" in refused.json["detail"]
     second = await site.post(URL, {**TRANSFER, "amount": 1})
     assert (second.status, second.json["outcome"]) == (200, "committed")
     assert not file.exists(), "the site must not create an empty database"
