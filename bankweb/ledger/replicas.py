@@ -81,8 +81,10 @@ async def _fetch_replica(node: NodeId, account: AccountId) -> AccountReplica:
     row, reply = node_row(node), None
     if row.state != "paused":
         reply = await connections().ask(node, "accounts", deadline_s=NODE_TIMEOUT_S, ids=[account])
-    # The reply has one entry if the node holds the account, and none otherwise.
-    _, balance, version, epoch = reply["accounts"][-1] if reply and reply["accounts"] else [None] * 4
+    # The reply has one entry if the node holds the account. A learner's may be a mere placeholder, and a
+    # node that has not reported its role yet may be a learner.
+    held = reply["accounts"] if reply and row.role not in ("learner", "") else []
+    _, balance, version, epoch = held[-1] if held else [None] * 4
     return AccountReplica(
         node=node,
         state=row.state,
@@ -109,6 +111,8 @@ def _explain_difference(replica: AccountReplica, newest: AccountReplica) -> str:
         )
     if replica.role == "learner":
         return "It lost its data and is being rebuilt from the others; it does not vote until then."
+    if not replica.role:
+        return "It has not reported to this site yet."
     if replica.version is None or newest.version is None:
         return "It does not hold the account (yet, or any more): the account has just moved."
     missed_count = newest.version - replica.version
@@ -155,6 +159,12 @@ def _explain_unavailability(cluster: Cluster) -> str:
         return (
             f"Cluster {cluster.id} has no majority: {shortage}. "
             "New transfers of this account are refused until a majority is back."
+        )
+    voter_count = sum(node.role != "learner" for node in cluster_status.nodes)
+    if voter_count < needed_count:
+        return (
+            f"Cluster {cluster.id} has no majority, because too many of its nodes have lost their data. "
+            "If they cannot copy it from another node, restore a backup."
         )
     if not cluster_status.leader:
         return (

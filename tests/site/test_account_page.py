@@ -241,6 +241,18 @@ async def test_stored_transactions_follow_an_account_through_a_restore(site: Sit
     assert [(gap["first_version"], gap["last_version"]) for gap in listed["gaps"]] == [(2, 2)]
 
 
+async def test_the_placeholder_of_a_learner_is_not_shown_as_a_balance(site: Site, nodes: Workers) -> None:
+    from bankweb.orchestration.node_connections import connections
+
+    for node, role in ((1, "learner"), (2, "learner"), (3, "")):
+        connections().nodes[node].status["role"] = role
+    api_body = (await site.get("/api/accounts/1/replicas/")).json
+    assert {api_body["balance"], *(row["balance"] for row in api_body["replicas"])} == {None}
+    page = (await site.get("/accounts/1/")).text
+    assert "No node reports its balance now" in page and "restore a backup" in page
+    assert "Nothing is lost" not in page
+
+
 async def test_moved_account_is_shown_in_its_new_cluster(site: Site, nodes: Workers, bank: FakeBank) -> None:
     bank.moved[1] = 2
     api_body = (await site.get("/api/accounts/1/replicas/")).json
