@@ -3,7 +3,8 @@
 import re
 from collections.abc import Callable
 
-from playwright.sync_api import expect
+import pytest
+from playwright.sync_api import Page, Route, expect
 
 from tests.browser.conftest import Visitor
 from tests.browser.stage import back_to_live, fill_transfer_form, start_transfer
@@ -70,3 +71,69 @@ def test_shard_map_and_transfer_form_and_fault_buttons_work_without_javascript(v
     expect(page.get_by_label("Active faults")).to_contain_text("9")
     page.get_by_role("button", name="Heal everything").click()
     expect(page.get_by_label("Active faults")).to_be_hidden()
+
+
+BEATS_MODULE = r"/stage/beats\b"
+"""No replay can begin before the page has loaded this."""
+
+
+def hold(page: Page, address: str) -> Callable[[], None]:
+    """Keep back the next request for an address, until the returned function is called."""
+    held: list[Route] = []
+    page.route(re.compile(address), lambda route: held.append(route), times=1)
+
+    def release() -> None:
+        while not held:
+            page.wait_for_timeout(50)
+        held[0].continue_()
+
+    return release
+
+
+def wait_for_the_stage(page: Page, waiting: str) -> None:
+    expect(page.locator("[data-caption]")).not_to_contain_text(waiting)
+
+
+@pytest.mark.parametrize(
+    "keys", [["Shift+Tab", "Shift+Tab", "7"], ["Shift+Tab"], ["Control+a"]], ids=" ".join
+)
+def test_no_replay_hides_the_form_while_the_next_transfer_is_entered(visit: Visit, keys: list[str]) -> None:
+    page = visit().page
+    release = hold(page, BEATS_MODULE)
+    page.goto("/")
+    wait_for_the_stage(page, "Connecting")
+    fill_transfer_form(page, "39", "150")
+    page.get_by_label("To account").press("Enter")
+    expect(page.locator("[data-result=committed]")).to_contain_text("150")
+    for key in keys:
+        page.keyboard.press(key)
+    release()
+    wait_for_the_stage(page, "Sending")
+    expect(page.locator("#transfer-form input:focus")).to_be_visible()
+
+    fill_transfer_form(page, "39", "151")
+    page.keyboard.press("Enter")
+    expect(page.locator("[data-result=committed]")).to_contain_text("151")
+    back_to_live(page)  # nothing was typed after this one, so it has its replay
+
+
+def test_the_replay_of_a_link_does_not_hide_a_form_that_is_in_use(visit: Visit) -> None:
+    page = visit().open_live_page()
+    start_transfer(page, "41", "152")
+    expect(page).to_have_url(re.compile("follow="))
+    release = hold(page, BEATS_MODULE)
+    page.reload(wait_until="commit")
+    page.get_by_label("From account").fill("42")
+    release()
+    expect(page.locator(".toast")).to_contain_text("you were entering a transfer")
+    expect(page.get_by_label("From account")).to_be_focused()
+
+
+def test_a_link_to_a_moment_does_not_hide_a_form_that_is_in_use(visit: Visit) -> None:
+    page = visit().page
+    release = hold(page, r"/api/recordings/[^/]+/$")
+    page.goto("/?t=1", wait_until="commit")
+    page.get_by_label("From account").fill("42")
+    release()
+    expect(page.locator(".toast")).to_contain_text("you were entering a transfer")
+    expect(page.get_by_label("From account")).to_be_focused()

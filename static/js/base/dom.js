@@ -62,3 +62,6 @@ export const loadScript = (src, name) => new Promise((resolve, reject) => {
   script.addEventListener("error", () => reject(new Error(`${name} could not be loaded`)));
   document.head.append(script);
 });
+
+/** Whether the visitor has been in the transfer form's fields since `time`, which early.js notes. A replay would hide them. */
+export const isEnteringSince = (time) => find("#transfer-form")?.usedAt > time;

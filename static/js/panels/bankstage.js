@@ -8,7 +8,7 @@
 
 import { VERBS } from "../base/declared.js";
 import { queryParameter, writeToUrl } from "../base/query.js";
-import { attribute, find, show } from "../base/dom.js";
+import { attribute, find, isEnteringSince, show } from "../base/dom.js";
 import { afterPress } from "../base/press.js";
 import { Paced } from "../base/paced.js";
 import { rangeWords } from "../feed/select.js";
@@ -110,7 +110,7 @@ export class BankStage {
     if (!view.run) return;
     attribute(this.root, "data-held", store.held ? "" : null);
     if (this.wordToOpen && store.source) {
-      this.follow(this.wordToOpen);
+      this.follow(this.wordToOpen, 0);
       this.wordToOpen = "";
     }
     const { cuts, nodes } = view;
@@ -164,8 +164,11 @@ export class BankStage {
     return this.pending;
   }
 
-  /** Play a subject of the past, or say why it cannot be played. */
-  async follow(word) {
+  /**
+   * Play a subject of the past, or say why it cannot be played.
+   * @param {number} [askedAt] when the visitor asked for it; 0 if by the page's address
+   */
+  async follow(word, askedAt = performance.now()) {
     const pending = this.#begin("Reading the recording…");
     if (!this.store.live) this.shell.moves.play(false);
     const { beats, problem } = await import("bank/panels/recall.js")
@@ -179,6 +182,11 @@ export class BankStage {
       else this.player.say(problem);
       return;
     }
+    if (isEnteringSince(askedAt)) {
+      this.close();
+      toast("The replay was not started, because you were entering a transfer.");
+      return;
+    }
     if (this.paced) writeToUrl({ follow: word });
     this.#leadBackTo(parseClipWord(word)?.back);
     this.stage.play(beats);
@@ -186,7 +194,8 @@ export class BankStage {
 
   /**
    * Play what is about to happen on the live bank, or say why it cannot be played. What takes only one beat, such as a
-   * follower's death, is not played, since the live picture shows it.
+   * follower's death, is not played, since the live picture shows it. Nor is anything played once the visitor has begun
+   * to enter a transfer.
    * @param {(event: object) => boolean} isFirst recognizes the subject's first event
    */
   async expect(caption, isFirst) {
@@ -205,7 +214,8 @@ export class BankStage {
       if (this.pending !== pending) return;
       isFinal = wasOver || Boolean(problem) || (waitedMs > PATIENCE_MS[1] && !isBehind);
       wasOver = isOver && !mayGoOn;
-      if (isFinal && isOver && beats.length === 1 && !this.player.isOpen) {
+      const isOneBeat = isFinal && isOver && beats.length === 1;
+      if (!this.player.isOpen && (isOneBeat || isEnteringSince(started))) {
         this.close();
         return;
       }

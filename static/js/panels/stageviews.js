@@ -69,7 +69,8 @@ function openLink(bankStage) {
     writeToUrl({ cluster: "", slot: "", ballot: "" });
     const { slots = [], views = [] } = view.paxos[cluster] ?? {};
     const entry = slots.find(({ s }) => String(s) === slot) ?? views.find(({ b }) => b.join(".") === ballot);
-    if (entry) bankStage.follow(`${entry.s ? `slot:${cluster}.${slot}` : `election:${cluster}.${ballot}`}@${entry.ts}`);
+    if (entry)
+      bankStage.follow(`${entry.s ? `slot:${cluster}.${slot}` : `election:${cluster}.${ballot}`}@${entry.ts}`, 0);
     else if (slot || ballot)
       toast(`${slot ? `Slot ${slot}` : "That ballot"} is not among the recent ones. Rewind to its time.`, "warn");
   });

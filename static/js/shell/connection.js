@@ -1,5 +1,6 @@
 /** Feeds the store of a live page from the websocket. The page of a recording does not load this. */
 
+import { isEnteringSince } from "../base/dom.js";
 import { Live, STALE_MS } from "../feed/live.js";
 import { numberParam } from "../feed/playback.js";
 import { startAnnouncements } from "./announce.js";
@@ -98,7 +99,9 @@ export function startLive(path, { store, playback, narrate, openingQuery }) {
 /** Go to the moment that the page was opened with, if any. A pause since then may have written another into the URL. */
 function openMoment(playback, openingQuery) {
   const time = numberParam(openingQuery, "t");
-  return time === null ? null : playback.goto(time, numberParam(openingQuery, "q"));
+  if (time === null) return;
+  if (isEnteringSince(0)) toast("The page stays live, because you were entering a transfer.");
+  else playback.goto(time, numberParam(openingQuery, "q"));
 }
 
 /** Resolves when the page has drawn the bank, or has waited long enough for one that it may never reach. */

@@ -55,3 +55,15 @@
 
 // No refresh changes a field that the visitor has edited (base/morph.js), even before the modules had loaded.
 addEventListener("input", ({ target, timeStamp }) => { target.editedAt = timeStamp; }, true);
+
+// Nothing that starts by itself hides a form in whose fields the visitor is at work (`isEnteringSince` in base/dom.js).
+// Enter ends an entry, and a field that only gets its focus back begins none.
+for (const type of ["focusin", "pointerdown", "keydown", "input"]) {
+  addEventListener(type, ({ target, key }) => {
+    const { form } = target;
+    if (!form) return;
+    const isRefocused = type === "focusin" && form.lastUsed === target;
+    form.lastUsed = target;
+    if (target.matches("input") && key !== "Enter" && !isRefocused) form.usedAt = performance.now();
+  }, true);
+}
