@@ -49,6 +49,8 @@ class Context:
         self.slow_sync_us = self.heartbeat_us
         """A leader's sync that takes longer extends its timeouts, as a late heartbeat does."""
         self.now_us = 0
+        self.stalled_us = 0
+        """For how long this process has stood still while it led, for example in a paused machine."""
         self.buffered_us = 0
         """How long the current message was buffered before this step. Timeouts count from its arrival."""
         self.out = Outputs()
@@ -68,6 +70,11 @@ class Context:
     def wall_us(self) -> int:
         """The wall clock. Only the timestamps of batches and the age of transactions depend on it."""
         return self.now_us + self.wall_offset_us
+
+    @property
+    def awake_us(self) -> int:
+        """A clock that stops while this process does, so that a stall is not taken for another's silence."""
+        return self.now_us - self.stalled_us
 
     def persist(self, record: Record, slot: Slot = 0) -> Position:
         self.position += 1
