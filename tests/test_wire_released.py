@@ -41,6 +41,7 @@ def test_every_kind_of_log_entry_that_the_first_release_lacks_has_a_level() -> N
         "PackedBulk",
         "PlainConvoy",
         "Convoy",
+        "MixedConvoy",
         "ZeroTransact",
         "ZeroPrepare",
         "MoveInstall",

@@ -80,6 +80,7 @@ ENTRIES: Final[dict[type[Message], EntryWords]] = {
     entries.CrossPrepare: LOCK,
     entries.Convoy: LOCK,
     entries.PlainConvoy: LOCK,
+    entries.MixedConvoy: LOCK,
     entries.ZeroPrepare: LOCK,
     entries.PartPrepare: LOCK,
     entries.Decide: DECISION,

@@ -542,6 +542,8 @@ class Bank(ModelState):
             item = CrossItem(member.number, 0, legs[: 2 * size], homes[:size], tuple(conditions))
             members[TxId(member.session, member.number)] = item
             legs, homes = legs[2 * size :], homes[size:]
+        if type(convoy) is Convoy and len({frozenset(item.homes) for item in members.values()}) > 1:
+            raise ModelError("a convoy of mixed participants is logged as one that release 0.11 would apply")
         own_legs = _part_in(whole.legs, whole.homes, self.cluster_id)
         accounts = dict(_pairs(own_legs))
         if len(members) < len(convoy.members) or not accounts.keys() <= self.balances.keys():
@@ -590,9 +592,10 @@ class Bank(ModelState):
             if row.status in (Status.INSUFFICIENT_FUNDS, Status.CONDITION_FAILED):
                 if _run_on(in_turn, item) and (status := _run_on(dict(voted), item)):
                     self._end_member(member, status, item, own | voted)
-            elif row.status == Status.PARTICIPANT_UNAVAILABLE or (
-                row.status == Status.LOCK_TIMEOUT and (-1, -1) in map(voted.get, item.legs[::2])
-            ):
+            elif row.status == Status.PARTICIPANT_UNAVAILABLE:
+                if set(item.homes) & set(row.parts or item.homes):
+                    self._end_member(member, row.status, item, own)
+            elif row.status == Status.LOCK_TIMEOUT and (-1, -1) in map(voted.get, item.legs[::2]):
                 self._end_member(member, row.status, item, own)
 
     def _end_member(

@@ -120,8 +120,6 @@ async def test_the_folders_open_whole_and_the_release_then_refuses_them(release,
     async with LocalBank(topology, folder) as bank:
         await check_whole(bank, acknowledged)
 
-    if release == "0.11":  # it has the present feature level
-        return
     before = journals_and_states(folder / "node-2")
     with running(node_command(topology, 2, folder), checkout, stderr=subprocess.PIPE, text=True) as node:
         complaint = (await asyncio.to_thread(node.communicate, timeout=SETTLE_S))[1]

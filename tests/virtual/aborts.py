@@ -187,7 +187,7 @@ class Aborts:
             carrier = self._note(entry.session, item.number, item.age_us, item.legs)
             carrier.age_us = item.age_us
             members = []
-            if type(entry) is Convoy:
+            if isinstance(entry, Convoy):
                 members = [self._transactions[member.session, member.number] for member in entry.members]
                 self._convoys[carrier] = cluster
                 carrier.stamped_s = min(member.stamped_s for member in members)

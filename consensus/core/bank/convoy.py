@@ -17,6 +17,7 @@ from consensus.core.bank.twophase_state import Prepared
 from consensus.protocol.messages.client import Outcome, Refusal, Status
 from consensus.protocol.messages.entries import (
     CONVOY_LEVEL,
+    MIXED_LEVEL,
     SHAPES_LEVEL,
     Condition,
     Convoy,
@@ -24,6 +25,7 @@ from consensus.protocol.messages.entries import (
     Decide,
     DecideRow,
     Member,
+    MixedConvoy,
     PlainConvoy,
     Shapes,
 )
@@ -44,6 +46,7 @@ from consensus.protocol.types import (
 _UNKNOWN: Final = (-1, -1)
 _PLAIN_SHAPE: Final = (2,)
 _PART_INTEGERS: Final = 5
+_LEVELS: Final = {PlainConvoy: CONVOY_LEVEL, Convoy: SHAPES_LEVEL, MixedConvoy: MIXED_LEVEL}
 FOR_ITS_VALUES: Final = (Status.INSUFFICIENT_FUNDS, Status.CONDITION_FAILED)
 """The reasons to abort that lie in the versions and balances of a transaction's accounts."""
 
@@ -139,7 +142,7 @@ def prepare(
     """Prepare all members or none: the participants have already been asked for exactly these legs."""
     state, members, (whole,) = rules.state, convoy.members, convoy.items
     is_plain = type(convoy) is PlainConvoy
-    state.level = max(state.level, CONVOY_LEVEL if is_plain else SHAPES_LEVEL)
+    state.level = max(state.level, _LEVELS[type(convoy)])
     tx, (legs, _) = tx_id((convoy.session, whole.number)), local_part(whole, rules.own)
     ids = {(member.session, member.number) for member in members}
     are_new = (
@@ -215,13 +218,16 @@ type _Share = tuple[int, Member, CrossItem, int, Flat, tuple[int, ...]]
 
 
 def _commits(convoy: Prepared, decision: DecideRow) -> Iterator[_Share]:
-    """A member's position at a participant is that of its first leg there."""
-    parts = list(decision.parts)
-    starts = range(0, len(parts), _PART_INTEGERS)
+    """A member's outcome names its own participants, each with the position of its first leg there."""
+    starts = range(0, len(decision.parts), _PART_INTEGERS)
+    positions = [list(decision.parts[start : start + _PART_INTEGERS]) for start in starts]
     for i, (member, start, item) in enumerate(members_of(convoy)):
+        parts: list[int] = []
+        for position in positions:  # cluster, slot, index and ballot
+            if leg_count := item.homes.count(position[0]):
+                parts += position
+                position[2] += leg_count
         yield i, member, item, 0, decision.legs[start : start + len(item.legs)], tuple(parts)
-        for part in starts:
-            parts[part + 2] += item.homes.count(parts[part])
 
 
 def _aborts(state: BankState, convoy: Prepared, decision: DecideRow, rest: Disbanded) -> Iterator[_Share]:
@@ -242,8 +248,10 @@ def _aborts(state: BankState, convoy: Prepared, decision: DecideRow, rest: Disba
             fails = bool(status and status_in_turn)
             if not status and not status_in_turn:
                 rest.sound.add(TxId(member.session, member.number))
+        elif status == Status.PARTICIPANT_UNAVAILABLE:  # ``parts`` has the silent clusters, or means all
+            fails = not decision.parts or any(cluster in item.homes for cluster in decision.parts)
         else:
-            fails = status in (Status.PARTICIPANT_UNAVAILABLE, MOVED)
+            fails = status == MOVED
         if not fails:
             rest.transactions.append((member.session, item))
             continue

@@ -361,6 +361,7 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
     entries.CrossPrepare: ("CrossPrepare", ("session", "settled_below", "items")),
     entries.ZeroPrepare: ("ZeroPrepare", ("session", "settled_below", "items")),
     entries.Convoy: ("Convoy", ("session", "settled_below", "items", "members", "shapes")),
+    entries.MixedConvoy: ("MixedConvoy", ("session", "settled_below", "items", "members", "shapes")),
     entries.PlainConvoy: ("PlainConvoy", ("session", "settled_below", "items", "members", "shapes")),
     entries.PartPrepare: ("PartPrepare", ("coordinator", "finished_below", "rows")),
     entries.Decide: ("Decide", ("rows",)),

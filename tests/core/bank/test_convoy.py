@@ -12,6 +12,7 @@ from consensus.protocol.messages.entries import (
     DecideRow,
     EvictSessions,
     Member,
+    MixedConvoy,
     OpenSession,
     PartPrepare,
     PlainConvoy,
@@ -100,6 +101,31 @@ def test_a_stored_convoy_without_shapes_applies_like_one_of_plain_transfers(is_p
     apply(machine, Decide([DecideRow(CONVOY, 0, 0, (1, 99, 1, 101, 2, 98, 2, 102), (2, 5, 3, 1, 4))]))
     outcome = machine.state.sessions[ALICE].outcomes[1]
     assert (outcome.legs, outcome.parts, machine.state.level) == ((2, 98, 2, 102), (2, 5, 4, 1, 4), level)
+
+
+def machine_with_a_mixed_convoy():
+    """Its members pay into cluster 2, into cluster 3, and into cluster 2 again."""
+    machine, legs = make_machine(), pay(1, 11, 1) + pay(1, 21, 1) + pay(1, 12, 1)
+    members = tuple(Member(ALICE, number, 0, 1) for number in range(3))
+    items = cross_prepare_entry(0, legs, homes=(1, 2, 1, 3, 1, 2)).items
+    apply(machine, MixedConvoy(CONVOY, 0, items, members, ((2,),) * 3))
+    assert machine.state.level == 8
+    return machine
+
+
+def test_the_outcome_of_a_member_names_only_its_own_participants():
+    machine = machine_with_a_mixed_convoy()
+    apply(machine, Decide([DecideRow(CONVOY, 0, 0, (1, 1) * 6, (2, 5, 3, 1, 4, 3, 8, 0, 1, 7))]))
+    parts = [outcome.parts for outcome in machine.state.sessions[ALICE].outcomes.values()]
+    assert parts == [(2, 5, 3, 1, 4), (3, 8, 0, 1, 7), (2, 5, 4, 1, 4)]
+
+
+@pytest.mark.parametrize(("silent", "failed"), [((3,), [1]), ((2,), [0, 2]), ((), [0, 1, 2])])
+def test_a_silent_participant_fails_only_the_members_that_need_it(silent, failed):
+    machine = machine_with_a_mixed_convoy()
+    *_, rest = apply(machine, Decide([DecideRow(CONVOY, 0, Status.PARTICIPANT_UNAVAILABLE, (), silent)]))
+    assert list(machine.state.sessions[ALICE].outcomes) == failed
+    assert len(rest.transactions) == 3 - len(failed)
 
 
 @pytest.mark.parametrize("second", [(2, 0), (21, 1), (3, 1)], ids=["twice", "elsewhere", "locked"])
