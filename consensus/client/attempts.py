@@ -20,10 +20,6 @@ async def submit_until(
     Each attempt is a separate transaction. It is submitted only after the previous attempt has aborted, so at
     most one attempt commits.
 
-    Lock conflicts follow the wait-die rule: a transaction waits if it is older than the holder of the lock,
-    and aborts if it is younger. All attempts carry the timestamp of the first attempt, so each retry counts
-    as older and is more likely to succeed.
-
     Args:
         legs: the accounts and the changes of their balances, as ``(account, delta, account, delta, …)``.
         deadline_s: the time limit for all attempts together, in seconds from now.

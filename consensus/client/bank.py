@@ -388,9 +388,8 @@ class BankClient:
             conditions: a flat tuple of (account, kind, value) triples (see ``messages.entries.Condition``).
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
             tx_id: an unused id from :meth:`new_tx_id`; None for a fresh one.
-            age_us: the transaction's timestamp; 0 means now. The older transaction wins a lock conflict. So
-                when you retry after a conflict, pass the value that :func:`age_now_us` returned at the first
-                attempt. Such a retry is a new transaction with the same legs.
+            age_us: has no effect, because the bank gives each transaction its age. It runs one that loses
+                a lock conflict again by itself.
 
         Raises:
             ValueError: an argument is not of the kind described.

@@ -2,7 +2,7 @@
 
 * ``replica/``: ``Replica.step``, which connects everything below.
 * ``twophase/``, ``migration/``: the protocols between clusters.
-* ``proposal_queue.py``, ``scheduler.py``: where work waits at a leader, for a slot or for locks.
+* ``proposal_queue.py``, ``scheduler/``: where work waits at a leader, for a slot or for locks.
 * ``paxos/``: the protocol within a cluster. Start here.
 * ``context.py``, ``tracing.py``: what the parts share during a step.
 * ``bank/``: the state machine.

@@ -34,17 +34,14 @@ class Context:
         self.election_min_us = int(timings.election_min_ms * 1000)
         self.election_max_us = int(timings.election_max_ms * 1000)
         self.resend_us = int(timings.resend_ms * 1000)
-        self.patience_us = 2 * int(timings.twopc_ms * 1000)
-        """After so long a silence, another cluster counts as down. That outlasts the wait for a vote."""
-        self.heard_us = dict.fromkeys(topology.cluster_by_id, 0)
-        """When this leader last heard from the leader of each other cluster, or else took over."""
-        self.deaf: set[ClusterId] = set()
-        """The clusters that have missed a vote and acknowledged nothing since. They count as silent."""
+        self.vote_timeout_us = int(timings.twopc_ms * 1000)
+        self.silence_us = 2 * self.vote_timeout_us
+        """After so long a silence, another cluster counts as down."""
+        self.deaf_since_us: dict[ClusterId, int] = {}
+        """The clusters that have missed a vote and acknowledged nothing since, by :attr:`awake_us`."""
         self.limits = topology.limits
         self.lease_us = int(timings.election_min_ms * 1000 * LEASE_SHARE) if topology.lease else 0
         """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
-        self.has_convoys = False
-        """Whether every node of the bank can apply a convoy, as far as this node knows."""
         self.held_back_max = HELD_BACK_MAX
         self.slow_sync_us = self.heartbeat_us
         """A leader's sync that takes longer extends its timeouts, as a late heartbeat does."""
@@ -75,6 +72,10 @@ class Context:
     def awake_us(self) -> int:
         """A clock that stops while this process does, so that a stall is not taken for another's silence."""
         return self.now_us - self.stalled_us
+
+    def silent_clusters(self) -> set[ClusterId]:
+        before_us = self.awake_us - self.silence_us
+        return {cluster for cluster, since_us in self.deaf_since_us.items() if since_us <= before_us}
 
     def persist(self, record: Record, slot: Slot = 0) -> Position:
         self.position += 1
@@ -117,8 +118,6 @@ class Groups:
         cluster = self._ctx.topology.cluster_by_node.get(sender)
         if cluster is not None and sender not in self._ctx.members:
             self._leader_by_cluster[cluster.id] = sender
-            if cluster.id not in self._ctx.deaf:
-                self._ctx.heard_us[cluster.id] = self._ctx.now_us
 
     def send(self, cluster: ClusterId, message: Message, everyone: bool = False) -> None:
         """Send ``message`` to the last known leader of ``cluster``.

@@ -458,10 +458,16 @@ def _transfer_fields(legs: tuple[int, ...], is_zero: bool = False) -> dict[str, 
 
 
 def _membership(convoy: Prepared, member: entries.CrossItem) -> dict[str, Any]:
-    """Of several participants, it names the first that the member pays, if there is one."""
+    """Of several participants, it names the first that the member pays, if there is one.
+
+    ``not_in`` has the clusters that only other members need.
+    """
     legs = zip(member.legs[1::2], member.homes, strict=True)
     _, participant = min((leg for leg in legs if leg[1] != convoy.coordinator), key=lambda leg: leg[0] <= 0)
-    return {"convoy": str(convoy.tx), "members": len(convoy.members), "participant": participant}
+    fields = {"convoy": str(convoy.tx), "members": len(convoy.members), "participant": participant}
+    if foreign := sorted(set(convoy.homes).difference(member.homes)):
+        fields["not_in"] = foreign
+    return fields
 
 
 def _outcome(is_committed: bool) -> str:

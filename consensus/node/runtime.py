@@ -159,7 +159,6 @@ class Node:
 
     def _start_engine(self, stored_state: OpenedIncarnation) -> Engine:
         engine = Engine(self.me, self.topology, self.folder.files, stored_state, self)
-        engine.replica.scheduler.set_convoys(True)  # also for a leader that gets only prepares
         self.incarnation = stored_state.recovered.incarnation
         self._filling = Filling(engine.history, engine.replica.ctx.others, self._history_peers)
         self._missed_moves = MissedMoves(engine.replica, self._peer_wires, self._dial, self._is_of_this_bank)

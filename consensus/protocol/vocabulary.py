@@ -225,6 +225,12 @@ MESSAGES: Final[dict[type[Message], MessageWords]] = {
     txn.TxPending: MessageWords(
         "resolve", "not yet", "answer",
         "Two-phase commit: the coordinator has not decided yet.", finer="tx.pending"),
+    txn.TxWaits: MessageWords(
+        "resolve", "waiting", "report",
+        "Two-phase commit: who waits for a lock at the participant, and for whom.", finer="tx.waits"),
+    txn.TxReserve: MessageWords(
+        "resolve", "keep free", "reservation",
+        "Two-phase commit: keep these accounts free for an older transaction.", finer="tx.reserve"),
     migration.MoveReserve: MessageWords(
         "move.reserve", "reserve", "announcement of the batch",
         "Migration: the source announces a batch of accounts."),

@@ -26,5 +26,5 @@ def release_early(replica: Replica, account: AccountId) -> TxId:
         release(tx, prepared)
 
     cross.release = release_the_rest  # type: ignore[method-assign]
-    replica.scheduler._release(holder, [account])
+    replica.scheduler.release(holder, [account])
     return holder

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from consensus.core.replica.replica import Replica
-from consensus.core.scheduler import Prepare
+from consensus.core.scheduler.requests import Prepare
 from consensus.protocol.types import AccountId
 from consensus.sandbox.scene import letter_of
 
@@ -20,9 +20,8 @@ class Wait(NamedTuple):
 def waits_in(leader: Replica) -> list[Wait]:
     waits = []
     for tx, waiter in leader.scheduler.waiters.items():
-        holders = {each.account: each.party for each in leader.scheduler.waits_for(waiter) if each.holds}
+        holders = {account: each for account in waiter.accounts for each in leader.scheduler.holders(account)}
         for account, holder in holders.items():
-            assert holder is not None
             request = waiter.request
             is_older = isinstance(request, Prepare) and (request.age_us, tx) < (holder.age_us, holder.tx)
             waits.append(Wait(letter_of(*tx), account, letter_of(*holder.tx), is_older))

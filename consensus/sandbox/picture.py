@@ -407,7 +407,7 @@ def _arcs(bank: Bank) -> list[Mark]:
     in_use = {
         network.link_of(trip.source, trip.target)
         for trip in network.trips
-        if isinstance(trip.message, txn.TxnMessage | migration.MoveInstall)
+        if isinstance(trip.message, txn.CommitMessage | migration.MoveInstall)
     }
     arcs = []
     for index, home in enumerate(topology.clusters):

@@ -152,7 +152,7 @@ def message_of(source: NodeId, target: NodeId, message: Message) -> Mark:
     mark: Mark = {"from": source, "to": target, "type": MESSAGES[type(message)].type}
     if ballot := getattr(message, "ballot", None):
         mark["b"] = ballot
-    if isinstance(message, txn.TxnMessage):
+    if isinstance(message, txn.CommitMessage):
         mark["tx"] = letter_of(message.rows[0].session, message.rows[0].number)
         mark["count"] = len(message.rows)
     return mark | _particulars(message)

@@ -8,7 +8,6 @@ from typing import Final
 
 import msgspec
 
-from consensus.protocol.messages.bulk import PACKED_LEVEL
 from consensus.protocol.topology import Cluster, Limits, Node, Timings, Topology
 from consensus.simulation.client_requests import Habits
 from consensus.simulation.network import Profile
@@ -92,8 +91,8 @@ class Config(msgspec.Struct, frozen=True):
     """Whether nodes defer idle heartbeats until they have other work (ADR 78)."""
     large_move_every: int = 0
     """One migration in this many is of all accounts, between all pairs of clusters at once; 0 for none."""
-    bank_level: int = PACKED_LEVEL
-    """The feature level that all nodes have announced. Convoys need a higher one than this default."""
+    has_convoys: bool = False
+    """Whether the leaders wait by the bank's rules, or else by the sandbox's wait-die."""
     move_accounts_max: int = 4
     """The most accounts in an ordinary migration."""
     weather: Weather | None = None

@@ -17,7 +17,8 @@ from consensus.core.bank.audit import AuditReport
 from consensus.core.bank.state import BankState
 from consensus.core.paxos.log import Log
 from consensus.core.replica.replica import Replica
-from consensus.core.scheduler import TurnRequest
+from consensus.core.scheduler.requests import TurnRequest
+from consensus.core.scheduler.wound_wait import WoundWait
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Level, Outcome, ReadItem, ReadResult, Status
@@ -527,11 +528,13 @@ class Checker(ReplyChecker):
 def _check_waiters(node: NodeId, replica: Replica) -> None:
     """When a leader goes to sleep, each waiter is behind a lock, a claim or an older waiter.
 
-    For a turn, a bulk in flight counts as a claim.
+    That waiter may be in another cluster. For a turn, a bulk in flight counts as a claim.
     """
     has_bulk_in_flight = replica.scheduler.bulk_slot > replica.applied
     locks, taken = replica.machine.state.cross.locks, set(replica.scheduler.claims)
-    for waiter in sorted(replica.scheduler.waiters.values(), key=attrgetter("place")):
+    if isinstance(replica.scheduler, WoundWait):
+        taken.update(replica.scheduler.reserved_from_afar)
+    for waiter in sorted(replica.scheduler.waiters.values(), key=attrgetter("age")):
         if has_bulk_in_flight and isinstance(waiter.request, TurnRequest):
             taken.update(waiter.accounts)
         if taken.isdisjoint(waiter.accounts) and not any(account in locks for account in waiter.accounts):

@@ -9,6 +9,7 @@ drops its messages; a link that is *held* keeps them for later.
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from consensus.core.scheduler.base import Scheduler
 from consensus.core.step_io import Disconnected, Input, Receive, Requests, Wake
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Refused, Replies
@@ -18,6 +19,7 @@ from consensus.simulation.config import topology_of
 from consensus.simulation.disk import Disk
 from consensus.simulation.invariants import Checker
 from consensus.simulation.node import FAR_US, Clock, SimNode
+from consensus.simulation.wait_die import WaitDie
 from consensus.simulation.whole_bank import WholeBank
 
 ROUNDS_MAX = 100_000
@@ -48,6 +50,9 @@ class ManualCluster:
     :meth:`run_until` and :meth:`pass_time`.
     """
 
+    policy: type[Scheduler] = WaitDie
+    """The sandbox's, which forms no convoys and so shows plain two-phase commit."""
+
     def __init__(
         self,
         nodes: int = 3,
@@ -77,7 +82,13 @@ class ManualCluster:
             for member in cluster.members:
                 disk = Disk(seed=member, node=member, segment_bytes=segment_bytes)
                 node = SimNode(
-                    seed=1, node=member, topology=self.topology, disk=disk, clock=Clock(), checker=checker
+                    seed=1,
+                    node=member,
+                    topology=self.topology,
+                    disk=disk,
+                    clock=Clock(),
+                    checker=checker,
+                    policy=self.policy,
                 )
                 self.nodes[member] = node
                 node.format()

@@ -4,7 +4,6 @@ from typing import Final
 
 import msgspec
 
-from consensus.protocol.messages.entries import CONVOY_LEVEL
 from consensus.protocol.topology import Limits, Topology
 from consensus.simulation.config import Config, draw_config, topology_of
 from consensus.simulation.schedule import KINDS, Fault, draw
@@ -50,7 +49,7 @@ def _draw_paying_run(seed: int, schedule: list[Fault] | None) -> Config:
         )
         if seed >= FIRST_BULK_SEED and seed % 8 == 6:
             config = _with_large_moves(config)
-        if seed >= FIRST_BULK_SEED and seed % 10:  # the others are banks whose upgrade is unfinished
+        if seed >= FIRST_BULK_SEED and seed % 10:  # the others run the sandbox's wait-die
             config = _with_convoys(config)
     else:
         config = draw_config(seed, schedule)
@@ -105,7 +104,7 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
 def _with_convoys(config: Config) -> Config:
     """In most such runs, many transfers with enough money meet at a few accounts."""
     replace, habits = msgspec.structs.replace, config.habits
-    config = replace(config, bank_level=CONVOY_LEVEL)
+    config = replace(config, has_convoys=True)
     if SeededRandom(config.seed, "hubs").chance(0.3):
         return config
     habits = replace(

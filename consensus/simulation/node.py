@@ -11,6 +11,8 @@ from typing import Any, Final, NamedTuple
 
 from consensus.core.replica.recovery import Rebuilt, rebuild
 from consensus.core.replica.replica import Replica
+from consensus.core.scheduler.base import Scheduler
+from consensus.core.scheduler.wound_wait import WoundWait
 from consensus.core.step_io import (
     Capture,
     CheckpointDone,
@@ -82,8 +84,16 @@ class SimNode:
     """
 
     def __init__(
-        self, seed: int, node: NodeId, topology: Topology, disk: Disk, clock: Clock, checker: Checker
+        self,
+        seed: int,
+        node: NodeId,
+        topology: Topology,
+        disk: Disk,
+        clock: Clock,
+        checker: Checker,
+        policy: type[Scheduler] = WoundWait,
     ) -> None:
+        self._policy = policy
         self.id = node
         self.disk = disk
         self.clock = clock
@@ -133,7 +143,7 @@ class SimNode:
         # The replica computes wall-clock time as the node's clock plus this offset. The offset makes the wall
         # clock correct at the start of the simulation; it drifts from then on.
         wall_offset_us = -self.clock.offset_us
-        self.replica = Replica(self.id, self._topology, recovered_state, seed, wall_offset_us)
+        self.replica = Replica(self.id, self._topology, recovered_state, seed, wall_offset_us, self._policy)
         self.wake_us = self.wake_due_us = FAR_US
         self.checker.booted(self.id, self.replica)
 

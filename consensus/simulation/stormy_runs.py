@@ -8,8 +8,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from consensus.protocol.messages.bulk import PACKED_LEVEL
-from consensus.protocol.messages.entries import CONVOY_LEVEL
 from consensus.protocol.topology import Cluster, Limits, Node, Timings, Topology
 from consensus.simulation.client_requests import Habits
 from consensus.simulation.config import Config, Weather
@@ -73,7 +71,7 @@ def stormy_config(seed: int, schedule: list[Fault] | None = None, theme: str = "
         audit_every_us=rng.pick((0, 0, 0, 150 * MS)),
         move_every_us=rng.pick((60, 200)) * MS if has_moves else 0,
         turn_us=50,  # a sleeper has no timers, so it proposes only at the end of a turn
-        bank_level=rng.pick((PACKED_LEVEL, CONVOY_LEVEL)),
+        has_convoys=rng.pick((False, True)),
         move_accounts_max=rng.pick((4, accounts // 2, accounts)),
         weather=weather,
     )

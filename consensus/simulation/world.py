@@ -11,6 +11,7 @@ from itertools import count
 from struct import Struct
 from typing import Any, Final, NamedTuple
 
+from consensus.core.scheduler.wound_wait import WoundWait
 from consensus.core.step_io import (
     Cut,
     Disconnected,
@@ -41,6 +42,7 @@ from consensus.simulation.seeded_random import SeededRandom
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
 from consensus.simulation.storms import Storms
 from consensus.simulation.tracing import Tracer
+from consensus.simulation.wait_die import WaitDie
 from consensus.simulation.whole_bank import WholeBank
 
 POLL_INTERVAL_US: Final = 20_000
@@ -124,7 +126,15 @@ class World:
                 offset_us=rng.below(1 << 40), drift_ppm=rng.between(-config.drift_ppm, config.drift_ppm)
             )
             disk = Disk(config.seed, member, config.segment_bytes)
-            node = SimNode(config.seed, member, config.topology, disk, clock, checker)
+            node = SimNode(
+                config.seed,
+                member,
+                config.topology,
+                disk,
+                clock,
+                checker,
+                WoundWait if config.has_convoys else WaitDie,
+            )
             self.nodes[member] = node
             self._disk_rngs[member] = SeededRandom(config.seed, "sync", member)
             self._timer_rngs[member] = SeededRandom(config.seed, "timer", member)
@@ -508,7 +518,7 @@ class World:
             return
         if not self._defer_if_paused(node, self._request, argument) and not node.replica.frozen:
             idle_inputs = () if node.replica.leads else self._take_idle_inputs(node)
-            self._add_input(node, Requests(connection, messages, self.config.bank_level), idle_inputs)
+            self._add_input(node, Requests(connection, messages), idle_inputs)
 
     def _send_reply(self, node: SimNode, reply: ReplyTo) -> None:
         client_number = self._client_by_connection.get(reply.connection)

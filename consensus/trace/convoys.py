@@ -24,6 +24,8 @@ class _Member:
     def __init__(self, event: TraceEvent) -> None:
         self._membership: TraceEvent = {name: event[name] for name in _MEMBERSHIP if name in event}
         self._coordinator = event.get("cl")
+        not_in = event.get("not_in")
+        self._not_in = not_in if isinstance(not_in, list) else []
         own_accounts = event.get("accounts")
         is_paid_here = isinstance(own_accounts, list) and event.get("to") in own_accounts
         self._receiver = None if is_paid_here else event.get("to")
@@ -45,6 +47,8 @@ class _Member:
     def _shares(self, step: TraceEvent) -> bool:
         if step["k"] in _REPLICA_KINDS and step.get("cl") in (None, self._coordinator):
             return False  # the coordinator's nodes report these themselves
+        if step.get("cl") in self._not_in:
+            return False
         # A convoy's abort need not be the member's, which may queue again and commit.
         is_abort = step.get("yes") is False or step.get("outcome") == "aborted"
         return self.has_outcome or not is_abort

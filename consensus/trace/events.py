@@ -110,7 +110,7 @@ _MESSAGE_DETAILS: Final = {
     "round": "int",
 }
 _NODE: Final = {"n": "int"}
-_CONVOY: Final = {"convoy": "text", "members": "int", "participant": "int"}
+_CONVOY: Final = {"convoy": "text", "members": "int", "participant": "int", "not_in": "list"}
 _VALUE: Final = {"value": "text", "txs": "list", "does": "list", "holds": "map"}
 _BALANCES: Final = {"accounts": "list", "before": "list", "after": "list", "locked": "list"}
 _TRANSFER: Final = {"from": "int", "to": "int", "amt": "int"}

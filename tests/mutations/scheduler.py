@@ -1,75 +1,61 @@
 """Mutations of the scheduler. They leave the logs valid, and let transfers wait or abort without a cause."""
 
 from consensus.core.replica.admission import Admission
-from consensus.core.scheduler import Scheduler, Transaction
+from consensus.core.scheduler.lines import Lines
+from consensus.core.scheduler.wound_wait import WoundWait
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Abort
 
 
-def a_new_head_is_never_woken(patch):
-    """A transaction that enters a lock queue at its head waits, although its account is free."""
-    enqueue = Scheduler._enqueue
-
-    def enqueue_quietly(self, request):
-        changed = list(self._changed)
-        is_queued = enqueue(self, request)
-        if request.tx in self.waiters:
-            self._changed = changed
-        return is_queued
-
-    patch.setattr(Scheduler, "_enqueue", enqueue_quietly)
+def a_freed_account_wakes_nobody(patch):
+    """The first of a line waits on, although its account is free."""
+    patch.setattr(WoundWait, "_on_freed", lambda self, accounts: None)
 
 
-def a_place_counts_as_a_lock(patch):
-    """A waiter times out behind the place of a stranger, although nobody holds its accounts."""
-    expire = Scheduler.expire
+def nothing_is_reserved(patch):
+    """Without rule 1, a transaction needs all its accounts free at once, and by chance."""
+    patch.setattr(Lines, "is_reserved_against", lambda self, age, account: False)
 
-    def expire_behind_places(self):
-        for waiter in [each for each in self.waiters.values() if each.deadline_us <= self._ctx.now_us]:
-            is_behind = any(self.queue_of(account)[0] is not waiter for account in waiter.accounts)
-            if is_behind and not any(map(self._holders, waiter.accounts)):
-                waiter.request.abort(self.withdraw(waiter), Status.LOCK_TIMEOUT, [])
-        expire(self)
 
-    patch.setattr(Scheduler, "expire", expire_behind_places)
+def nobody_is_wounded(patch):
+    """Without rule 2, two transactions can wait for each other for ever."""
+    patch.setattr(WoundWait, "_wound_for", lambda self, first, trusts_ages=True: None)
+
+
+def a_reservation_counts_as_a_lock(patch):
+    """A waiter times out behind the reservation of a stranger, although nobody holds its accounts."""
+    on_timer = WoundWait.on_timer
+
+    def time_out_behind_reservations(self):
+        before_us = self._ctx.now_us - self._lock_wait_us
+        for waiter in list(self.waiters.values()):
+            if waiter.request.arrived_us <= before_us and not any(map(self.is_held, waiter.accounts)):
+                self._abort(waiter, Status.LOCK_TIMEOUT, [])
+        on_timer(self)
+
+    patch.setattr(WoundWait, "on_timer", time_out_behind_reservations)
 
 
 def members_fail_with_their_convoys(patch):
-    """A member travels with every newcomer, and aborts once its convoys have failed for a second."""
-    requeue = Admission.requeue
+    """A member aborts if its convoy has timed out at a lock, whichever account that was."""
+    on_disbanded = Admission.on_disbanded
 
-    def requeue_or_abort(self, state, session, item, since_us=0, band=None):
-        self.convoys._locked_until_us.clear()
-        if since_us and self.ctx.now_us - since_us >= self.ctx.patience_us:
+    def abort_all(self, state, convoy):
+        if not convoy.locked:
+            on_disbanded(self, state, convoy)
+        for session, item in convoy.transactions if convoy.locked else ():
             self.queue.add_control(Abort(session, item.number, Status.LOCK_TIMEOUT, item.legs[0]))
-        else:
-            requeue(self, state, session, item, since_us)
 
-    patch.setattr(Admission, "requeue", requeue_or_abort)
+    patch.setattr(Admission, "on_disbanded", abort_all)
 
 
-def waiters_walk_past_given_up_places(patch):
-    """A place that was given up stays in the list that every waiter behind it goes through, without rest."""
-    waits_for = Scheduler.waits_for
+def each_waiter_walks_along_its_line(patch):
+    """At each repetition of the notices, every waiter looks at all those before it."""
+    repeat_notices = WoundWait._repeat_notices
 
-    def walk(self, waiter, accounts=None):
-        yield from (each for each in waits_for(self, waiter, accounts) if each.holds)
-        for account in (waiter.accounts if accounts is None else accounts) if waiter.respects_places else ():
-            for ahead in self.queue_of(account) if self._is_own(account) else ():
-                if ahead is waiter or account not in ahead.given_up:
-                    break
-        yield from (each for each in waits_for(self, waiter, accounts) if not each.holds)
+    def walk(self):
+        for waiter in self.waiters.values():
+            any(ahead.age >= waiter.age for ahead in self.line_at(waiter.waits_at))
+        repeat_notices(self)
 
-    patch.setattr(Scheduler, "waits_for", walk)
-    patch.setattr(Scheduler, "_may_rest", lambda self, waiter: False)
-
-
-def places_are_given_up_for_good(patch):
-    """After one lock wait, a client's transaction needs all its accounts free at once, and by chance."""
-
-    def extend(self, waiter):
-        self._changed += waiter.accounts
-        if self._ctx.has_convoys and type(waiter.request) is Transaction:
-            self._give_up_free_accounts(waiter)
-
-    patch.setattr(Scheduler, "_extend", extend)
+    patch.setattr(WoundWait, "_repeat_notices", walk)

@@ -9,7 +9,7 @@ from itertools import dropwhile
 from typing import NamedTuple
 
 from consensus.core.bank.migration_state import Phase
-from consensus.core.scheduler import Prepare
+from consensus.core.scheduler.requests import Prepare
 from consensus.core.step_io import Receive
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.messages import client, entries, migration, paxos, txn

@@ -2,9 +2,9 @@
 
 from itertools import permutations
 
-from consensus.core.step_io import Receive, Requests
+from consensus.core.scheduler.wound_wait import WoundWait
+from consensus.core.step_io import Receive
 from consensus.protocol.messages.client import Read, ReadItem, ReadReplies
-from consensus.protocol.messages.entries import CONVOY_LEVEL
 from consensus.simulation.config import topology_of
 from consensus.simulation.manual_cluster import ManualCluster
 from tests.simulation.bank import ManualClient
@@ -13,8 +13,8 @@ READER = 9
 
 
 class DistantBank(ManualCluster):
-    def __init__(self, limits=None, level=CONVOY_LEVEL, clusters=3):
-        self.level = level
+    def __init__(self, limits=None, policy=WoundWait, clusters=3):
+        self.policy = policy
         super().__init__(topology=topology_of(3, 10, 100, limits, clusters=clusters))
         self.run(10)
         self.client = ManualClient(self)
@@ -23,9 +23,6 @@ class DistantBank(ManualCluster):
         self._links = [(a, b) for a, b in permutations(self.nodes, 2) if (a - 1) // 3 != (b - 1) // 3]
         for link in self._links:
             self.hold(*link)
-
-    def request(self, node, *messages, connection=1):
-        self.step(node, Requests(connection, list(messages), self.level))
 
     def pay(self, sender, receiver, amount=1):
         return self.client.send(3 * ((sender - 1) // 10) + 1, sender, receiver, amount)

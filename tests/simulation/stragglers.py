@@ -3,9 +3,10 @@
 from contextlib import contextmanager
 from itertools import count
 
+from consensus.core.scheduler.wound_wait import WoundWait
 from consensus.core.step_io import Move, Requests
 from consensus.protocol.messages.client import Open, Submit
-from consensus.protocol.messages.entries import CONVOY_LEVEL, Item
+from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Topology
 from consensus.simulation.config import topology_of
 from consensus.simulation.manual_cluster import ManualCluster
@@ -16,6 +17,8 @@ BALANCE = 50
 
 class Stragglers(ManualCluster):
     """Three clusters at the default settings. Nodes 1-3 have the accounts 1-10, and so on."""
+
+    policy = WoundWait
 
     def __init__(self, sessions=(PAYER, OTHERS)):
         super().__init__(topology=Topology(topology_of(3, 10, BALANCE, clusters=3).clusters, BALANCE))
@@ -40,7 +43,7 @@ class Stragglers(ManualCluster):
         self._filters.remove(catches)
 
     def request(self, node, *messages, connection=1):
-        self.step(node, Requests(connection, list(messages), CONVOY_LEVEL))
+        self.step(node, Requests(connection, list(messages)))
         self.run_due_events()
 
     def pay(self, node, legs, number=1):

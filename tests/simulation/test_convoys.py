@@ -5,11 +5,12 @@ import pytest
 from consensus.core.step_io import Move
 from consensus.core.tracing import id_traced_like, in_sample
 from consensus.protocol.messages.client import Refusal, ResolveRequest, Status, Submit
-from consensus.protocol.messages.entries import CONVOY_LEVEL, Condition, EvictSessions, Item
+from consensus.protocol.messages.entries import Condition, EvictSessions, Item
 from consensus.protocol.messages.txn import TxDecision, TxVote
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import CONVOY_SUFFIX, TxId
 from consensus.simulation.run import run_seed
+from consensus.simulation.wait_die import WaitDie
 from tests.mutations import convoys as mutations
 from tests.simulation.bank import SESSION
 from tests.simulation.distant import DistantBank
@@ -99,8 +100,8 @@ def test_a_read_of_two_accounts_gets_between_the_convoys_of_distant_clusters():
     assert len(bank.read_results) == 1
 
 
-def test_no_convoy_forms_below_its_level():
-    bank = bank_with((1, 11), (1, 12), level=CONVOY_LEVEL - 1)
+def test_no_convoy_forms_under_the_sandboxs_rules():
+    bank = bank_with((1, 11), (1, 12), policy=WaitDie)
     bank.hop(4)
     assert (statuses(bank), commits_begun(bank), bank.replica(1).machine.state.level) == ([0, 0], 2, 0)
 
@@ -137,12 +138,12 @@ def test_a_dead_participant_fails_only_its_own_transfers():
     bank = bank_with((1, 21), (1, 11), (1, 22), (1, 12), (1, 2))
     for node in (7, 8, 9):
         bank.crash(node)
-    bank.hop(110)
+    bank.hop(210)
     assert statuses(bank) == [Status.PARTICIPANT_UNAVAILABLE, 0, Status.PARTICIPANT_UNAVAILABLE, 0, 0]
     assert bank.client.outcome(3).legs == (0, 100, -1, -1)
 
 
-def test_transfers_on_free_accounts_overtake_one_that_waits_for_a_dead_participant():
+def test_local_transfers_overtake_a_convoy_that_waits_for_a_dead_participant_and_others_outlast_it():
     bank = bank_with((1, 21), (1, 22), (1, 11), (1, 4))
     for node in (7, 8, 9):
         bank.crash(node)
@@ -150,7 +151,9 @@ def test_transfers_on_free_accounts_overtake_one_that_waits_for_a_dead_participa
     for transfer in ((2, 11), (3, 11), (4, 5)):
         bank.pay(*transfer)
     bank.hop(25)
-    assert statuses(bank) == [None] * 4 + [0] * 3
+    assert statuses(bank) == [None] * 6 + [0]
+    bank.hop(190)
+    assert statuses(bank) == [Status.PARTICIPANT_UNAVAILABLE] * 2 + [0] * 5
 
 
 def test_a_transfer_that_shares_only_its_receiver_with_a_waiter_commits():
@@ -159,9 +162,7 @@ def test_a_transfer_that_shares_only_its_receiver_with_a_waiter_commits():
         bank.crash(node)
     bank.hop()
     bank.pay(1, 12), bank.pay(2, 12)
-    bank.hop(25)
-    assert statuses(bank) == [None, None, 0]
-    bank.hop(85)
+    bank.hop(110)
     assert statuses(bank) == [Status.PARTICIPANT_UNAVAILABLE, 0, 0]
 
 
@@ -229,18 +230,6 @@ def test_convoys_of_one_age_leave_their_deadlock_without_a_timeout(cycle):
     bank = bank_with(*cycle * 3)
     bank.hop(12)
     assert set(statuses(bank)) == {0}
-
-
-@pytest.mark.parametrize("order", [1, -1], ids=["older convoy", "younger convoy"])
-def test_a_leader_that_forms_no_convoys_yet_helps_to_end_their_deadlock(order):
-    bank = DistantBank()
-    for level, transfers in [(CONVOY_LEVEL, [(1, 11)] * 2), (CONVOY_LEVEL - 1, [(11, 1)])][::order]:
-        bank.level = level
-        for transfer in transfers:
-            bank.pay(*transfer)
-        bank.run(1)
-    bank.hop(12)
-    assert None not in statuses(bank)
 
 
 def test_a_deadlock_with_a_transaction_over_three_clusters_ends_without_a_timeout():
@@ -424,21 +413,42 @@ def test_members_whose_age_lies_in_the_future_stop_giving_way():
     assert [bank.client.status_by_number.get(number) for number in (900, 901)] == [0, 0]
 
 
-def test_a_convoy_that_gives_way_is_formed_again_once_a_round_and_only_until_its_rival_ends():
+def test_a_convoy_waits_for_an_older_holder_without_being_formed_again():
     bank = DistantBank()
     bank.intercept = lambda flight: not (isinstance(flight.message, TxVote) and flight.target >= 7)
     bank.pay(21, 11)  # it keeps account 11 locked for as long as its votes are lost
     bank.hop(3)
     for payer in (1, 2, 3):
         bank.pay(payer, 11)
-    bank.hop(200)
+    bank.hop(80)
     assert statuses(bank) == [None] * 4
     bank.intercept = lambda flight: True
     bank.hop(40)
-    assert statuses(bank) == [0] * 4
-    hops_per_round = 4  # prepare, question, "pending", vote
-    assert 1 < bank.replica(1).ctx.counters["convoys"] <= 200 // hops_per_round
-    assert bank.replica(4).machine.state.accounts[11].balance == 104
+    assert (statuses(bank), bank.replica(1).ctx.counters["convoys"]) == ([0] * 4, 1)
+
+
+def test_members_with_different_participants_share_a_convoy_and_name_only_their_own():
+    bank = bank_with((1, 11), (1, 21), (1, 12))
+    bank.hop(2)
+    assert [bank.client.outcome(number).parts[::5] for number in (1, 2, 3)] == [(2,), (3,), (2,)]
+    assert (commits_begun(bank), bank.replica(1).machine.state.level) == (1, 8)
+
+
+def test_one_missed_vote_aborts_no_member_if_the_cluster_answers_within_a_second():
+    bank = bank_with((1, 11), (1, 12))
+    bank.intercept = lambda flight: not isinstance(flight.message, TxVote)
+    bank.hop(180)
+    bank.intercept = lambda flight: True
+    bank.hop(14)
+    assert statuses(bank) == [0, 0]
+
+
+def test_a_wounded_transfer_takes_others_along_when_it_runs_again():
+    bank = bank_with((1, 11), (11, 1))
+    bank.hop()
+    bank.pay(11, 1), bank.pay(11, 2)
+    bank.hop(8)
+    assert (statuses(bank), commits_begun(bank)) == ([0] * 4, 3)
 
 
 def test_a_member_whose_payer_has_begun_to_move_is_sent_again_instead_of_aborted():
@@ -473,7 +483,7 @@ def behind_a_dead_cluster(*transfers):
 def test_a_waiter_whose_receiver_moves_here_becomes_a_local_transfer():
     bank = behind_a_dead_cluster((1, 11))
     bank.step(4, Move(b"a plan", 0, 1, (11,)))
-    bank.hop(110)
+    bank.hop(210)
     assert (bank.client.outcome(3).status, bank.client.outcome(3).parts) == (0, ())
     assert commits_begun(bank) == 1
 

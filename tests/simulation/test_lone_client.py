@@ -3,11 +3,11 @@
 import msgspec
 import pytest
 
-from consensus.core.scheduler import Scheduler
 from consensus.simulation.config import Config
 from consensus.simulation.network import QUIET
 from consensus.simulation.run import play
 from consensus.simulation.scenarios import scenario_config
+from consensus.simulation.wait_die import WaitDie
 
 INVARIANT = "a lone client meets no lock"
 
@@ -28,19 +28,21 @@ def slow_disks_config() -> Config:
 
 
 @pytest.mark.parametrize("seed", [1, 2, *(pytest.param(n, marks=pytest.mark.deep) for n in range(3, 40))])
-def test_no_lock_abort(seed: int) -> None:
-    assert broken_invariant(scenario_config("lone-client", seed)) is None
+@pytest.mark.parametrize("has_convoys", [True, False])
+def test_no_lock_abort(seed: int, has_convoys: bool) -> None:
+    config = msgspec.structs.replace(scenario_config("lone-client", seed), has_convoys=has_convoys)
+    assert broken_invariant(config) is None
 
 
 def test_dying_without_asking_the_coordinator_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    def presume_pending(self: Scheduler, *_: object, **__: object) -> None:
-        self.give_way_to(dict.fromkeys(self._state().cross.prepared, self._ctx.now_us))
+    def presume_pending(self: WaitDie, *_: object, **__: object) -> None:
+        self.on_pending(self._state().cross.prepared)
 
-    monkeypatch.setattr(Scheduler, "_judge", presume_pending)
+    monkeypatch.setattr(WaitDie, "_judge", presume_pending)
     assert broken_invariant(scenario_config("lone-client", 1)) == INVARIANT
 
 
 def test_the_wait_for_a_decided_transaction_does_not_time_out(monkeypatch: pytest.MonkeyPatch) -> None:
     assert broken_invariant(slow_disks_config(), 6_000) is None
-    monkeypatch.setattr(Scheduler, "_blame", lambda self, waiter: list(self.waits_for(waiter)))
+    monkeypatch.setattr(WaitDie, "_is_about_to_start", lambda self, waiter: False)
     assert broken_invariant(slow_disks_config(), 6_000) == INVARIANT

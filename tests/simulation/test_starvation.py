@@ -4,28 +4,27 @@ import pytest
 
 from consensus.core.step_io import Cut, Move
 from consensus.protocol.messages import bulk
-from consensus.protocol.messages.client import ReadRefused, Refusal, Submit
-from consensus.protocol.messages.entries import Item
+from consensus.protocol.messages.client import ReadRefused, Refusal
 from consensus.protocol.topology import Limits
 from consensus.simulation.invariants import Violation
-from tests.mutations.scheduler import a_new_head_is_never_woken
-from tests.simulation.bank import SESSION
+from tests.mutations.scheduler import a_freed_account_wakes_nobody
 from tests.simulation.distant import READER, DistantBank
 from tests.simulation.test_bulks import packed
 
 
-def test_a_retry_that_goes_to_the_head_of_a_queue_starts():
+def test_those_who_wait_start_when_their_accounts_are_free():
     bank = DistantBank()
-    retry = Item(3, (2, -1, 12, 1), age_us=1)
-    bank.request(1, Submit(SESSION, 0, [Item(1, (1, -1, 11, 1)), Item(2, (1, -1, 2, 1)), retry]))
-    bank.hop(2)
+    bank.pay(1, 11)
+    bank.hop()
+    bank.pay(1, 2), bank.pay(2, 12)
+    bank.hop(4)
     assert bank.client.status_by_number == {1: 0, 2: 0, 3: 0}
 
 
 def test_the_simulator_objects_to_a_waiter_that_could_run(monkeypatch):
-    a_new_head_is_never_woken(monkeypatch)
+    a_freed_account_wakes_nobody(monkeypatch)
     with pytest.raises(Violation, match="nobody waits in vain"):
-        test_a_retry_that_goes_to_the_head_of_a_queue_starts()
+        test_those_who_wait_start_when_their_accounts_are_free()
 
 
 def test_a_deadlock_behind_a_local_transfer_ends_without_an_abort():

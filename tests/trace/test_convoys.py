@@ -56,6 +56,12 @@ def test_a_member_has_the_steps_of_a_single_transfer_in_any_order_of_reports():
     assert not any(map(schema.problems, events))
 
 
+def test_a_member_has_no_steps_in_a_cluster_that_only_others_need():
+    events = MemberSteps().added_to(reports_of((1, 11), (1, 22), (1, 13)))
+    assert outline(steps_of(2, events)) == outline(reports_of((1, 22)))
+    assert not any(map(schema.problems, events))
+
+
 def test_a_member_has_the_steps_of_each_of_its_participants():
     bank = WatchedBank()
     bank.request(1, Submit(SESSION, 0, [Item(number, (1, -2, 21, 1, 11, 1)) for number in (1, 2)]))

@@ -13,7 +13,6 @@ from consensus.protocol.types import LEGS_MAX
 from consensus.verification.checker.history import READ
 from tests.virtual.books import current_payment
 from tests.virtual.saves import SAVE_S
-from tests.virtual.waiters import until_convoys
 
 BULK_SIZES = (1, 5, 60, 400, 1_500, 9_000)
 BULK_SIZE_WEIGHTS = (60, 60, 60, 15, 4, 1)
@@ -186,7 +185,6 @@ class Customers:
             await client.ready()
             for account in busy:
                 group.create_task(keep_busy(account))
-            await until_convoys(self._world.bank)
             for payer in (first, second):
                 for _ in range(self._plan.rush // 2):
                     group.create_task(self._submit(client, _one_each(payer, [far.last_account]), 0))

@@ -82,8 +82,3 @@ async def test_a_hub_whose_clock_is_ahead_still_pays(bank):
             stream(client, [1], range(2, 61), 100), stream(client, range(2, 61), [1], 250)
         )
     assert paid["committed"] >= 0.9 * paid.total()
-
-
-@on_virtual_bank(THREE)
-async def test_a_leader_that_no_client_talks_to_has_convoys(bank):
-    assert [node.replica.ctx.has_convoys for node in bank.nodes.values()] == [True] * 3

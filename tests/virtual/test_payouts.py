@@ -11,7 +11,6 @@ import pytest
 from consensus.protocol.messages.entries import Condition
 from consensus.supervisor.consistent_cut import take_cut
 from tests.virtual.bank import Setup, on_virtual_bank, run, until
-from tests.virtual.waiters import until_convoys
 
 pytestmark = pytest.mark.long
 FAR = Setup(clusters=3, nodes=1, balance=10**6, far_s=0.03)
@@ -50,7 +49,6 @@ async def end_of(client, legs, conditions=()):
 async def test_no_transaction_of_a_batch_aborts_for_another(bank, shape):
     dice, count = random.Random(1), 300 if shape == "at random" else 2_000
     async with bank.client() as client:
-        await until_convoys(bank)
         ends = await asyncio.gather(*(end_of(client, SHAPES[shape](n, dice)) for n in range(count)))
     assert Counter(ends) == {"committed": count}
 
@@ -78,7 +76,6 @@ def test_none_aborts_behind_holders_that_are_merely_slow(slow, legs, count):
     async def pay_all(bank):
         dice = random.Random(1)
         async with bank.client() as client:
-            await until_convoys(bank)
             ends = await asyncio.gather(*(end_of(client, legs(dice)) for _ in range(count)))
         assert Counter(ends) == {"committed": count}
 
@@ -86,21 +83,19 @@ def test_none_aborts_behind_holders_that_are_merely_slow(slow, legs, count):
 
 
 @on_virtual_bank(FAR)
-async def test_bystanders_pass_a_long_line_and_use_its_accounts(bank):
+async def test_bystanders_of_a_whole_batch_commit_within_their_deadline(bank):
     async with bank.client() as client:
-        await until_convoys(bank)
         payouts = (end_of(client, SHAPES["fee with the seller"](n, None)) for n in range(8_000))
         line = asyncio.gather(*payouts)
         await asyncio.sleep(0.3)
-        for payer, receiver in ((5, 150), (205, 1), (5, 1), (150, 205), (205, 101), (101, 1)):
-            assert await end_of(client, [(payer, -1), (receiver, 1)]) == "committed" and not line.done()
-        assert set(await line) == {"committed"}
+        pairs = (5, 150), (205, 1), (5, 1), (150, 205), (205, 101), (101, 1)
+        results = await asyncio.gather(*(client.submit([(payer, -1), (to, 1)]) for payer, to in pairs))
+        assert {result.outcome for result in results} == set(await line) == {"committed"}
 
 
 @on_virtual_bank(FAR)
 async def test_the_lock_of_a_dead_coordinator_ends_the_wait_of_a_whole_line(bank):
     async with bank.client() as client:
-        await until_convoys(bank)
         client.submit_nowait((250, -1, 2, 1), lambda result: None)
         await until(lambda: 2 in bank.leader(1).replica.machine.state.cross.locks)
         bank.kill(3)
@@ -114,22 +109,20 @@ async def test_the_lock_of_a_dead_coordinator_ends_the_wait_of_a_whole_line(bank
 @on_virtual_bank(FAR)
 async def test_a_participant_that_sends_but_cannot_hear_ends_the_wait_of_a_whole_line(bank):
     async with bank.client() as client:
-        await until_convoys(bank)
         client.submit_nowait((9, -1, 199, 1), lambda result: None)
         await until(lambda: 199 in bank.leader(2).replica.machine.state.cross.locks)
         bank.network.cut([1], [2], 10)  # it keeps asking for that decision
         began_s = time.monotonic()
         ends = await asyncio.gather(*(end_of(client, [(1, -1), (110 + n % 80, 1)]) for n in range(2_000)))
-        assert set(ends) == {"participant_unavailable", "lock_timeout"} and time.monotonic() - began_s < 3
+        assert set(ends) == {"participant_unavailable"} and time.monotonic() - began_s < 1.5
         await until(lambda: not bank.leader(1).replica.coordinator.busy, every_s=0.1)
-        assert not bank.leader(1).replica.ctx.deaf
+        assert not bank.leader(1).replica.ctx.deaf_since_us
 
 
 @on_virtual_bank(replace(FAR, nodes=3))
 async def test_a_lock_that_its_coordinator_cannot_be_asked_about_ends_a_wait(bank):
     first, _, third = (cluster.members for cluster in bank.topology.clusters)
     async with bank.client() as client:
-        await until_convoys(bank)
         bank.network.cut(first, third, 60)
         # The third cluster resends this abort for as long as the cut lasts.
         assert await end_of(client, [(250, -1), (5, 1)]) == "participant_unavailable"
@@ -144,7 +137,7 @@ async def test_a_lock_that_its_coordinator_cannot_be_asked_about_ends_a_wait(ban
         process.spawn(pay())
         await until(lambda: 2 in bank.leader(1).replica.machine.state.cross.locks)
         process.kill(), bank.kill(deposed)
-        for bound_s in (4.5, 0.5):
+        for bound_s in (1.5, 0.5):
             began_s = time.monotonic()
             ends = await asyncio.gather(*(end_of(client, [(payer, -1), (2, 1)]) for payer in (7, 150)))
             assert set(ends) == {"lock_timeout"} and time.monotonic() - began_s < bound_s
@@ -153,7 +146,6 @@ async def test_a_lock_that_its_coordinator_cannot_be_asked_about_ends_a_wait(ban
 @on_virtual_bank(replace(FAR, balance=500))
 async def test_a_batch_spends_what_another_cluster_has_and_the_rest_fails_for_that(bank):
     async with bank.client() as client:
-        await until_convoys(bank)
         floor = [(101, Condition.BALANCE_AT_LEAST, 201)]
         pulls = (end_of(client, [(1 + n % 9, -1), (101, -1), (201, 2)], floor) for n in range(1_000))
         assert Counter(await asyncio.gather(*pulls)) == {"committed": 300, "insufficient_funds": 700}
@@ -162,7 +154,6 @@ async def test_a_batch_spends_what_another_cluster_has_and_the_rest_fails_for_th
 @on_virtual_bank(replace(FAR, far_s=0.15, balance=100))
 async def test_a_cut_counts_the_versions_of_a_half_applied_convoy_whose_legs_cancel_out(bank):
     async with bank.client() as client, bank.admin() as admin:
-        await until_convoys(bank)
         there_and_back = [(1, -1), (101, 1), (102, 0)], [(1, -1), (101, -1), (102, 2)]
         await asyncio.gather(*(end_of(client, legs) for legs in there_and_back))
         assert bank.leader(2).replica.machine.state.cross.prepared

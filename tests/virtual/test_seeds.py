@@ -79,7 +79,7 @@ def restarts_among_checkpoints(plan):
 
 # The filters only save time: they skip the seeds that lack the load in question.
 DETECTIONS = {
-    scheduler.a_new_head_is_never_woken: (
+    scheduler.a_freed_account_wakes_nobody: (
         "standstill:",
         lambda plan: not (plan.faults or plan.payers or plan.moves),
     ),
@@ -88,10 +88,10 @@ DETECTIONS = {
         "paid_twice:|Error: a second resume",
         lambda plan: plan.evicts and plan.payers,
     ),
-    scheduler.a_place_counts_as_a_lock: ("aborts have no cause", has_a_dead_coordinator),
+    scheduler.a_reservation_counts_as_a_lock: ("aborts have no cause", has_a_dead_coordinator),
     scheduler.members_fail_with_their_convoys: ("aborts have no cause", has_a_dead_coordinator),
-    scheduler.waiters_walk_past_given_up_places: ("a step reads waiters", lambda plan: plan.rush),
-    scheduler.places_are_given_up_for_good: ("a waiter has waited", lambda plan: plan.rush),
+    scheduler.each_waiter_walks_along_its_line: ("a step reads waiters", lambda plan: plan.rush),
+    scheduler.nothing_is_reserved: ("the oldest waiter is passed", lambda plan: plan.rush),
     restarts.outcomes_are_released_before_they_are_saved: (
         "on a healthy bank: session_expired",
         lambda plan: plan.has_bad_saves and plan.payers and not plan.evicts,

@@ -85,13 +85,13 @@ async def calls_at_once(bank, columns):
 
 
 @on_virtual_bank(THREE)
-async def test_small_calls_that_share_few_accounts_do_not_wait_for_each_other_and_fail_at_most_once(bank):
+async def test_small_calls_that_share_few_accounts_do_not_wait_for_each_other_and_do_not_fail(bank):
     senders = [range(start, start + 10) for start in (1, 301, 11, 311, 21, 321)]
     columns = [
         (each, [900, *(601 + 10 * call + row for row in range(9))]) for call, each in enumerate(senders)
     ]
     results, most = await calls_at_once(bank, columns)
-    assert (most, max(len(result.runs) for result in results)) == (6, 2)
+    assert (most, max(len(result.runs) for result in results)) == (6, 1)
 
 
 @pytest.mark.parametrize(

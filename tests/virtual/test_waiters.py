@@ -9,7 +9,7 @@ import pytest
 
 from tests.virtual.bank import Setup, on_virtual_bank
 from tests.virtual.test_aborts import checked_client, pay
-from tests.virtual.waiters import Waiters, until_convoys
+from tests.virtual.waiters import Waiters
 
 pytestmark = pytest.mark.long
 FAR = Setup(clusters=3, nodes=1, balance=10**6, far_s=0.015)
@@ -27,7 +27,6 @@ async def test_a_wide_transaction_that_was_held_up_commits_among_busy_accounts(b
 
     with Waiters().watching():
         async with checked_client(bank, {3: 0}, causes=set()) as client:
-            await until_convoys(bank)
             closes_s = time.monotonic() + 0.9
             bank.processes[3].pause(0.35)
             load = asyncio.gather(pay(client, 1, 250), pay(client, 1, 251), *map(keep_busy, range(2, 17)))
@@ -48,7 +47,6 @@ async def test_a_transfer_to_a_hub_costs_no_more_work_in_a_longer_queue(bank):
         return waiters.reads / count
 
     async with bank.client() as client:
-        await until_convoys(bank)
         assert await reads_per_transfer(2_400) < 2.5 * await reads_per_transfer(300)
 
 
@@ -56,7 +54,6 @@ async def test_a_transfer_to_a_hub_costs_no_more_work_in_a_longer_queue(bank):
 async def test_a_long_line_for_a_hub_does_not_fail_the_transfers_to_one_of_its_payers(bank):
     with Waiters().watching():
         async with bank.client() as client:
-            await until_convoys(bank)
             line = asyncio.gather(*(pay(client, 1 + i // 50, 150) for i in range(2_000)))
             await asyncio.sleep(1.2)
             assert await pay(client, 250, 40) == "committed" and not line.done()

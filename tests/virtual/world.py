@@ -90,7 +90,7 @@ class World:
         with pytest.MonkeyPatch.context() as patch, checking_recoveries(self.bank):
             patch.setattr(bulk_call, "Answer", self.books.new_answer)
             self.waits.watch_copies(patch)
-            waiters = Waiters(self._faults.struck_s)
+            waiters = Waiters()
             with _comparing_replicas(), Aborts(self.bank).watching() as aborts, waiters.watching():
                 await self._load(self._programs(), self.plan.load_s)
             self.waits.shares |= waiters.shares

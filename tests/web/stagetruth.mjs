@@ -18,6 +18,7 @@ const TYPES = {
   Prepare: "prepare", Promise: "promise", NewViewNotice: "newview", Nack: "nack", Fetch: "catchup", Chosen: "catchup",
   StateRequest: "snapshot", StateChunk: "snapshot",
   TxPrepare: "tx.prepare", TxVote: "tx.vote", TxDecision: "tx.decision", TxAck: "tx.ack", TxResolve: "resolve", TxPending: "resolve",
+  TxWaits: "resolve", TxReserve: "resolve",
   MoveReserve: "move.reserve", MoveInstall: "move.install", MoveReply: "move.reply", MoveFlip: "move.flip", MoveActivate: "move.activate",
   MoveRollback: "move.rollback", MoveResolve: "move.resolve",
 };

@@ -10,7 +10,7 @@ from consensus.core.bank.accounts import Account
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
 from consensus.core.replica.replica import Replica
-from consensus.core.scheduler import TurnRequest
+from consensus.core.scheduler.requests import TurnRequest
 from consensus.protocol.codec import CHUNK_BYTES, CodecError, decode_batch
 from consensus.protocol.messages import bulk, entries, migration, txn
 from consensus.protocol.messages.migration import Step
@@ -217,7 +217,7 @@ def locks(replica: Replica) -> dict[str, Any]:
         for account, tx in sorted(cross_state.locks.items())[:LOCKS_MAX]
     ]
     waiting_txs = [
-        {"tx": str(tx), "accounts": list(waiter.accounts)}
+        {"tx": str(tx), "accounts": sorted(waiter.accounts)}
         for tx, waiter in replica.scheduler.waiters.items()
         if not isinstance(waiter.request, TurnRequest)
     ]

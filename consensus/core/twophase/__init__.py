@@ -18,6 +18,11 @@ A transaction that commits::
     Participant.on_decided     it is applied: unlocked                  <- TxAck
     Coordinator.on_acks        queue Finish, which forgets the decision
 
+When it waits for a lock::
+
+    Scheduler.flush            a prepare waits, or wounds a holder      <- TxWaits
+    Coordinator.on_waits       wounded and waiting: queue a Decide that cancels the attempt
+
 When something is lost::
 
     Coordinator.on_timer       send again; abort if votes are overdue
@@ -26,5 +31,5 @@ When something is lost::
     Coordinator.adopt          a new leader carries on from the applied state
     Participant.adopt
 
-docs/protocol/two-phase-commit.md states the rules. Who waits for a lock is up to ``scheduler.py``.
+docs/protocol/two-phase-commit.md states the rules. Who waits for a lock is up to ``scheduler/``.
 """

@@ -80,3 +80,8 @@ class Pairs(msgspec.Struct, frozen=True, gc=False):
 
 type Flat = tuple[int, ...] | Pairs
 """Flattened pairs, in either form."""
+
+
+def accounts_in(legs: Flat) -> Sequence[int]:
+    """The account of each leg, where ``legs`` has flattened (account, delta) pairs."""
+    return legs[::2]

@@ -26,7 +26,7 @@ def _letter(row: Any) -> str:
     return letter_of(row.session, row.number)
 
 
-def _letters(message: txn.TxnMessage) -> tuple[str, ...]:
+def _letters(message: txn.CommitMessage) -> tuple[str, ...]:
     return tuple(dict.fromkeys(map(_letter, message.rows)))
 
 

@@ -21,7 +21,8 @@ from consensus.core.bank.machine import Machine
 from consensus.core.bank.state import BankState
 from consensus.core.paxos.paxos import Leader, Paxos
 from consensus.core.replica.replica import Replica
-from consensus.core.scheduler import Waiter
+from consensus.core.scheduler.ages import Ages
+from consensus.core.scheduler.wound_wait import WoundWait
 from consensus.core.step_io import Input, Outputs, Recovered, Wake
 from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.entries import (
@@ -42,20 +43,8 @@ CLOCK_START_US: Final = 10**15
 """Any number from here on is a time. States that differ only in times count as equal."""
 WAIT_US: Final = 10_000_000
 """The clock stands still, but for this jump before a Wake. It outlasts every timeout."""
-IGNORED_FIELDS: Final = frozenset(
-    {
-        "freezes",
-        "_next_hint_index",
-        "_asked_us",
-        "_overdue_us",
-        "_stuck",
-        "stuck_us",
-        "_has_new_waits",
-        "prepares",
-        "_formed",
-    }
-)
-"""Statistics, counters, and what only decides who gives way. States that differ only in these are equal."""
+IGNORED_FIELDS: Final = frozenset({"freezes", "_next_hint_index", "_answered_us", "_formed"})
+"""Statistics, counters and times. States that differ only in these are equal."""
 _EMPTY: Final[tuple[object, ...]] = (set(), {})
 
 
@@ -125,19 +114,40 @@ class _Log:
         """Elections are steps of the search."""
 
 
+class _StoppedAges(Ages):
+    now_us = 0
+
+    def hear_of(self, age_us: int) -> None:
+        """The ages are the scope's."""
+
+
+class _ClientsAges(WoundWait):
+    """Takes the ages from the requests. With a clock, each order of arrivals would be a new state."""
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._ages = _StoppedAges(self._ctx)
+
+    def age_for(self, stamp_us: int, is_bulk: bool = False) -> int:
+        return stamp_us or CLOCK_START_US
+
+
 class AbstractLeader(Replica):
     """Call :meth:`enter`, then one of the steps, and then read ``ctx.out``, and :meth:`state` if needed."""
 
     def __init__(self, topology: Topology, cluster: ClusterId) -> None:
         node = topology.cluster_by_id[cluster].first_leader
-        super().__init__(node, topology, Recovered(1, bootstrap=True, learner=False), seed=0)
+        super().__init__(
+            node, topology, Recovered(1, bootstrap=True, learner=False), seed=0, policy=_ClientsAges
+        )
         self._log = _Log(Ballot(1, node))
         self.paxos = cast(Paxos, self._log)
-        self.ctx.now_us, self.ctx.has_convoys = CLOCK_START_US, True
-        admission = self.admission
+        self.ctx.now_us = CLOCK_START_US
+        admission, scheduler = self.admission, cast(WoundWait, self.scheduler)
         self._parts: list[object] = [
             self.queue, self.shards, self.scheduler, self.coordinator, self.participant, self.source,
-            self.destination, admission, admission.bulks, admission.convoys,
+            self.destination, admission, admission.bulks, admission.convoys, scheduler._lines,
+            scheduler._notices, scheduler._ages,
         ]  # fmt: skip
         self._part_numbers = {id(part): number for number, part in enumerate(self._parts)}
         fixed = {*self._part_numbers, *map(id, (self.ctx, self.groups, topology.limits))}
@@ -206,8 +216,9 @@ class AbstractLeader(Replica):
         log.in_flight = list(state.in_flight)
         log.next_slot = (log.in_flight[-1].slot if log.in_flight else self.applied) + 1 + skipped_slots
         # A convoy's id is unique in a real bank. Here it must also be the same on every path to its slot.
-        self.ctx.first_nonce, self.admission.convoys._formed = 2 * log.next_slot + is_deposed, 0
-        self.ctx.heard_us, self.ctx.deaf = dict.fromkeys(self.ctx.heard_us, 0), set()
+        self.ctx.first_nonce = (2 * log.next_slot + is_deposed) << 8 | state.cluster
+        self.admission.convoys._formed = 0
+        self.ctx.deaf_since_us = {}
         self.ctx.out = Outputs()
 
     def state(self) -> LeaderState:
@@ -265,5 +276,4 @@ def _essence(value: Any) -> Any:
     if kind is MethodType:
         return value.__name__
     names = value.__struct_fields__ if isinstance(value, msgspec.Struct) else value.__slots__
-    names = [name for name in names if not (kind is Waiter and name == "number")]
     return kind, _essence_of_fields([(name, getattr(value, name)) for name in names])

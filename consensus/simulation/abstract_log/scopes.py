@@ -89,7 +89,7 @@ def transfers_of(request: Request) -> list[Transfer]:
     return [Transfer(request.number, (payer, -amount, to, amount), row) for row, (payer, to, amount) in rows]
 
 
-def _pay(number: int, payer: AccountId, *receivers: AccountId) -> Item:
+def pay(number: int, payer: AccountId, *receivers: AccountId) -> Item:
     amount = 10**number
     paid_in = [value for receiver in receivers for value in (receiver, amount)]
     return Item(number, (payer, -amount * len(receivers), *paid_in), age_us=1 + number)
@@ -105,9 +105,9 @@ def _bulk(payer: AccountId, *receivers: AccountId) -> SubmitPackedBulk:
     return empty.with_transfers([payer] * len(receivers), receivers, amounts, home_of)
 
 
-_FIRST, _SECOND = _submit(_pay(0, 1, 11)), _submit(_pay(1, 2, 12))
-_TOGETHER = _submit(_pay(0, 1, 11), _pay(1, 2, 11))
-_PAYOUTS = _submit(_pay(0, 1, 11, 21), _pay(1, 1, 12, 21))
+_FIRST, _SECOND = _submit(pay(0, 1, 11)), _submit(pay(1, 2, 12))
+_TOGETHER = _submit(pay(0, 1, 11), pay(1, 2, 11))
+_PAYOUTS = _submit(pay(0, 1, 11, 21), pay(1, 1, 12, 21))
 _OVERDRAFT = _submit(
     Item(0, (1, -1, 11, -600, 2, 601), age_us=1), Item(1, (1, -10, 11, -700, 2, 710), age_us=2)
 )
@@ -123,20 +123,20 @@ SCOPES: Final = {
         Scope("receiver-moves", 3, (_FIRST,), (Relocation((11,), 2, 3),), elections=1, timeouts=1),
         Scope("receiver-returns", 3, (_FIRST,), (Relocation((11,), 2, 3), Relocation((11,), 3, 2))),
         Scope("payer-moves", 3, (_FIRST, _RESOLVE), (Relocation((1,), 1, 3),), ahead=2),
-        Scope("three-legs", 3, (_submit(_pay(0, 1, 11, 21)),), (Relocation((21,), 3, 2),)),
-        Scope("held-back", 3, (_submit(_pay(0, 1, 11, 21)), _SECOND), ahead=2, held_back_max=1),
+        Scope("three-legs", 3, (_submit(pay(0, 1, 11, 21)),), (Relocation((21,), 3, 2),)),
+        Scope("held-back", 3, (_submit(pay(0, 1, 11, 21)), _SECOND), ahead=2, held_back_max=1),
         Scope(
             "away-and-back",
             2,
-            (_submit(_pay(0, 11, 12)), _submit(_pay(1, 1, 2), settled_below=1)),
+            (_submit(pay(0, 11, 12)), _submit(pay(1, 1, 2), settled_below=1)),
             (Relocation((11, 12), 2, 1), Relocation((3,), 1, 2), Relocation((11, 12), 1, 2)),
             elections=1,
             timeouts=1,
         ),
-        Scope("convoy", 2, (_TOGETHER, _submit(_pay(1, 2, 11)), _RESOLVE), elections=1),
+        Scope("convoy", 2, (_TOGETHER, _submit(pay(1, 2, 11)), _RESOLVE), elections=1),
         Scope("payouts", 3, (_PAYOUTS, _RESOLVE), slots=1),
         Scope("overdraft", 2, (_OVERDRAFT,), slots=3, failing=1),
-        Scope("giving-way", 2, (_FIRST, _submit(_pay(1, 11, 1)))),
+        Scope("giving-way", 2, (_FIRST, _submit(pay(1, 11, 1)))),
         Scope(
             "bulk", 3, (_bulk(1, 2, 11, 21),), (Relocation((21,), 3, 2),), slots=3, elections=1, timeouts=1
         ),

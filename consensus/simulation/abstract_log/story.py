@@ -159,6 +159,10 @@ def _details(content: Any) -> str:
         case migration.MoveInstall() | entries.MoveInstall():
             sessions = "with" if content.sessions else "without"
             facts = [f"batch {content.number}, {sessions} the client's session"]
+        case txn.TxWaits():
+            facts = [f"{len(content.waiting)} waiting", f"{len(content.wounds)} wounded"]
+        case txn.TxReserve():
+            facts = [_list("account", [each.account for each in content.reservations]) or "nothing"]
         case entries.MovePrepare():
             facts = [_list("account", content.accounts)]
         case migration.MoveResolve() | entries.MoveFinish():

@@ -49,6 +49,8 @@ export const MESSAGES = {
   "tx.ack": {"label": "ack", "meaning": "Two-phase commit: the participant has logged the decision."},
   "resolve": {"label": "decided?", "meaning": "Two-phase commit: a participant that has voted yes can only ask for the decision."},
   "tx.pending": {"label": "not yet", "meaning": "Two-phase commit: the coordinator has not decided yet."},
+  "tx.waits": {"label": "waiting", "meaning": "Two-phase commit: who waits for a lock at the participant, and for whom."},
+  "tx.reserve": {"label": "keep free", "meaning": "Two-phase commit: keep these accounts free for an older transaction."},
   "move.reserve": {"label": "reserve", "meaning": "Migration: the source announces a batch of accounts."},
   "move.install": {"label": "copy", "meaning": "Migration: the frozen accounts, and the stored outcomes of their transactions."},
   "move.reply": {"label": "unknown", "meaning": "Migration: how far the batch has come in the destination's log."},

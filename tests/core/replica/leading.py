@@ -8,6 +8,7 @@ from collections import deque
 from typing import Any
 
 from consensus.core.replica.replica import Replica
+from consensus.core.scheduler.wound_wait import WoundWait
 from consensus.core.step_io import (
     Append,
     CheckpointDone,
@@ -47,9 +48,13 @@ def statuses(outcomes: dict[int, Outcome]) -> dict[int, int]:
 class LeaderHarness:
     """Drives the leader with a simulated clock and disk, and collects its output."""
 
-    def __init__(self, limits: Limits | None = None, sessions: tuple[SessionId, ...] = (ALICE,)) -> None:
+    def __init__(
+        self, limits: Limits | None = None, sessions: tuple[SessionId, ...] = (ALICE,), policy=WoundWait
+    ) -> None:
         self.topology = topology_of(nodes=3, accounts=10, balance=100, limits=limits, clusters=3)
-        self.replica = Replica(1, self.topology, Recovered(1, bootstrap=True, learner=False), seed=1)
+        self.replica = Replica(
+            1, self.topology, Recovered(1, bootstrap=True, learner=False), seed=1, policy=policy
+        )
         self.now_us = 1_000_000
         self.followers_reply = True
         """Whether the followers acknowledge accepts and heartbeats. If so, they do it immediately."""

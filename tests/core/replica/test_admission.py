@@ -33,6 +33,7 @@ from consensus.protocol.messages.migration import MovedSession
 from consensus.protocol.messages.txn import DecisionRow, PrepareRow, TxDecision, TxPrepare, TxVote, VoteRow
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import BALLOT_NONE, LEGS_MAX, OPEN_NUMBERS_MAX
+from consensus.simulation.wait_die import WaitDie
 from tests.core.replica.leading import ALICE, BOB, CONNECTION, LeaderHarness, pay, statuses
 
 OTHER_CONNECTION = 8
@@ -372,7 +373,7 @@ def test_deposed_leader_refuses_transactions_that_wait_for_a_lock() -> None:
 
 
 def test_transaction_waits_for_a_lock_and_then_runs() -> None:
-    node = LeaderHarness()
+    node = LeaderHarness(policy=WaitDie)
     lock(node, account=1)
     node.submit(Item(0, pay(1, 2, 1)), Item(1, pay(3, 4, 1)), Item(2, pay(2, 3, 1)))
     assert set(node.take_outcomes()) == {1}, "transaction 2 queues behind transaction 0 for account 2"
@@ -382,7 +383,7 @@ def test_transaction_waits_for_a_lock_and_then_runs() -> None:
 
 
 def test_lock_timeout_aborts_the_transaction_through_the_log() -> None:
-    node = LeaderHarness()
+    node = LeaderHarness(policy=WaitDie)
     lock(node, account=1)
     node.submit(Item(0, pay(1, 2, 1)))
     node.wait_ms(99)
@@ -395,7 +396,7 @@ def test_lock_timeout_aborts_the_transaction_through_the_log() -> None:
 
 def test_lock_timeout_that_cannot_be_logged_becomes_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise the transaction would stay pending under this leader, which would ignore its retries."""
-    node = LeaderHarness()
+    node = LeaderHarness(policy=WaitDie)
     lock(node, account=1)
     for number in range(4):
         node.submit(Item(number, pay(1, 2, 1)))
@@ -447,7 +448,7 @@ def test_cross_cluster_transaction_is_answered_when_it_is_decided() -> None:
 
 
 def test_retry_keeps_the_arrival_time_of_the_first_attempt() -> None:
-    node = LeaderHarness()
+    node = LeaderHarness(policy=WaitDie)
     node.submit(Item(0, pay(1, 11, 5), (), age_us=77), Item(1, pay(2, 11, 5)))
     ages = {
         item.number: item.age_us
@@ -459,9 +460,16 @@ def test_retry_keeps_the_arrival_time_of_the_first_attempt() -> None:
     assert ages == {0: 77, 1: node.now_us}
 
 
+def test_the_bank_takes_no_age_from_a_client() -> None:
+    node = LeaderHarness()
+    node.submit(Item(0, pay(1, 11, 5), (), age_us=77))
+    (prepare,) = [send.message for send in node.sent]
+    assert prepare.rows[0].age_us == node.now_us
+
+
 def test_younger_transaction_aborts_and_unblocks_the_waiters_behind_it() -> None:
     """``age_us`` is an arrival time, so Bob's transaction (100) is younger than Alice's number 2 (50)."""
-    node = LeaderHarness()
+    node = LeaderHarness(policy=WaitDie)
     node.submit(Item(0, pay(1, 11, 5), (), age_us=10**17))
     node.receive_from(4, TxPrepare(2, 0, [PrepareRow(BOB, 0, 9, age_us=100, legs=(1, 4, 2, -4))]))
     node.submit(Item(1, pay(2, 3, 1)), Item(2, pay(1, 12, 5), (), age_us=50))

@@ -29,7 +29,7 @@ from consensus.protocol.messages.txn import (
     TxVote,
     VoteRow,
 )
-from consensus.protocol.types import BALLOT_NONE, CONVOY_SUFFIX, TxId
+from consensus.protocol.types import BALLOT_NONE, TxId
 from tests.core.replica.leading import ALICE, BOB, LeaderHarness, pay
 
 LEGS = pay(1, 11, 5)
@@ -201,13 +201,3 @@ def test_transaction_prepared_by_an_earlier_leader_is_not_proposed_again() -> No
     assert len(proposed_entries(node, CrossPrepare)) == prepare_count
     requested_slots = sent_prepare_slots(node)
     assert set(requested_slots) <= {prepared.attempt_slot}
-
-
-def test_a_waiting_prepare_reports_that_it_is_stuck_when_another_clusters_convoy_shows_the_level() -> None:
-    node = LeaderHarness()
-    node.receive_from(4, TxPrepare(2, 0, [PrepareRow(ALICE, 0, 5, age_us=20, legs=(1, 5))]))
-    node.receive_from(7, TxPrepare(3, 0, [PrepareRow(BOB, 0, 6, age_us=10, legs=(1, 5))]))
-    convoy = PrepareRow(b"c" * 10 + CONVOY_SUFFIX, 1, 7, age_us=30, legs=(2, 5, 2, 5))
-    node.receive_from(4, TxPrepare(2, 0, [convoy]))
-    queries = [(send.to, send.message.rows) for send in node.sent if isinstance(send.message, TxResolve)]
-    assert queries == [((7,), [TxRow(BOB, 0, 6)])]

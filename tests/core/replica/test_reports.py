@@ -5,11 +5,12 @@ from collections import deque
 import pytest
 
 from consensus.core.replica import inspect
+from consensus.core.scheduler.wound_wait import WoundWait
 from consensus.core.step_io import Cut, Freeze, InputGroup, Move, Receive, Requests, Thaw, Wake
 from consensus.protocol.messages import migration, txn
 from consensus.protocol.messages.bulk import SubmitBulk
 from consensus.protocol.messages.client import Read, ReadItem, ReadReplies, Refusal, Submit
-from consensus.protocol.messages.entries import CONVOY_LEVEL, Item
+from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.paxos import Accept, Accepted, Heartbeat, Prepare
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import KEPT_PREFIX, Ballot, TxId
@@ -23,12 +24,12 @@ KEPT = KEPT_PREFIX.ljust(16, b"k")
 
 def transfers(first, *legs, session=ALICE):
     items = [Item(number, each) for number, each in enumerate(legs, first)]
-    return Requests(CONNECTION, [Submit(session, 0, items)], CONVOY_LEVEL)
+    return Requests(CONNECTION, [Submit(session, 0, items)])
 
 
 def bulk(number, session=ALICE):
     request = SubmitBulk(session, 0, number, 1, 0).with_transfers([9, 9, 9], [10, 10, 10], [4, 500, 1])
-    return Requests(CONNECTION, [request], CONVOY_LEVEL)
+    return Requests(CONNECTION, [request])
 
 
 def vote(number, attempt_slot):
@@ -223,9 +224,13 @@ def test_a_prepare_from_the_coordinators_first_slot_takes_its_lock():
     assert set(node.replica.machine.state.cross.locks) == {3}
 
 
+class RealRules(ManualCluster):
+    policy = WoundWait
+
+
 def run_bank(session, level, *inputs):
     """Two clusters of one node each. Returns the bank, and a function that selects fields of its events."""
-    bank, notes = ManualCluster(topology=topology_of(1, 10, 100, clusters=2)), []
+    bank, notes = RealRules(topology=topology_of(1, 10, 100, clusters=2)), []
     ManualClient(bank, session, CONNECTION).open(1)
     bank.watch = notes.append
     for node in bank.nodes:
@@ -248,7 +253,7 @@ def test_idle_leaders_keep_nothing_for_the_work_that_is_done():
     bank, select = run_bank(ALICE, 0, rush, bulk(24), *moves)
     assert len(bank.outcomes(CONNECTION, ALICE)) == 26 and not select(1, "tx.apply", "s")
     bank.disconnect(1, CONNECTION)
-    bank.run(600)  # unanswered queries are remembered for twopc_ms
+    bank.run(600)
     bounded = {"_finished_below", "_sessions_installed_slot", "freezes"}
     assert leftovers(bank.replica(1)) | leftovers(bank.replica(2)) <= bounded
 

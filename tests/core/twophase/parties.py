@@ -3,11 +3,12 @@
 There is no replicated log. Entries are applied directly to the leader's state machine.
 """
 
+from unittest.mock import Mock
+
 from consensus.core.bank.machine import Machine, Result
 from consensus.core.bank.twophase import Decided, PartDecided, PartPrepared
 from consensus.core.context import Context, Groups
 from consensus.core.proposal_queue import ProposalQueue
-from consensus.core.scheduler import Scheduler
 from consensus.core.step_io import Outputs, Send
 from consensus.core.twophase.coordinator import Coordinator
 from consensus.core.twophase.participant import Participant
@@ -17,6 +18,7 @@ from consensus.protocol.messages.txn import TxPrepare, TxRow
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import ClusterId, NodeId
 from consensus.simulation.config import topology_of
+from consensus.simulation.wait_die import WaitDie
 from tests.core.bank.batches import BALLOT, apply, cross_prepare_entry, make_machine
 
 TOPOLOGY = topology_of(nodes=3, accounts=10, balance=100, clusters=3)
@@ -98,19 +100,12 @@ class CoordinatorHarness(Party):
 
 
 class ParticipantHarness(Party):
-    """The participant: node 4, the leader of cluster 2."""
+    """The participant: node 4, the leader of cluster 2. It waits by the sandbox's rules."""
 
     def __init__(self, machine: Machine | None = None) -> None:
         super().__init__(node=4, cluster=2, machine=machine)
         self.queue = ProposalQueue(TOPOLOGY.limits)
-        self.scheduler = Scheduler(
-            self.ctx,
-            lambda: self.machine.state,
-            is_open=lambda tx: True,
-            is_decided=lambda party: self.participant.is_decided(party),
-            is_abandoned=lambda party: self.participant.is_abandoned(party),
-            ask=lambda party: self.participant.ask(party),
-        )
+        self.scheduler = WaitDie(self.ctx, self.groups, lambda: self.machine.state, coordinator=Mock())
         self.participant = Participant(
             self.ctx, self.groups, lambda: self.machine.state, self.scheduler, self.queue
         )
@@ -143,5 +138,5 @@ class ParticipantHarness(Party):
     def wait(self, ms: float) -> None:
         self.advance_clock_ms(ms)
         self.participant.on_timer()
-        self.scheduler.expire()
+        self.scheduler.on_timer()
         self.participant.flush()

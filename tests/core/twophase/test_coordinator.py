@@ -17,10 +17,11 @@ from consensus.protocol.messages.txn import (
     TxAck,
     TxDecision,
     TxPrepare,
-    TxResolve,
     TxRow,
     TxVote,
+    TxWaits,
     VoteRow,
+    Wound,
 )
 from consensus.protocol.types import Ballot, TxId
 from tests.core.bank.batches import ALICE, copy_of, cross_prepare_entry, pay
@@ -160,29 +161,41 @@ def test_prepared_transaction_aborts_when_votes_time_out() -> None:
     assert len(leader.decide_rows) == 1 and leader.take_sends() == [], "the decision is waiting to be logged"
 
 
-@pytest.mark.parametrize(
-    ("stuck_at", "waited_ms", "status"),
-    [(3, 3_000, MOVED), (2, 500, Status.PARTICIPANT_UNAVAILABLE)],
-    ids=["the one that owes its vote", "one that has voted"],
-)
-def test_a_participant_that_says_stuck_gets_time(stuck_at: int, waited_ms: int, status: int) -> None:
+def waits_at(cluster: int) -> TxWaits:
+    return TxWaits(cluster, [TxId(ALICE, 0)], [])
+
+
+@pytest.mark.parametrize(("cluster", "statuses"), [(3, []), (2, [Status.PARTICIPANT_UNAVAILABLE])])
+def test_a_participant_that_owes_its_vote_gets_time_while_it_reports_a_wait(cluster, statuses) -> None:
     leader = leader_awaiting_votes()
-    leader.ctx.has_convoys = True
     leader.coordinator.on_votes(vote(2))
-    for _ in range(waited_ms // 100):
-        assert leader.decide_rows == []
-        leader.coordinator.on_resolve(TxResolve(stuck_at, [TxRow(ALICE, 0, 2)]))
+    for _ in range(100):
+        leader.coordinator.on_waits(waits_at(cluster))
         leader.wait(100)
-    assert [row.status for row in leader.decide_rows] == [status]
-    assert len(leader.gave_way) == (status == MOVED)
+    assert [row.status for row in leader.decide_rows] == statuses
+
+
+@pytest.mark.parametrize(
+    ("age_us", "waits", "has_voted", "gives_way"),
+    [(0, True, False, True), (0, False, False, False), (0, True, True, False), (10**9, True, False, False)],
+    ids=["wounded and waiting", "only wounded", "it waits no more", "wounded by a younger one"],
+)
+def test_who_gives_way(age_us, waits, has_voted, gives_way) -> None:
+    leader = leader_awaiting_votes()
+    if waits:
+        leader.coordinator.on_waits(waits_at(3))
+    if has_voted:
+        leader.coordinator.on_votes(vote(3))
+    leader.coordinator.on_waits(TxWaits(2, [], [Wound(TxId(ALICE, 0), age_us, TxId(ALICE, 9))]))
+    assert [row.status for row in leader.decide_rows] == [MOVED] * gives_way
+    assert len(leader.gave_way) == gives_way
 
 
 @pytest.mark.parametrize(("has_voted", "statuses"), [(False, [Status.PARTICIPANT_UNAVAILABLE]), (True, [])])
-def test_a_stuck_participant_excuses_no_other(has_voted: bool, statuses: list[int]) -> None:
+def test_a_waiting_participant_excuses_no_other(has_voted: bool, statuses: list[int]) -> None:
     leader = leader_awaiting_votes()
-    leader.ctx.has_convoys = True
     leader.wait(400)
-    leader.coordinator.on_resolve(TxResolve(3, [TxRow(ALICE, 0, 2)]))
+    leader.coordinator.on_waits(waits_at(3))
     leader.wait(50)
     if has_voted:
         leader.coordinator.on_votes(vote(2))
@@ -190,12 +203,11 @@ def test_a_stuck_participant_excuses_no_other(has_voted: bool, statuses: list[in
     assert [row.status for row in leader.decide_rows] == statuses
 
 
-def test_a_participant_that_was_stuck_and_falls_silent_is_unavailable() -> None:
+def test_a_participant_that_reported_a_wait_and_falls_silent_is_unavailable() -> None:
     leader = leader_awaiting_votes()
-    leader.ctx.has_convoys = True
     leader.coordinator.on_votes(vote(2))
     leader.wait(400)
-    leader.coordinator.on_resolve(TxResolve(3, [TxRow(ALICE, 0, 2)]))
+    leader.coordinator.on_waits(waits_at(3))
     leader.wait(499)
     assert leader.decide_rows == []
     leader.wait(1)

@@ -219,49 +219,17 @@ def test_waiter_gives_way_to_an_undecided_older_one_that_gets_the_lock_first() -
     assert take_votes(leader) == [(1, Status.LOCK_CONFLICT)]
 
 
-def answer_pending(leader: ParticipantHarness) -> list[int]:
-    """Say once that transaction 0 is undecided, and return the transactions that give way."""
-    leader.take_sends()
+def test_a_lock_is_unanswered_a_second_after_its_coordinator_last_spoke_of_it() -> None:
+    leader = prepared_leader(11, 20)
+    leader.wait(900)
     leader.participant.on_pending(TxPending(1, [TxRow(ALICE, 0, 5)]))
-    leader.participant.flush()
-    return [number for number, status in take_votes(leader) if status == Status.LOCK_CONFLICT]
-
-
-def leader_with_a_holder(has_convoys: bool = True) -> ParticipantHarness:
-    leader = prepared_leader(11, 20, age=100)
-    leader.scheduler.set_convoys(has_convoys)
-    return leader
-
-
-def queue_younger(leader: ParticipantHarness, *numbers: int) -> None:
+    leader.ctx.stalled_us += 300_000
+    leader.wait(1_299)
+    assert leader.participant.unanswered() == set()
     leader.wait(1)
-    leader.receive_prepare(prepare_message(*(prepare_row(number, 11, 5, age=101) for number in numbers)))
-
-
-@pytest.mark.parametrize(("has_convoys", "losers"), [(True, [[1, 2], [3]]), (False, [[1, 2, 3], []])])
-def test_pending_counts_only_for_those_who_waited_when_it_was_asked(has_convoys, losers) -> None:
-    leader = leader_with_a_holder(has_convoys)
-    queue_younger(leader, 1, 2)
-    queue_younger(leader, 3)
-    assert [answer_pending(leader), answer_pending(leader)] == losers
-
-
-def test_each_copy_of_an_overdue_query_has_its_own_answer() -> None:
-    leader = leader_with_a_holder()
-    leader.wait(500)
-    queue_younger(leader, 1)
-    assert [answer_pending(leader) for _ in range(4)] == [[], [], [], [1]]
-
-
-def test_an_unanswered_query_is_forgotten() -> None:
-    leader = leader_with_a_holder()
-    queue_younger(leader, 1)
-    leader.participant.on_decision(decision(1, commit=False))
-    leader.wait(600)
-    for _ in range(3):  # the copies of the overdue query
-        answer_pending(leader)
-    queue_younger(leader, 2)
-    assert answer_pending(leader) == [2]
+    assert leader.participant.unanswered() == {TxId(ALICE, 0)}
+    leader.participant.on_decision(decision(0, commit=True))
+    assert leader.participant.unanswered() == set()
 
 
 def test_decision_of_an_earlier_attempt_does_not_count_for_the_holder() -> None:
@@ -485,7 +453,7 @@ def test_a_commit_about_a_copy_that_is_not_the_prepared_attempt_is_not_logged() 
     leader.receive_prepare(prepare_message(prepare_row(0, 11, 20, attempt_slot=9)))
     leader.apply_next_batch()
     leader.participant.on_decision(answer)
-    assert list(leader.queue.commits()) == [TxId(ALICE, 0)]
+    assert list(leader.queue.ends()) == [(TxId(ALICE, 0), True)]
 
 
 @pytest.mark.parametrize(("coordinator", "attempt_slot"), [(3, 5), (1, 9)])

@@ -1,0 +1,40 @@
+"""Gives transactions their ages, by a hybrid logical clock (Kulkarni and others, 2014).
+
+The clock follows the wall clock, but never goes back, and jumps past each age that it hears of. So whoever
+arrives after this leader has heard of a waiter is younger, however wrong the wall clocks are.
+"""
+
+from typing import Final
+
+from consensus.core.context import FAR_US, Context
+
+BULK_STAMPS_MAX: Final = 4_096
+
+
+class Ages:
+    def __init__(self, ctx: Context) -> None:
+        self._ctx = ctx
+        self._latest_us = 0
+        self._by_stamp: dict[int, int] = {}
+
+    @property
+    def now_us(self) -> int:
+        return max(self._latest_us, self._ctx.wall_us)
+
+    def hear_of(self, age_us: int) -> None:
+        if self._latest_us < age_us < FAR_US:  # a stored transaction may have any age that a client chose
+            self._latest_us = age_us
+
+    def next(self) -> int:
+        self._latest_us = age_us = max(self._latest_us + 1, self._ctx.wall_us)
+        return age_us
+
+    def of_bulk(self, stamp_us: int) -> int:
+        """A cancelled bulk comes again from its client, with the same stamp, and keeps its age."""
+        if not stamp_us:
+            return self.next()
+        if stamp_us not in self._by_stamp:
+            if len(self._by_stamp) >= BULK_STAMPS_MAX:
+                del self._by_stamp[next(iter(self._by_stamp))]
+            self._by_stamp[stamp_us] = self.next()
+        return self._by_stamp[stamp_us]

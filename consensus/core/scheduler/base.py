@@ -1,0 +1,192 @@
+"""How requests start, whichever policy makes the others wait. One starts with all its accounts or none."""
+
+from abc import abstractmethod
+from collections.abc import Callable, Collection, Iterable
+from typing import ClassVar, Final, Protocol
+
+from consensus.core.bank.machine import Result
+from consensus.core.bank.state import BankState
+from consensus.core.context import Context, Groups
+from consensus.core.scheduler.lock_table import LockTable
+from consensus.core.scheduler.requests import Age, Holder, Prepare, Request, Transaction, TurnRequest, Waiter
+from consensus.protocol.messages.entries import Batch
+from consensus.protocol.messages.txn import TxReserve
+from consensus.protocol.types import AccountId, Slot, TxId
+
+WAITERS_MAX: Final = 20_000
+
+
+class Coordinating(Protocol):
+    """What a scheduler needs of its leader's ``Coordinator``."""
+
+    def is_open(self, tx: TxId) -> bool: ...
+    def wound(self, tx: TxId, by: Age) -> None: ...
+
+
+class Participating(Protocol):
+    """What a scheduler needs of its leader's ``Participant``."""
+
+    def is_decided(self, holder: Holder) -> bool: ...
+    def ask(self, holder: Holder) -> None: ...
+    def unanswered(self) -> set[TxId]: ...
+
+
+class Scheduler(LockTable):
+    has_convoys: ClassVar[bool]
+    """Whether transactions also claim their accounts in other clusters, so that they gather here."""
+    participant: Participating
+    """It is made after the scheduler, and sets this field."""
+
+    def __init__(
+        self, ctx: Context, groups: Groups, state: Callable[[], BankState], coordinator: Coordinating
+    ) -> None:
+        self._ctx, self._groups, self._coordinator = ctx, groups, coordinator
+        self._lock_wait_us = int(ctx.topology.timings.lock_wait_ms * 1000)
+        super().__init__(state)
+
+    def clear(self) -> None:
+        super().clear()
+        self.bulk_slot: Slot = 0
+        """The slot of the bulks in flight, or 0."""
+        self.paused: frozenset[AccountId] = frozenset()
+        self._postponed: dict[TxId, Request] = {}
+        self._turns: dict[TxId, TurnRequest] = {}
+
+    # --- what a policy provides --------------------------------------------------------------
+
+    @abstractmethod
+    def age_for(self, stamp_us: int, is_bulk: bool = False) -> int:
+        """The age of a client's new request. ``stamp_us`` is the client's time of its first try, or 0."""
+
+    @abstractmethod
+    def is_free(self, accounts: Iterable[AccountId], takes_locks: bool = True) -> bool:
+        """Whether a request for ``accounts`` could start whatever its age: the usual case."""
+
+    @abstractmethod
+    def is_awaited(self, account: AccountId) -> bool: ...
+
+    @abstractmethod
+    def _admit(self, request: Request) -> None:
+        """Make a waiter of it, or start it."""
+
+    @abstractmethod
+    def withdraw(self, waiter: Waiter) -> Request: ...
+
+    @abstractmethod
+    def dispatch(self) -> None:
+        """Start the waiters that wait for nothing any more."""
+
+    @abstractmethod
+    def wake_us(self) -> int: ...
+
+    @abstractmethod
+    def on_timer(self) -> None: ...
+
+    def on_pending(self, txs: Collection[TxId]) -> None:
+        """Their coordinator has answered that ``txs`` are undecided."""
+
+    def on_prepare_repeated(self, tx: TxId, age_us: int) -> None:
+        """A vote on a transaction that :meth:`is_pending` was asked for again."""
+
+    def on_reservations(self, message: TxReserve) -> None:
+        """Another cluster asks this one to keep accounts free for its waiters."""
+
+    def on_stall(self, span_us: int) -> None:
+        """This process has stood still."""
+
+    def on_owner_changed(self, accounts: Iterable[AccountId]) -> list[Transaction]:
+        """Returns the waiting transactions that were routed by the old owners, to route them anew."""
+        return []
+
+    def flush(self) -> None:
+        """Send what other clusters must know. The prepares of this step have been sent."""
+
+    def overdue_accounts(self) -> set[AccountId]:
+        """The accounts that bulks must leave alone for now, since they lock without waiting."""
+        return set()
+
+    # --- starting ----------------------------------------------------------------------------
+
+    def is_log_clear(self) -> bool:
+        """Whether only packed bulks hold accounts, whose decisions precede any entry that is queued now."""
+        cross = self._state().cross
+        if cross.single_locks or self.claims or self.waiters:
+            return False
+        is_open, is_decided = self._coordinator.is_open, self.participant.is_decided
+        bulks = [cross.prepared[tx] for tx in cross.bulks]
+        return all(not is_open(bulk.tx) if bulk.coordinates else is_decided(bulk) for bulk in bulks)
+
+    def request(self, request: Request, is_bulk: bool = False) -> bool:
+        """Start it, or let it wait. Returns False if too many wait, or its transaction does already."""
+        if (is_bulk and self.is_log_clear()) or self.is_free(request.accounts):
+            self._start(request)
+            return True
+        return self._enqueue(request)
+
+    def _enqueue(self, request: Request) -> bool:
+        if len(self.waiters) >= WAITERS_MAX or request.tx in self.waiters:
+            return False
+        self._admit(request)
+        return True
+
+    def _start(self, request: Request) -> None:
+        if request.coordinator or type(request) is TurnRequest:
+            self.claim(request)
+        if self.paused and type(request) is Prepare and not self.paused.isdisjoint(request.accounts):
+            self._postponed[request.tx] = request
+        else:
+            request.run(request)
+
+    def is_pending(self, tx: TxId) -> bool:
+        return tx in self.waiters or tx in self._postponed
+
+    def cancel_prepare(self, tx: TxId) -> None:
+        if (waiter := self.waiters.get(tx)) and type(waiter.request) is Prepare:
+            self.withdraw(waiter)
+        elif request := self._postponed.pop(tx, None):
+            self.release(tx, request.accounts)
+
+    def pause(self, accounts: frozenset[AccountId]) -> None:
+        """For the sake of a read, prepares claim ``accounts`` but do not run. The empty set ends that."""
+        self.paused = accounts
+        if not accounts:
+            postponed, self._postponed = self._postponed, {}
+            for request in postponed.values():
+                request.run(request)
+
+    # --- turns -------------------------------------------------------------------------------
+
+    def take_turn(self, name: TxId, account: AccountId, start: Callable[[], object]) -> None:
+        """A turn is older than everybody. If it times out, it goes on without its account.
+
+        ``name`` must be no transaction's id. The claim lasts until :meth:`end_turn`.
+        """
+        request = TurnRequest(
+            name, [account], 0, 0, 0, self._ctx.now_us, lambda _: start(), lambda *_: start()
+        )
+        if self._turns.setdefault(name, request) is request and not self._enqueue(request):
+            start()
+
+    def end_turn(self, name: TxId) -> None:
+        if name in self.waiters:
+            self.withdraw(self.waiters[name])
+        if turn := self._turns.pop(name, None):
+            self.release(name, turn.accounts)
+
+    def accounts_of_turns(self, besides: TxId | None = None) -> list[AccountId]:
+        return [turn.accounts[0] for name, turn in self._turns.items() if name != besides]
+
+    def _is_too_early_for_a_turn(self, account: AccountId) -> bool:
+        """Bulks and moves look at the applied locks, and a bulk takes its own without a claim."""
+        return bool(self.bulk_slot) or account in self.handed_over
+
+    def on_bulk_proposed(self, slot: Slot) -> None:
+        self.bulk_slot = slot
+
+    def on_applied(self, batch: Batch, results: list[Result]) -> None:
+        """Call :meth:`dispatch` once the requests that must run again have been made."""
+        if self._state().slot == self.bulk_slot:
+            self.bulk_slot = 0
+        if self._turns:
+            self._on_freed(self.accounts_of_turns())
+        super().on_applied(batch, results)

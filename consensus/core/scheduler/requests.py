@@ -1,0 +1,62 @@
+"""The requests for accounts that a scheduler gets, and the waiters that they become."""
+
+from collections.abc import Callable, Hashable, Sequence
+from operator import attrgetter
+from typing import Any
+
+from msgspec import Struct
+
+from consensus.core.bank.twophase_state import Prepared
+from consensus.protocol.messages.entries import CrossItem, Item
+from consensus.protocol.messages.txn import PrepareRow
+from consensus.protocol.types import AccountId, ClusterId, Slot, TxId
+
+
+class Request(Struct, eq=False):
+    """``coordinator`` is 0 without two-phase commit. ``abort`` gets a status, and the accounts to blame."""
+
+    tx: TxId
+    accounts: Sequence[AccountId]
+    age_us: int
+    coordinator: ClusterId
+    attempt_slot: Slot
+    arrived_us: int
+    run: Callable[[Any], object]
+    abort: Callable[[Any, int, list[AccountId]], object]
+
+
+class Transaction(Request):
+    """A client's. It shares a convoy only with those of its ``band``, which it may get if it runs again."""
+
+    item: Item | CrossItem
+    settled_below: int
+    band: Hashable = None
+    runs_again: bool = False
+
+
+class Prepare(Request):
+    """Another cluster's request for a vote. Its transaction holds locks there."""
+
+    row: PrepareRow
+
+
+class TurnRequest(Request):
+    """Bulks and moves leave out the accounts that they find locked. A turn gets them a busy one."""
+
+
+type Holder = Request | Prepared
+type Age = tuple[int, TxId]
+"""The smaller is the older. Ids break ties, so all clusters agree on the order."""
+
+age_of: Callable[[Holder], Age] = attrgetter("age_us", "tx")
+
+
+class Waiter(Struct, eq=False):
+    request: Request
+    accounts: Sequence[AccountId]
+    """Those of the request, each once."""
+    age: Age
+    waits_at: AccountId = 0
+    """The account in whose line it stands, if the policy has lines."""
+    first_since_us: int = 0
+    """When it first came to the head of a line."""

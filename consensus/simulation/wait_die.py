@@ -1,0 +1,144 @@
+"""The rules for waiting that the sandbox teaches: wait-die (Rosenkrantz, Stearns and Lewis, 1978).
+
+A waiter has a *place* in the queue of each of its accounts, oldest first. A client's transaction holds
+nothing while it waits at its coordinator, so it may wait for anybody. A prepare holds locks in another
+cluster. It may wait for a younger transaction, but gives way to an older one (``lock_conflict``). It does so
+at once if this cluster coordinates the older one. Otherwise that one may be decided already, so the prepare
+waits while the participant asks. Whoever still waits after ``lock_wait_ms`` aborts (``lock_timeout``).
+
+The beats of saved links depend on every order in this file.
+"""
+
+from bisect import insort
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import takewhile
+from operator import attrgetter
+
+from consensus.core.context import FAR_US
+from consensus.core.scheduler.base import Scheduler
+from consensus.core.scheduler.requests import Holder, Prepare, Request, TurnRequest, Waiter, age_of
+from consensus.protocol.messages.client import Status
+from consensus.protocol.types import AccountId, TxId
+
+
+class WaitDie(Scheduler):
+    has_convoys = False
+
+    def clear(self) -> None:
+        super().clear()
+        self._queues: dict[AccountId, list[Waiter]] = {}
+        self._deadlines_us: dict[TxId, int] = {}
+        """Of each waiter, the earliest first."""
+        self._changed: list[AccountId] = []
+
+    def age_for(self, stamp_us: int, is_bulk: bool = False) -> int:
+        return stamp_us or self._ctx.wall_us
+
+    # --- waiting -----------------------------------------------------------------------------
+
+    def is_free(self, accounts: Iterable[AccountId], takes_locks: bool = True) -> bool:
+        return not any(self.is_held(account) or account in self._queues for account in accounts)
+
+    def is_awaited(self, account: AccountId) -> bool:
+        return account in self._queues
+
+    def _holders_before(self, waiter: Waiter) -> list[Holder]:
+        return [holder for account in waiter.accounts for holder in self.holders(account)]
+
+    def _places_before(self, waiter: Waiter) -> Iterator[Request]:
+        for account in waiter.accounts:
+            for ahead in takewhile(lambda each: each is not waiter, self._queues[account]):
+                yield ahead.request
+
+    def _must_wait(self, waiter: Waiter) -> bool:
+        if type(waiter.request) is TurnRequest and self._is_too_early_for_a_turn(waiter.accounts[0]):
+            return True
+        return any(self.is_held(each) or self._queues[each][0] is not waiter for each in waiter.accounts)
+
+    def _admit(self, request: Request) -> None:
+        waiter = self.waiters[request.tx] = Waiter(request, sorted(set(request.accounts)), age_of(request))
+        self._deadlines_us[request.tx] = self._ctx.now_us + self._lock_wait_us
+        for account in waiter.accounts:
+            insort(self._queues.setdefault(account, []), waiter, key=attrgetter("age"))
+        if not self._must_wait(waiter):  # no release will wake it
+            self._changed += waiter.accounts
+        elif type(request) is Prepare:
+            self._judge(waiter, self._older_rivals(waiter))
+
+    def withdraw(self, waiter: Waiter) -> Request:
+        del self.waiters[waiter.request.tx], self._deadlines_us[waiter.request.tx]
+        for account in waiter.accounts:
+            self._queues[account].remove(waiter)
+            if not self._queues[account]:
+                del self._queues[account]
+        self._on_freed(waiter.accounts)
+        return waiter.request
+
+    def _on_freed(self, accounts: Iterable[AccountId] | None) -> None:
+        self._changed += filter(self._queues.__contains__, self._queues if accounts is None else accounts)
+
+    def _on_locked(self, accounts: Sequence[AccountId]) -> None:
+        """The waiters were judged when these accounts were claimed."""
+
+    def dispatch(self) -> None:
+        while self._changed:
+            changed, self._changed = self._changed, []
+            free = [account for account in changed if account in self._queues and not self.is_held(account)]
+            for waiter in dict.fromkeys([waiter for account in free for waiter in self._queues[account]]):
+                if waiter.request.tx in self.waiters and not self._must_wait(waiter):
+                    self._start(self.withdraw(waiter))
+
+    # --- dying -------------------------------------------------------------------------------
+
+    def _prepares(self) -> list[Waiter]:
+        return [waiter for waiter in self.waiters.values() if type(waiter.request) is Prepare]
+
+    def _older_rivals(self, waiter: Waiter, only_holders: bool = False) -> list[Holder]:
+        """Those before it that may yet wait for a lock in another cluster."""
+        ahead = [*self._holders_before(waiter), *(() if only_holders else self._places_before(waiter))]
+        older = [each for each in ahead if each.coordinator and age_of(each) < waiter.age]
+        return [each for each in older if not self.participant.is_decided(each)]
+
+    def _judge(self, waiter: Waiter, rivals: list[Holder]) -> None:
+        if any(rival.coordinator == self._ctx.cluster.id for rival in rivals):
+            waiter.request.abort(self.withdraw(waiter), Status.LOCK_CONFLICT, [])
+            return
+        for rival in rivals:
+            self.participant.ask(rival)
+
+    def _on_taken(self, tx: TxId, accounts: Sequence[AccountId]) -> None:
+        self._changed += (awaited := self._queues.keys() & accounts)
+        for waiter in self._prepares() if awaited else ():
+            if not awaited.isdisjoint(waiter.accounts):
+                rivals = self._older_rivals(waiter, only_holders=True)
+                self._judge(waiter, [rival for rival in rivals if rival.tx == tx])
+
+    def on_pending(self, txs: Collection[TxId]) -> None:
+        for waiter in self._prepares():
+            if any(rival.tx in txs for rival in self._older_rivals(waiter)):
+                waiter.request.abort(self.withdraw(waiter), Status.LOCK_CONFLICT, [])
+
+    # --- timing out --------------------------------------------------------------------------
+
+    def wake_us(self) -> int:
+        if not self.waiters:
+            return FAR_US
+        return 0 if self._changed else next(iter(self._deadlines_us.values()))
+
+    def on_timer(self) -> None:
+        now_us = self._ctx.now_us
+        for tx in [tx for tx, deadline_us in self._deadlines_us.items() if deadline_us <= now_us]:
+            waiter = self.waiters[tx]
+            if self._is_about_to_start(waiter):
+                del self._deadlines_us[tx]
+                self._deadlines_us[tx] = now_us + self._lock_wait_us
+                self._changed += waiter.accounts
+            else:
+                waiter.request.abort(self.withdraw(waiter), Status.LOCK_TIMEOUT, [])
+        self.dispatch()
+
+    def _is_about_to_start(self, waiter: Waiter) -> bool:
+        """Whether it is next in line, and the decisions that will free its accounts are being logged."""
+        holders = self._holders_before(waiter)
+        is_next = not any(ahead.coordinator for ahead in self._places_before(waiter))
+        return bool(holders) and is_next and all(map(self.participant.is_decided, holders))
