@@ -22,6 +22,7 @@ from consensus.sandbox.boards.counterexample import StepBefore, create_search, s
 from consensus.sandbox.boards.failed_run import FailedRun, failed_run
 from consensus.sandbox.boards.rules import RULES, switched_off
 from consensus.simulation import exhaustive, seal_search
+from consensus.simulation.abstract_log import waiting
 from consensus.simulation.abstract_log.scopes import SCOPES as LOG_SCOPES
 from consensus.simulation.abstract_log.search import LogSearch
 from consensus.simulation.breadth_first import Found
@@ -35,10 +36,12 @@ PROGRESS_EVERY_SEEDS = 100
 RANDOM_START_MAX = 10**9
 SCOPE_GROUPS = {
     "abstract-log": [*LOG_SCOPES],
+    "waiting": [*waiting.SCOPES],
     "seals": [*seal_search.SCOPES],
     # ``ballots`` comes last, since nobody has seen it end.
     "all": sorted(
-        [*LOG_SCOPES, *seal_search.SCOPES, *exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE], key="ballots".__eq__
+        [*LOG_SCOPES, *waiting.SCOPES, *seal_search.SCOPES, *exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE],
+        key="ballots".__eq__,
     ),
 }
 type LinkToMoves = Callable[[dict[str, str], list[str], str], str]
@@ -94,7 +97,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--scenario", choices=SCENARIOS, help="inject one kind of fault instead of a mix")
     what_to_run.add_argument(
         "--exhaustive",
-        choices=(*exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE, *LOG_SCOPES, *seal_search.SCOPES, *SCOPE_GROUPS),
+        choices=(
+            *exhaustive.SCOPES,
+            TWO_PHASE_COMMIT_SCOPE,
+            *LOG_SCOPES,
+            *waiting.SCOPES,
+            *seal_search.SCOPES,
+            *SCOPE_GROUPS,
+        ),
         help="search every interleaving of a small bank, without seeds",
     )
     parser.add_argument(
@@ -213,6 +223,8 @@ def _search(scope: str, disabled_rule: str) -> tuple[Found, StepBefore | None]:
     if scope in seal_search.SCOPES:
         return seal_search.SealSearch(scope, _print_search_progress).run(), None
     with switched_off(disabled_rule):
+        if scope in waiting.SCOPES:
+            return waiting.WaitingSearch(scope).run(), None
         if scope in LOG_SCOPES:
             return LogSearch(LOG_SCOPES[scope], _print_search_progress).run(), None
         search = create_search(scope, _print_search_progress)

@@ -9,4 +9,5 @@ deposed leader for ever, and every message stays deliverable for ever. Read the 
 * ``checks``: what must hold in each state.
 * ``search``: visits the states, and shortens the path to a violation.
 * ``story``: tells that path in words.
+* ``waiting``: a search of its own over the same leaders, for deadlocks and starved waiters.
 """
