@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from consensus.benchmark.options import BenchOptions
+from consensus.cli.bench import conflict_rows
 from consensus.cli.bench import hub_rows as hub_bench
 from consensus.cli.bench.harness import Report, standard_topology
 from tests.virtual.bank import Setup, on_virtual_bank
@@ -31,3 +32,16 @@ async def test_a_hub_that_runs_out_of_money_misses_the_target_for_failures(bank)
     *rates, failed = report.rows
     assert all(row.value > 0 for row in rates)
     assert failed.met is False and report.conserved
+
+
+@pytest.mark.long
+@on_virtual_bank(Setup(nodes=1, far_s=0.03, balance=10**4))
+async def test_transactions_that_conflict_keep_a_sixth_of_one_hubs_rate_and_none_fails(bank):
+    async def on_this_bank(measurement):
+        return await measurement(bank.topology, bank.secret)
+
+    report, options = Report(), BenchOptions(duration_s=0.6, warmup_s=0.1)
+    await report.measure(conflict_rows.group(on_this_bank, options), rounds=1)
+    *shares, failed = report.rows
+    assert len(shares) == 3 and all(row.value > 1 / 6 for row in shares), [row.value for row in shares]
+    assert failed.met and report.conserved
