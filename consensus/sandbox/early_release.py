@@ -5,26 +5,34 @@ No log entry does that, so only the node's memory changes, and the node cannot r
 
 from msgspec.structs import replace
 
-from consensus.core.bank.twophase_state import Prepared
+from consensus.core.bank.twophase_state import Prepared, TwoPhaseState
 from consensus.core.replica.replica import Replica
-from consensus.protocol.types import AccountId, TxId
+from consensus.protocol.types import AccountId, Slot, TxId
+
+
+class LooseLocks(TwoPhaseState):
+    """Takes over from ``strict``, and lets a prepared transaction have fewer locks than legs."""
+
+    def __init__(self, strict: TwoPhaseState) -> None:
+        vars(self).update(vars(strict))
+        self._released: set[tuple[TxId, Slot, AccountId]] = set()
+
+    def release_early(self, account: AccountId) -> TxId:
+        holder = self.single_locks.pop(account)
+        del self.single_undo[account]
+        self._released.add((holder, self.prepared[holder].slot, account))
+        return holder
+
+    def release(self, tx: TxId, prepared: Prepared) -> None:
+        legs = zip(prepared.legs[::2], prepared.legs[1::2], strict=True)
+        locked = [leg for leg in legs if (tx, prepared.slot, leg[0]) not in self._released]
+        super().release(tx, replace(prepared, legs=sum(locked, ())))
 
 
 def release_early(replica: Replica, account: AccountId) -> TxId:
     """Returns the former holder. Its change stays in the balance, and an abort will still subtract it."""
-    cross = replica.machine.state.cross
-    holder, release = cross.single_locks.pop(account), cross.release
-    held = cross.prepared[holder]
-    del cross.single_undo[account]
-
-    def release_the_rest(tx: TxId, prepared: Prepared) -> None:
-        if prepared.slot == held.slot and tx == holder:
-            legs = zip(prepared.legs[::2], prepared.legs[1::2], strict=True)
-            prepared = replace(
-                prepared, legs=tuple(part for leg in legs if leg[0] != account for part in leg)
-            )
-        release(tx, prepared)
-
-    cross.release = release_the_rest  # type: ignore[method-assign]
+    state = replica.machine.state
+    locks = state.cross = state.cross if isinstance(state.cross, LooseLocks) else LooseLocks(state.cross)
+    holder = locks.release_early(account)
     replica.scheduler.release(holder, [account])
     return holder
