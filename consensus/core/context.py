@@ -48,6 +48,8 @@ class Context:
         self.now_us = 0
         self.stalled_us = 0
         """For how long this process has stood still while it led, for example in a paused machine."""
+        self.unchosen_since_us = FAR_US
+        """Since when this leader has had proposals in flight and applied none, by :attr:`awake_us`."""
         self.buffered_us = 0
         """How long the current message was buffered before this step. Timeouts count from its arrival."""
         self.out = Outputs()
@@ -72,6 +74,11 @@ class Context:
     def awake_us(self) -> int:
         """A clock that stops while this process does, so that a stall is not taken for another's silence."""
         return self.now_us - self.stalled_us
+
+    @property
+    def is_log_stuck(self) -> bool:
+        """A leader that gets nothing chosen must fall silent, or other clusters would keep waiting."""
+        return self.awake_us - self.unchosen_since_us >= self.vote_timeout_us
 
     def silent_clusters(self) -> set[ClusterId]:
         before_us = self.awake_us - self.silence_us

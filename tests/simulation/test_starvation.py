@@ -4,7 +4,7 @@ import pytest
 
 from consensus.core.step_io import Cut, Move
 from consensus.protocol.messages import bulk
-from consensus.protocol.messages.client import ReadRefused, Refusal
+from consensus.protocol.messages.client import ReadRefused, Refusal, Status
 from consensus.protocol.topology import Limits
 from consensus.simulation.invariants import Violation
 from tests.mutations.scheduler import a_freed_account_wakes_nobody
@@ -117,3 +117,36 @@ def test_an_audit_waits_for_no_bulk(busy):
         busy.step(leader, Cut(1))
     busy.run_due_events()
     assert busy.whole.cuts == 1
+
+
+def bank_whose_third_cluster_chooses_nothing():
+    """The disks of its followers hang, but they answer heartbeats. So its leader stays in office."""
+    bank = DistantBank()
+    bank.stuck |= {8, 9}
+    return bank
+
+
+def test_a_participant_that_chooses_nothing_cannot_keep_a_vote_open_for_ever():
+    bank = bank_whose_third_cluster_chooses_nothing()
+    for transfer in ((1, 21), (11, 21), (11, 12)):
+        bank.pay(*transfer)
+        bank.hop(3)
+    bank.hop(230)
+    unavailable = Status.PARTICIPANT_UNAVAILABLE
+    assert 7 in bank.leaders and bank.client.status_by_number == {1: unavailable, 2: unavailable, 3: 0}
+
+
+def test_a_coordinator_that_chooses_nothing_loses_its_reservations_and_ends_the_waits_for_its_locks():
+    bank = bank_whose_third_cluster_chooses_nothing()
+    bank.pay(21, 1)
+    bank.hop(3)
+    for _ in range(5):
+        bank.pay(21, 11)
+    bank.hop(3)
+    assert 11 in bank.replica(4).scheduler.reserved_from_afar
+    reserved, locked = bank.pay(11, 2), bank.pay(1, 3)
+    bank.hop(330)
+    assert 7 in bank.leaders and bank.client.status_by_number == {reserved: 0, locked: Status.LOCK_TIMEOUT}
+    bank.stuck.clear()
+    bank.hop(40)
+    assert len(bank.client.status_by_number) == 8

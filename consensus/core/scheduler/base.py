@@ -94,6 +94,9 @@ class Scheduler(LockTable):
     def on_stall(self, span_us: int) -> None:
         """This process has stood still."""
 
+    def on_log_busy(self) -> None:
+        """A step begins with proposals in flight."""
+
     def on_owner_changed(self, accounts: Iterable[AccountId]) -> list[Transaction]:
         """Returns the waiting transactions that were routed by the old owners, to route them anew."""
         return []

@@ -179,6 +179,8 @@ class WoundWait(Scheduler):
 
     def flush(self) -> None:
         """A prepare thus arrives before its reservation ends."""
+        if self._ctx.is_log_stuck:
+            return
         audit = self._state().audit
         self._notices.send_waits(self.waiters, audit)
         if self._have_lines_changed or self._must_repeat:
@@ -224,6 +226,9 @@ class WoundWait(Scheduler):
 
     def on_stall(self, span_us: int) -> None:
         self._ctx.stalled_us += span_us
+
+    def on_log_busy(self) -> None:
+        self._ctx.unchosen_since_us = min(self._ctx.unchosen_since_us, self._ctx.awake_us)
 
     def wake_us(self) -> int:
         if not self.waiters:
