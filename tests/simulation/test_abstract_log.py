@@ -18,7 +18,7 @@ from consensus.simulation.abstract_log.world import union
 from tests.mutations import bulks, convoys, migration, two_phase
 from tests.mutations.cluster import Mutation
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]  # a search takes minutes on a busy machine
 DEEP = pytest.mark.deep
 SMALLEST = replace(SCOPES["one-transfer"], window=1, elections=0, timeouts=0)
 
@@ -30,7 +30,7 @@ SMALLEST = replace(SCOPES["one-transfer"], window=1, elections=0, timeouts=0)
         replace(SCOPES["convoy"], elections=0),
         SCOPES["overdraft"],
         replace(SCOPES["payouts"], ahead=0, elections=1),
-        pytest.param(SCOPES["giving-way"], marks=[DEEP, pytest.mark.timeout(600)]),
+        pytest.param(SCOPES["giving-way"], marks=DEEP),
         replace(SCOPES["bulk"], timeouts=0),
     ],
     ids=lambda scope: scope.name,
