@@ -280,7 +280,7 @@ class BankClient:
             deadline_s: seconds until the client gives up; None for the topology's default deadline.
             tx_id: an id from :meth:`new_tx_id`; None for a fresh one. If you pass an id to a client with
                 ``raises=True``, :meth:`resolve` finds the outcome even if this call is cancelled.
-            age_us: the timestamp of the first attempt, if this is a retry; see :meth:`submit_nowait`.
+            age_us: has no effect; see :meth:`submit_nowait`.
             keep: make the nodes trace every step of this transaction; normally they trace only a sample of
                 the transactions. Ignored if ``tx_id`` is given.
             reference: your own text of up to 140 characters, for statements and searches. A site stores it,
