@@ -165,7 +165,7 @@ def test_a_stream_waits_for_a_client_that_does_not_read(address: Address) -> Non
 
 def test_a_stream_that_fails_halfway_is_cut_off(address: Address) -> None:
     for _ in ("first", "the server still notices failures"):
-        with pytest.raises(http.client.IncompleteRead):
+        with pytest.raises(ConnectionResetError):
             get(address, "/test/failing").read()
 
 
