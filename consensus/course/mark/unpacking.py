@@ -4,7 +4,7 @@ import io
 import re
 import zipfile
 from importlib.util import find_spec
-from os.path import commonprefix
+from itertools import takewhile
 from pathlib import PurePosixPath
 from typing import Final
 
@@ -114,7 +114,9 @@ def _submissions(archive: zipfile.ZipFile, files: list[zipfile.ZipInfo]) -> tupl
 
 def _drop_title(rows: list[Row]) -> None:
     """Both an assignment's title and a user name may have underscores. The title is what all files share."""
-    start = commonprefix([row.cells[1] for row in rows]).rfind("_") + 1  # noqa: RUF071 - these are no paths
+    columns = zip(*(row.cells[1] for row in rows), strict=False)
+    shared = "".join(column[0] for column in takewhile(lambda column: len(set(column)) == 1, columns))
+    start = shared.rfind("_") + 1
     for row in rows:
         row.cells[1] = row.cells[1][start:]
 
