@@ -240,10 +240,10 @@ def test_guides_set_up_and_operate_a_bank_on_three_hosts(operator: Operator) -> 
     assert operator.balances() == backup_balances
 
 
-def test_a_bank_of_0_10_without_tls_is_upgraded_and_operated(operator: Operator, tmp_path: Path) -> None:
+def test_a_bank_of_0_11_without_tls_is_upgraded_and_operated(operator: Operator, tmp_path: Path) -> None:
     hosts, released_checkout = operator.hosts, tmp_path / "released"
     released_checkout.mkdir()
-    archive = subprocess.check_output(("git", "archive", COMMITS["0.10"]), cwd=ROOT)
+    archive = subprocess.check_output(("git", "archive", COMMITS["0.11"]), cwd=ROOT)
     subprocess.run(("tar", "-x"), input=archive, cwd=released_checkout, check=True)
     topology = msgspec.structs.replace(generate_hosts([FIRST, SECOND, THIRD], tls=""), init=False)
     (tmp_path / "nodes.yaml").write_text(topology_file.dump(topology))
@@ -274,6 +274,8 @@ def test_a_bank_of_0_10_without_tls_is_upgraded_and_operated(operator: Operator,
     hosts.install(DESK, ROOT)
     operator.wait_for_voters(9)
     assert operator.balances() == balances
+    operator.rest("reset/", {})  # the load's checker begins from the initial balances
+    operator.wait_for_voters(9)
     with operator.load() as result:
         operator.replace_a_host()
         operator.add_a_cluster()
