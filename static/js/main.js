@@ -8,6 +8,7 @@
 
 import { writeToUrl } from "./base/query.js";
 import { find, show, text } from "./base/dom.js";
+import { sitePath } from "./base/site.js";
 import { withCurrentLevel, startLevels } from "./shell/level.js";
 import { RECORDED_MARKS_MAX } from "./feed/landmarks.js";
 import { PlaybackControls, numberParam } from "./feed/playback.js";
@@ -58,7 +59,7 @@ const { page, live: livePath, replay: replayUrl, moment: momentPageUrl } = docum
 const openingQuery = new URLSearchParams(location.search);
 const store = new Store();
 const playback = new PlaybackControls(store, {
-  page: momentPageUrl ?? "/", replays: find("[data-replays]") !== null, say: (words) => toast(words),
+  page: momentPageUrl ?? sitePath(), replays: find("[data-replays]") !== null, say: (words) => toast(words),
 });
 
 /** Load sentences.json. Returns `narrate`, and `isNotable`, which tests whether an event belongs in event lists. */
@@ -179,7 +180,7 @@ async function start() {
     store, narrate, isNotable, moves: playback, actions,
     onTheme: (listener) => themeListeners.push(listener), onLevel: (listener) => levelListeners.push(listener),
   });
-  const whyPanel = new Why(store, narrate, momentPageUrl ?? "/");
+  const whyPanel = new Why(store, narrate, momentPageUrl ?? sitePath());
   levelListeners.push(() => whyPanel.redrawText(), store.wake);
   startLevels(() => levelListeners.forEach((listener) => listener()));
   // The header and the time bar have room for only one line, so they always use the plain level of detail.

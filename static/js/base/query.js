@@ -1,5 +1,7 @@
 /** Reads and writes the page's address without adding history entries. */
 
+import { sitePath } from "./site.js";
+
 /**
  * Safari refuses more than 100 changes of the address in ten seconds, and other browsers more than 200. After `BURST`
  * changes in that time, each further one waits for `DELAY_MS`, and only the newest is made.
@@ -52,5 +54,5 @@ export const writeToUrl = (values) => replaceAddress(addressWith(values));
 /** The address at which the stage plays a subject (panels/bankstage.js) of the bank or recording that this page shows. */
 export function stageAddress(subject, ts) {
   const recording = queryParameter("recording");
-  return `/?${new URLSearchParams({ ...(recording && { recording, t: ts }), follow: `${subject}@${ts}` })}`;
+  return sitePath(`?${new URLSearchParams({ ...(recording && { recording, t: ts }), follow: `${subject}@${ts}` })}`);
 }

@@ -1,6 +1,7 @@
 /** Reads and polls the site's REST API, authenticated by the page's session cookie. */
 
 import { jsonOf } from "./json.js";
+import { sitePath } from "./site.js";
 
 export const MAY_BE_DONE = "It may have been done all the same; press again to find out.";
 
@@ -19,7 +20,7 @@ export async function fetchJson(url, options = { headers: { accept: "application
   return jsonOf(response);
 }
 
-export const read = (path, options) => fetchJson(`/api/${path}`, options);
+export const read = (path, options) => fetchJson(sitePath(`api/${path}`), options);
 
 /** A POST without a body, with the CSRF token of `form`. */
 export const post = (path, form) => read(path, { method: "POST", headers: { "X-CSRFToken": form.elements.csrfmiddlewaretoken.value } });

@@ -2,6 +2,7 @@
 
 import { attribute, find, findAll, show, text } from "../base/dom.js";
 import { parseJson } from "../base/json.js";
+import { sitePath } from "../base/site.js";
 
 const SHOWN_BYTES_MAX = 200_000;
 const KEY = "[data-name=Idempotency-Key]";
@@ -18,7 +19,7 @@ function requestOf(form) {
   const file = find("[data-file]", form)?.files[0];
   const body = file ?? find("[data-body]", form)?.value;
   if (body) headers["Content-Type"] = file ? find("[data-type]", form).value : "application/json";
-  return { url: `${location.origin}${path}${query.size ? `?${query}` : ""}`, method: form.dataset.method, headers, body };
+  return { url: `${location.origin}${sitePath(path.slice(1))}${query.size ? `?${query}` : ""}`, method: form.dataset.method, headers, body };
 }
 
 const curlOf = ({ url, method, headers, body }) => [
@@ -64,7 +65,7 @@ function showTransfer({ body }, words, { id, clusters = [] } = {}) {
   text(arrow, `pays ${amount}`);
   text(finding, words);
   show(play, clusters.length > 0);
-  play.href = `/transactions/${id}/`;
+  play.href = sitePath(`transactions/${id}/`);
 }
 
 const showCurl = (form) => text(find("[data-curl] code"), curlOf(requestOf(form)));

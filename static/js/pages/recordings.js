@@ -4,6 +4,7 @@
  */
 
 import { find, show, text } from "../base/dom.js";
+import { sitePath } from "../base/site.js";
 
 /** Upload a file. Resolves with the site's JSON response. */
 function uploadFile(form, file, onProgress) {
@@ -46,7 +47,7 @@ export function start() {
       uploadKey = upload.key;
       text(statusLine, "");
       form.reset();
-      globalThis.htmx.ajax("GET", "/recordings/?part=uploads", "#uploads");
+      globalThis.htmx.ajax("GET", sitePath("recordings/?part=uploads"), "#uploads");
     } catch (error) {
       text(statusLine, `Not sent: ${error.message}`);
     }
@@ -56,6 +57,6 @@ export function start() {
   // Open the uploaded recording as soon as it is ready. A visitor who has left the page finds it in the list later.
   uploadList.addEventListener("refreshed", () => {
     const row = uploadKey && find(`[data-upload-key="${uploadKey}"]`, uploadList);
-    if (row?.dataset.recording) location.assign(`/?recording=${encodeURIComponent(row.dataset.recording)}&play=1`);
+    if (row?.dataset.recording) location.assign(sitePath(`?recording=${encodeURIComponent(row.dataset.recording)}&play=1`));
   });
 }

@@ -11,6 +11,7 @@ import { queryParameter, writeToUrl } from "../base/query.js";
 import { attribute, find, isEnteringSince, show } from "../base/dom.js";
 import { afterPress } from "../base/press.js";
 import { Paced } from "../base/paced.js";
+import { sitePath } from "../base/site.js";
 import { rangeWords } from "../feed/select.js";
 import { Awaited } from "../stage/awaited.js";
 import { clockOf } from "../stage/player.js";
@@ -39,7 +40,7 @@ const NEAR_US = 1_500_000;
 const loadBeats = async () => (await import("bank/stage/beats.js")).beatsOf;
 
 /** The cards of a batch or a bulk stand for many accounts. */
-const openStatement = (id) => location.assign(/^\d+$/.test(id) ? `/accounts/${id}/` : "/accounts/");
+const openStatement = (id) => location.assign(sitePath(/^\d+$/.test(id) ? `accounts/${id}/` : "accounts/"));
 
 export class BankStage {
   /**

@@ -8,6 +8,7 @@ import { find, findAll, icon, make, show } from "../base/dom.js";
 import { count, timeOfDay } from "../base/format.js";
 import { afterPress } from "../base/press.js";
 import { Paced } from "../base/paced.js";
+import { sitePath } from "../base/site.js";
 import { followWordOf } from "../stage/address.js";
 import { markTerms } from "../shell/terms.js";
 import { whyButton } from "../shell/why.js";
@@ -87,7 +88,7 @@ export function playButton(event, view) {
 function outcomeOf({ tx, outcome }, sentence) {
   const look = { class: `tag ${{ committed: "tag-good", aborted: "tag-bad" }[outcome] ?? "tag-warn"}` };
   if (!hasPage(tx)) return make("span", look, outcome);
-  return make("a", { ...look, href: `/transactions/${tx}/`, "aria-label": `Details of: ${sentence}` }, outcome);
+  return make("a", { ...look, href: sitePath(`transactions/${tx}/`), "aria-label": `Details of: ${sentence}` }, outcome);
 }
 
 /** The parts of a sentence. A transfer and its outcome are drawn as on its card, in the colours of its clusters. */

@@ -13,6 +13,7 @@ import { failoversIn, whatBecameOf } from "../map/since.js";
 import { isOver, situationOf } from "../map/story.js";
 import { when } from "../map/idioms.js";
 import { fetchJson, post, read, repeat } from "../base/rest.js";
+import { sitePath } from "../base/site.js";
 import { hasMajority } from "../feed/select.js";
 import { clipAddress } from "../stage/address.js";
 import { markSlowMotion, OFFLINE_CAPTION } from "../shell/frame.js";
@@ -123,7 +124,7 @@ export class LiveMap extends EventTarget {
   #leaveRun() {
     if (!isPlanOrResult(this.content.run)) return;
     if (this.isPlanPage) {
-      location.assign("/shards/");
+      location.assign(sitePath("shards/"));
       return;
     }
     this.#focusMap();
@@ -346,7 +347,7 @@ export class LiveMap extends EventTarget {
   }
 
   #linksOf(account) {
-    const why = make("a", { href: `/redistributions/${this.key && `${this.key}/`}?account=${account}#why` }, "Why?");
+    const why = make("a", { href: sitePath(`redistributions/${this.key && `${this.key}/`}?account=${account}#why`) }, "Why?");
     if (this.isPlanPage) {
       why.addEventListener("click", (event) => {
         event.preventDefault();
@@ -360,8 +361,8 @@ export class LiveMap extends EventTarget {
     const batch = batches.filter(isKept).findLast(({ dots }) => dots.some((dot) => picture.dots[dot] === account));
     return [
       why,
-      make("a", { href: `/accounts/${account}/` }, "Balance"),
-      ...(hasPartners ? [make("a", { href: `/shards/by-hand/?account=${account}` }, "Divide by hand")] : []),
+      make("a", { href: sitePath(`accounts/${account}/`) }, "Balance"),
+      ...(hasPartners ? [make("a", { href: sitePath(`shards/by-hand/?account=${account}`) }, "Divide by hand")] : []),
       ...(batch ? [make("a", { href: clipAddress(this.key, batch.number) }, "Its batch")] : []),
     ];
   }

@@ -2,6 +2,7 @@
 
 import { find, findAll, show, text } from "../base/dom.js";
 import { count } from "../base/format.js";
+import { sitePath } from "../base/site.js";
 import { hasNothingToGain } from "../map/atrest.js";
 import { situationOf } from "../map/story.js";
 import { placeAt } from "./steering.js";
@@ -45,7 +46,7 @@ export class MapCommands {
     const shown = [...COMMANDS[situationOf(run)](content), state === "groups" && "by-hand"];
     for (const button of findAll("[data-command]", this.root)) show(button, shown.includes(button.dataset.command));
     if (shown.includes("rollback"))
-      this.#button("rollback")?.setAttribute("formaction", `/redistributions/${run.id}/rollback/`);
+      this.#button("rollback")?.setAttribute("formaction", sitePath(`redistributions/${run.id}/rollback/`));
     if (shown.includes("few") && this.#button("few"))
       text(this.#button("few"), `Move only my ${count(new Set(now.few.transfers.flat()).size)} accounts`);
     find("#map-commands > [data-command=redistribute]")?.classList.toggle("button-main", !hasNothingToGain(content));

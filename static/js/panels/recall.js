@@ -2,6 +2,7 @@
 
 import { jsonOf } from "../base/json.js";
 import { fetchJson } from "../base/rest.js";
+import { sitePath } from "../base/site.js";
 import { Recorded } from "../feed/recorded.js";
 import { parseClipWord, parseFollowWord } from "../stage/address.js";
 import { recordedBeats } from "../stage/awaited.js";
@@ -30,7 +31,7 @@ function recordingBeats(metadata, word) {
 
 /** The site keeps a transfer that was sent by hand whole (bankweb/ledger/clips.py). */
 export async function clipBeats(tx) {
-  const response = await fetch(`/transactions/${tx}/?part=clip`);
+  const response = await fetch(sitePath(`transactions/${tx}/?part=clip`));
   if (response.status !== 200) return NOTHING;
   const { state, events } = await jsonOf(response);
   return beatsOf(state, events, { tx });
@@ -45,7 +46,7 @@ async function batchBeats({ clip, number }) {
 }
 
 async function stepBeats(tx) {
-  const response = await fetch(`/api/transactions/${tx}/steps/`);
+  const response = await fetch(sitePath(`api/transactions/${tx}/steps/`));
   if (response.status === 404) return NOTHING;
   const stored = await jsonOf(response);
   if (!response.ok) throw new Error(stored.detail);

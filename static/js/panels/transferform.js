@@ -4,9 +4,11 @@
  */
 
 import { find, findAll } from "../base/dom.js";
+import { sitePath } from "../base/site.js";
 import { withStorage } from "../base/storage.js";
 
-const STORED = "open-transfer";
+/** Banks under different prefixes of one host share the storage. */
+const STORED = `open-transfer ${sitePath()}`;
 const FIELDS = ["sender", "receiver", "amount", "key"];
 
 const form = () => find("#transfer-form");

@@ -1,6 +1,7 @@
 /** Shows a busy notice when a page load or a form submission is slow. */
 
 import { find, text } from "../base/dom.js";
+import { sitePath } from "../base/site.js";
 
 const SHOW_AFTER_MS = 500;
 /** A cancelled navigation fires no event, so the notice hides itself after this time. */
@@ -49,13 +50,15 @@ function endWaiting() {
   text(find("[data-pending]"), "");
 }
 
-/** Whether a click leads to another page of the site. URLs below /api/ are downloads: the page stays. */
+const isDownload = (path) => path.startsWith(sitePath("api/")) && !path.startsWith(sitePath("api/docs"));
+
+/** Whether a click leads to another page of the site. After a download, the page stays. */
 function leavesPage(event) {
   const link = event.target.closest?.("a[href]");
   if (!link || link.matches("[target], [download]")) return false;
   if (event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0) return false;
   const { origin, pathname, search } = new URL(link.href);
-  return origin === location.origin && !/^\/api\/(?!docs)/.test(pathname)
+  return origin === location.origin && !isDownload(pathname)
     && (pathname !== location.pathname || search !== location.search);
 }
 
@@ -66,7 +69,7 @@ export function startPending() {
   });
   addEventListener("submit", (event) => {
     const { method, action } = event.target;
-    if (event.defaultPrevented || method === "dialog" || new URL(action).pathname.startsWith("/api/")) return;
+    if (event.defaultPrevented || method === "dialog" || isDownload(new URL(action).pathname)) return;
     beginWaiting();
     if (event.submitter) disableButton(event.submitter);
   });

@@ -1,17 +1,18 @@
 /** A subject and its time as one word, for URLs and attributes; panels/bankstage.js lists the forms. */
 
+import { sitePath } from "../base/site.js";
 import { FAULTS, RETURNS } from "./world.js";
 
 /** @param {object} move an entry of `state.moves` */
 export const followWordOfMove = ({ from, batch, ts }) => `move:${from}.${batch}@${ts}`;
 
 /** Where the stage plays a batch of the redistribution `plan` from its clip. */
-export const clipAddress = (plan, number) => `/?follow=clip:${plan}.${number}`;
+export const clipAddress = (plan, number) => sitePath(`?follow=clip:${plan}.${number}`);
 
 /** For the word of such an address, where its `clip` is, and the way `back` to its time line. Null for another word. */
 export function parseClipWord(word) {
   const [, plan, number] = /^clip:(\w+)\.(\d+)$/.exec(word) ?? [];
-  const page = `/redistributions/${plan}/`;
+  const page = sitePath(`redistributions/${plan}/`);
   return plan ? { number, clip: `${page}batches/${number}/clip`, back: `${page}?batch=${number}` } : null;
 }
 
