@@ -33,7 +33,7 @@ def rows_of(bulk_id: str, runs: Iterable[Run]) -> list[BulkChanges]:
     blocks: dict[int, list[int]] = defaultdict(list)
     for run in runs:
         if run.senders and run.result.stored is not None:
-            values = run.result.stored.legs
+            values = run.result.stored.states
             for change in zip(run.changed_accounts(), values[::2], values[1::2], strict=False):
                 blocks[change[0] // BLOCK_ACCOUNTS] += change
     return [

@@ -19,7 +19,7 @@ from typing import Final, Protocol
 from consensus.benchmark.metrics import RunMetrics
 from consensus.benchmark.operations import AccountSnapshot, Operation, Operations
 from consensus.benchmark.pace import FixedRate, Pace
-from consensus.client.bank import BankClient, age_now_us
+from consensus.client.bank import BankClient
 from consensus.client.results import ABORTED, COMMITTED, ReadValues, TxResult
 from consensus.protocol.messages.client import Level
 from consensus.protocol.types import AccountId, ClusterId
@@ -181,7 +181,7 @@ class Client:
     ``is_counted`` is false in an open loop while the client is idle, or has an operation of the warm-up.
     """
 
-    __slots__ = ("_age_us", "_attempts", "_generator", "_legs", "_on_read", "_on_transfer",
+    __slots__ = ("_attempts", "_generator", "_legs", "_on_read", "_on_transfer",
                  "_stream", "is_counted", "last_success_s", "scheduled_s", "stalled_s")  # fmt: skip
 
     retried = RETRYABLE_REASONS
@@ -194,8 +194,6 @@ class Client:
         self._on_read = self._read_done
         self._legs: tuple[int, int, int, int] = (0, 0, 0, 0)
         self.scheduled_s = 0.0
-        self._age_us = 0
-        """The "age" that retries carry: the timestamp of the first attempt. It is 0 until the first retry."""
         self._attempts = 0
         self.is_counted = True
         self.last_success_s = 0.0
@@ -219,7 +217,6 @@ class Client:
             legs = generator.legs()
         self._legs = legs
         self._attempts = 1
-        self._age_us = 0
         stream.bank_client.submit_nowait(legs, self._on_transfer)
 
     def _transfer_done(self, result: TxResult) -> None:
@@ -229,7 +226,8 @@ class Client:
         if is_retryable and self._attempts <= stream.retries and not run.stopping:
             if run.measuring and self.is_counted:
                 run.tally.record_retry(result)
-            self._schedule_retry(result)
+            pause_s = retry_pause_s(self._attempts, stream.jitter_rng)
+            asyncio.get_running_loop().call_later(pause_s, self._retry)
             return
         now_s = time.monotonic()
         if run.measuring and self.is_counted:
@@ -240,9 +238,7 @@ class Client:
         elif result.outcome == COMMITTED:
             self._note_uncounted(1)
         if stream.level == Level.RYW and result.stored is not None:
-            # Remember the new version of each account, for read-your-writes. Both tuples are flat:
-            # result.legs is (account, delta, …), and result.stored.legs is (version, balance, …).
-            stream.versions.update(zip(result.legs[::2], result.stored.legs[::2], strict=False))
+            stream.versions.update(zip(result.legs[::2], result.stored.states[::2], strict=False))
         stream.on_operation_done(self, now_s)
 
     def _note_uncounted(self, committed: int) -> None:
@@ -253,13 +249,6 @@ class Client:
     def _count_transfer(self, result: TxResult, latency_ms: float) -> None:
         self._stream.run.tally.record_transfer(result, latency_ms)
 
-    def _schedule_retry(self, result: TxResult) -> None:
-        stream = self._stream
-        if not self._age_us:
-            # This is the first retry, so work out when the first attempt was sent.
-            self._age_us = age_now_us() - int(result.latency_ms * 1e3)
-        asyncio.get_running_loop().call_later(retry_pause_s(self._attempts, stream.jitter_rng), self._retry)
-
     def _retry(self) -> None:
         stream = self._stream
         if stream.run.stopping:
@@ -269,7 +258,7 @@ class Client:
         self._submit()
 
     def _submit(self) -> None:
-        self._stream.bank_client.submit_nowait(self._legs, self._on_transfer, age_us=self._age_us)
+        self._stream.bank_client.submit_nowait(self._legs, self._on_transfer)
 
     def _read_done(self, values: ReadValues) -> None:
         run = self._stream.run
@@ -310,13 +299,12 @@ class StepClient(Client):
         self.scheduled_s = meant_s
         self._operation = self._workload.operation()
         self._attempts = 1
-        self._age_us = 0
         self._submit()
 
     def _submit(self) -> None:
         operation = self._operation
         if not operation.reads:
-            self._stream.bank_client.submit_nowait(operation.legs, self._on_transfer, age_us=self._age_us)
+            self._stream.bank_client.submit_nowait(operation.legs, self._on_transfer)
             return
         stream = self._stream
         accounts = operation.reads
@@ -324,7 +312,7 @@ class StepClient(Client):
             # A migration has split the customer's accounts over two clusters. Only a transaction can read
             # both atomically, so send a transaction in which each account has a delta of 0.
             legs = tuple(value for account in accounts for value in (account, 0))
-            stream.bank_client.submit_nowait(legs, self._on_read_transaction, age_us=self._age_us)
+            stream.bank_client.submit_nowait(legs, self._on_read_transaction)
             return
         # A read that precedes a write is always linearizable. A plain read uses the configured level.
         level = Level.LINEARIZABLE
@@ -355,7 +343,7 @@ class StepClient(Client):
     def _submit_write(self, account_states: Sequence[AccountSnapshot]) -> None:
         assert self._operation.decide is not None
         legs, conditions = self._operation.decide(account_states)
-        self._stream.bank_client.submit_nowait(legs, self._on_transfer, conditions, age_us=self._age_us)
+        self._stream.bank_client.submit_nowait(legs, self._on_transfer, conditions)
 
     def _count_transfer(self, result: TxResult, latency_ms: float) -> None:
         super()._count_transfer(result, latency_ms)

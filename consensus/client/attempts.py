@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from consensus.client.bank import BankClient, age_now_us
+from consensus.client.bank import BankClient
 from consensus.client.results import ABORTED, TRANSIENT, TxResult
 
 PAUSE_FIRST_S: Final = 0.005
@@ -33,13 +33,10 @@ async def submit_until(
     """
     loop = asyncio.get_running_loop()
     started_at = loop.time()
-    first_attempt_us = age_now_us()
     pause_s = PAUSE_FIRST_S
     elapsed_s = 0.0
     while True:
-        result = await client.submit(
-            legs, deadline_s=deadline_s - elapsed_s, age_us=first_attempt_us, keep=keep
-        )
+        result = await client.submit(legs, deadline_s=deadline_s - elapsed_s, keep=keep)
         elapsed_after_pause_s = loop.time() - started_at + pause_s
         is_transient = result.outcome == ABORTED and result.reason in TRANSIENT
         if not is_transient or elapsed_after_pause_s >= deadline_s:

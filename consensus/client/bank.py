@@ -46,11 +46,6 @@ READ_ACCOUNTS_MAX: Final = 1_000
 _WAIT_S_MAX: Final = 3_600.0
 
 
-def age_now_us() -> int:
-    """The wall clock in µs. A transaction's ``age_us`` is this timestamp, taken at its first attempt."""
-    return time.time_ns() // 1_000
-
-
 class BankClient:
     """A client for the whole bank. Use it on one event loop; :mod:`consensus.client.sync` is for threads.
 
@@ -280,7 +275,7 @@ class BankClient:
             deadline_s: seconds until the client gives up; None for the topology's default deadline.
             tx_id: an id from :meth:`new_tx_id`; None for a fresh one. If you pass an id to a client with
                 ``raises=True``, :meth:`resolve` finds the outcome even if this call is cancelled.
-            age_us: has no effect; see :meth:`submit_nowait`.
+            age_us: has no effect, because the bank gives each transaction its age.
             keep: make the nodes trace every step of this transaction; normally they trace only a sample of
                 the transactions. Ignored if ``tx_id`` is given.
             reference: your own text of up to 140 characters, for statements and searches. A site stores it,
@@ -305,11 +300,10 @@ class BankClient:
         elif keep:
             # Check before an id is reserved, which nobody would release.
             self._timeout_s(deadline_s)
-            check_integer(age_us, "age_us")
             self.require_running()
             tx_id = self.new_tx_id(keep=True)
         future: asyncio.Future[TxResult] = self.loop.create_future()
-        submit_nowait(flat_legs, partial(complete_future, future), flat_conditions, deadline_s, tx_id, age_us)
+        submit_nowait(flat_legs, partial(complete_future, future), flat_conditions, deadline_s, tx_id)
         if tx_id is None or not self._raises:
             result = await future
         else:
@@ -375,7 +369,6 @@ class BankClient:
         conditions: tuple[int, ...] = (),
         deadline_s: float | None = None,
         tx_id: TxId | None = None,
-        age_us: int = 0,
     ) -> TxId:
         """Submit a transaction; ``on_done`` is called once with its :class:`TxResult`, on the loop.
 
@@ -388,8 +381,6 @@ class BankClient:
             conditions: a flat tuple of (account, kind, value) triples (see ``messages.entries.Condition``).
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
             tx_id: an unused id from :meth:`new_tx_id`; None for a fresh one.
-            age_us: has no effect, because the bank gives each transaction its age. It runs one that loses
-                a lock conflict again by itself.
 
         Raises:
             ValueError: an argument is not of the kind described.
@@ -401,8 +392,6 @@ class BankClient:
         legs = check_flat(legs, 2, "legs")
         if type(conditions) is not tuple or conditions:
             conditions = check_flat(conditions, 3, "conditions")
-        if type(age_us) is not int or age_us:
-            age_us = check_integer(age_us, "age_us")
         timeout_s = self.dispatcher.deadline_s if deadline_s is None else check_seconds(deadline_s)
         clusters = self.directory.clusters_of(legs)
         session = self._sessions.current
@@ -416,7 +405,7 @@ class BankClient:
             tx_id = TxId(session.id, number)
         now = time.monotonic()
         deadline = now + timeout_s
-        pending = Pending(Item(number, legs, conditions, age_us), session, clusters, on_done, now, deadline)
+        pending = Pending(Item(number, legs, conditions), session, clusters, on_done, now, deadline)
         session.pending[number] = pending
         self._sessions.unrecorded.clear()
         channel = self._channels[clusters[0]]

@@ -52,7 +52,7 @@ class Answer(msgspec.Struct, dict=True):
     def run(self, senders: Sequence[AccountId], receivers: Sequence[AccountId]) -> Run:
         stored = self.result.stored
         assert stored is not None
-        result = replace(self.result, stored=replace(stored, legs=as_tuple(stored.legs)))
+        result = replace(self.result, stored=replace(stored, states=as_tuple(stored.states)))
         destinations = _destinations(self.sent) if isinstance(self.sent, PackedBulk) else self.sent
         return Run(self.flight.rows, result, not self.flight.payer, senders, receivers, destinations)
 

@@ -236,10 +236,9 @@ class SiteClient(BankClient):
         conditions: tuple[int, ...] = (),
         deadline_s: float | None = None,
         tx_id: TxId | None = None,
-        age_us: int = 0,
         reference: str = "",
     ) -> TxId:
-        """Like :meth:`BankClient.submit_nowait`, but rejects ``conditions`` and ignores ``age_us``."""
+        """Like :meth:`BankClient.submit_nowait`, but rejects ``conditions``."""
         self.require_running()
         if conditions:
             raise ClientError("a site does not accept conditions; connect to the bank's data folder instead")

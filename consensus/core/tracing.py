@@ -33,7 +33,7 @@ from consensus.protocol.messages import entries
 from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.client import Status, reason_name
 from consensus.protocol.messages.migration import STEP_NAMES
-from consensus.protocol.messages.packed import Flat
+from consensus.protocol.messages.packed import Flat, accounts_in, deltas_in
 from consensus.protocol.messages.paxos import HELD, TRACED, UNTRACED
 from consensus.protocol.messages.txn import VoteRow
 from consensus.protocol.types import (
@@ -321,7 +321,7 @@ class Tracer:
         named = (
             account
             for legs in self._legs(state, batch)
-            for account in dict.fromkeys(legs[::2])
+            for account in dict.fromkeys(accounts_in(legs))
             if account in accounts
         )
         return {account: accounts[account].balance for account in islice(named, ACCOUNTS_MAX)}
@@ -447,7 +447,7 @@ def _batch_states(own: ClusterId, results: list[Result]) -> Iterator[tuple[str, 
 
 def _transfer_fields(legs: tuple[int, ...], is_zero: bool = False) -> dict[str, Any]:
     """The payer, the first payee, and the sum of all debits. Empty if nobody pays anybody."""
-    leg_pairs = list(zip(legs[::2], legs[1::2], strict=False))
+    leg_pairs = list(zip(accounts_in(legs), deltas_in(legs), strict=False))
     payer = next((account for account, delta in leg_pairs if delta < 0), None)
     payee = next((account for account, delta in leg_pairs if delta > 0), None)
     if is_zero and len(leg_pairs) > 1:
@@ -462,7 +462,7 @@ def _membership(convoy: Prepared, member: entries.CrossItem) -> dict[str, Any]:
 
     ``not_in`` has the clusters that only other members need.
     """
-    legs = zip(member.legs[1::2], member.homes, strict=True)
+    legs = zip(deltas_in(member.legs), member.homes, strict=True)
     _, participant = min((leg for leg in legs if leg[1] != convoy.coordinator), key=lambda leg: leg[0] <= 0)
     fields = {"convoy": str(convoy.tx), "members": len(convoy.members), "participant": participant}
     if foreign := sorted(set(convoy.homes).difference(member.homes)):

@@ -29,7 +29,7 @@ from consensus.protocol.messages.entries import Decide, Finish, Item, PartDecide
 from consensus.protocol.messages.migration import MoveActivate, MoveReply, Step
 from consensus.protocol.messages.paxos import Accepted, Commit, Heartbeat, NewViewNotice, Promise, SlotValue
 from consensus.protocol.messages.records import AcceptedValue, ChosenValue
-from consensus.protocol.messages.txn import MOVED, TxDecision, TxPrepare, TxVote
+from consensus.protocol.messages.txn import TxDecision, TxPrepare, TxVote
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, Ballot, ClusterId, NodeId, Slot, TxId, parse_tx_id
 from consensus.sandbox.boards.cluster import Unchecked
@@ -320,8 +320,8 @@ class Bank(ManualCluster):
             if isinstance(vote := flight.message, TxVote):
                 self.votes.update((vote.participant, not row.status) for row in vote.rows)
                 for row in vote.rows:
-                    if row.status == MOVED and row.legs:
-                        gone = tuple(row.legs[::3])
+                    if row.new_owners:
+                        gone = row.new_owners[::3]
                         self.stale_maps[row.number] = Obstacle("stale_map", gone, vote.participant)
         else:
             super()._send(flight)
@@ -359,7 +359,7 @@ class Bank(ManualCluster):
                 if is_checked:
                     checker.check_outcome(SESSION, request.number, outcome)
                 if not outcome.status:
-                    checker.record_seen_versions(request.accounts, outcome.legs, self.now_us)
+                    checker.record_seen_versions(request.accounts, outcome.states, self.now_us)
             elif isinstance(message, ReadReplies):
                 if is_checked:
                     checker.check_read(request.read, message.results[index], request.least_versions)

@@ -23,6 +23,6 @@ def waits_in(leader: Replica) -> list[Wait]:
         holders = {account: each for account in waiter.accounts for each in leader.scheduler.holders(account)}
         for account, holder in holders.items():
             request = waiter.request
-            is_older = isinstance(request, Prepare) and (request.age_us, tx) < (holder.age_us, holder.tx)
+            is_older = isinstance(request, Prepare) and (request.began_us, tx) < (holder.began_us, holder.tx)
             waits.append(Wait(letter_of(*tx), account, letter_of(*holder.tx), is_older))
     return waits

@@ -148,7 +148,7 @@ def early_senders(bank: Bank) -> list[NodeId]:
 def by_age(bank: Bank) -> list[str]:
     """The undecided transfers that hold locks, as wait-die ranks them: the oldest first."""
     ages: dict[TxId, int] = {
-        tx: prepared.age_us
+        tx: prepared.began_us
         for state in bank.ahead.values()
         for tx, prepared in state.cross.prepared.items()
         if prepared.coordinates

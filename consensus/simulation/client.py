@@ -577,18 +577,18 @@ class SimClient:
         else:
             self.committed += 1
             self.commit_times_us.append(now_us)
-            self.checker.record_seen_versions(tx.item.legs[::2], outcome.legs, now_us)
-            # ``age_us`` is not a duration, but the time of the first attempt. It is 0 unless the
+            self.checker.record_seen_versions(tx.item.legs[::2], outcome.states, now_us)
+            # ``began_us`` is not a duration, but the time of the first attempt. It is 0 unless the
             # transaction is cross-cluster.
-            if tx.item.age_us:
+            if tx.item.began_us:
                 self.cross_cluster_commits += 1
-                self.slowest_us = max(self.slowest_us, now_us - tx.item.age_us)
+                self.slowest_us = max(self.slowest_us, now_us - tx.item.began_us)
         if tx.resolving:
             self.resolved += 1
 
     def _bulk_outcome(self, now_us: int, bulk: BulkRequest, outcome: Outcome) -> None:
         accounts = changed_accounts(bulk.senders, bulk.receivers, outcome.statuses)
-        self.checker.record_seen_versions(tuple(accounts), outcome.legs, now_us)
+        self.checker.record_seen_versions(tuple(accounts), outcome.states, now_us)
         self.committed += bool(accounts)
         self.commit_times_us += [now_us] * bool(accounts)
         self.bulk_commits += outcome.statuses.count(Status.COMMITTED)
@@ -597,8 +597,8 @@ class SimClient:
         self._left_out = [row for row, status in zip(transfers, statuses, strict=True) if status == NOT_RUN]
 
     def _retry_later(self, now_us: int, item: Item, status: int) -> None:
-        # Only cross-cluster transactions, which have an ``age_us``, are retried.
-        if status not in (Status.LOCK_CONFLICT, Status.LOCK_TIMEOUT) or not item.age_us:
+        # Only cross-cluster transactions, which have an ``began_us``, are retried.
+        if status not in (Status.LOCK_CONFLICT, Status.LOCK_TIMEOUT) or not item.began_us:
             return
         self.conflicts += 1
         if len(self._retry_queue) < RETRY_QUEUE_MAX and self._rng.chance(self.habits.insists):

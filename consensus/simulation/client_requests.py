@@ -90,7 +90,7 @@ class ClientRequests:
         if self._rng.chance(self._habits.odd / 2):
             return item
         legs = tuple([value for account in item.legs[::2] for value in (account, 0)])
-        return Item(number, legs, (), item.age_us)
+        return Item(number, legs, (), item.began_us)
 
     def _cross_cluster(self, number: int, now_us: int) -> Item:
         """Generate a cross-cluster transaction.

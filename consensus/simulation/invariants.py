@@ -74,7 +74,7 @@ class ReplyChecker:
         verdict = self.bank.verdict_by_tx.get(tx)  # the outcome according to the model
         if verdict is None:
             raise Violation("no outcome without a chosen entry", f"{tx}: {outcome}")
-        if (outcome.status, outcome.slot, outcome.legs) != verdict:
+        if (outcome.status, outcome.slot, outcome.states) != verdict:
             raise Violation("one outcome per transaction", f"{tx}: {outcome} instead of {verdict}")
         if outcome.statuses != (statuses := self.bank.statuses_by_bulk.get(tx, b"")):
             raise Violation("one outcome per transaction", f"{tx}: {outcome} instead of {list(statuses)}")
@@ -584,7 +584,7 @@ def _check_replica(bank: Bank, node: NodeId, state: BankState) -> None:
     for session_id, session in state.sessions.items():
         model_session = bank.sessions[session_id]
         outcomes = {
-            number: (outcome.status, outcome.slot, tuple(outcome.legs))
+            number: (outcome.status, outcome.slot, tuple(outcome.states))
             for number, outcome in session.outcomes.items()
         }
         if (session.settled_below, outcomes) != (model_session.settled_below, model_session.verdicts):

@@ -3,8 +3,6 @@
 It is written from the protocol's rules, independently of ``consensus.core.bank``. It is simple rather than
 fast, and remembers every past balance and outcome. Its balances are the committed ones: a prepared
 transaction locks accounts, but changes no balance before its decision.
-
-``Outcome.legs`` and ``DecideRow.legs`` hold the accounts' states, (version, balance, version, ...), not legs.
 """
 
 from itertools import batched
@@ -435,7 +433,7 @@ class Bank(ModelState):
         parts = self.whole.decided(
             self.cluster_id, tx, held.at, row.status == Status.COMMITTED, legs_by_cluster
         )
-        states = reported = tuple(row.legs)
+        states = reported = tuple(row.states)
         if row.status == Status.COMMITTED:
             self.unfinished_commits.add(tx)
             states = expected_states = self._in_leg_order(
@@ -445,14 +443,14 @@ class Bank(ModelState):
                 others = sorted(parts.keys() - {self.cluster_id})
                 expected_states = tuple(value for cluster in others for value in parts[cluster].after)
             if reported != expected_states:
-                raise ModelError(f"{tx} reports {row.legs}, not {expected_states}")
+                raise ModelError(f"{tx} reports {row.states}, not {expected_states}")
             self._commit(held.legs, changed_accounts, even_zero=bool(held.statuses))
         elif held.legs and not held.is_packed:
             local_legs = _legs_in(held.all_legs, held.homes, self.cluster_id)
             reported_states = zip(held.homes, _pairs(reported), strict=True)
             local_states = [state for home, state in reported_states if home == self.cluster_id]
             if local_states != _pairs(self._versions_and_balances(local_legs)):
-                raise ModelError(f"{tx} aborts and reports {row.legs}")
+                raise ModelError(f"{tx} aborts and reports {row.states}")
         session = self.sessions.get(row.session)
         if not row.status if session is None else session.in_window(row.number):
             if held.statuses:
@@ -584,7 +582,7 @@ class Bank(ModelState):
 
     def _abort_members(self, members: dict[TxId, CrossItem], held: Held, row: DecideRow) -> None:
         """A no vote fails the members whose accounts stayed locked, or that fail both in turn and alone."""
-        legs = zip(held.all_legs[::2], held.homes, _pairs(tuple(row.legs)), strict=False)
+        legs = zip(held.all_legs[::2], held.homes, _pairs(tuple(row.states)), strict=False)
         voted = {account: state for account, home, state in legs if home in row.parts}
         own = {account: (self.versions[account], self.balances[account]) for account in held.legs[::2]}
         in_turn = dict(voted)

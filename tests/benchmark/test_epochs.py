@@ -77,18 +77,18 @@ def test_a_bank_measures_what_a_dry_run_counts(bench, tmp_path, sending):
 
 @pytest.mark.process
 @pytest.mark.usefixtures("small_journals")
-def test_a_retry_keeps_its_age_and_a_single_failure_is_reported(bench, monkeypatch):
-    submit, ages = BankClient.submit, []
+def test_retries_are_counted_and_a_single_failure_is_reported(bench, monkeypatch):
+    submit, attempts = BankClient.submit, []
 
-    async def fail_the_first_thrice(self, legs, *, age_us):
-        ages.append(age_us)
-        result = await submit(self, legs, age_us=age_us)
-        return replace(result, outcome="aborted", reason="lock_timeout") if len(ages) <= 3 else result
+    async def fail_the_first_thrice(self, legs):
+        attempts.append(legs)
+        result = await submit(self, legs)
+        return replace(result, outcome="aborted", reason="lock_timeout") if len(attempts) <= 3 else result
 
     monkeypatch.setattr(BankClient, "submit", fail_the_first_thrice)
     load = ("--bulk", 0, "--clients", 1, "--retries", 2, "--transactions", 150)
     result = bench("--clusters", 1, "--nodes", 1, *load)
-    assert 0 < ages[0] == ages[1] == ages[2] < ages[3]
+    assert attempts[0] == attempts[1] == attempts[2]
     assert (result["aborted"], result["retried"]) == ({"lock_timeout": 1}, {"lock_timeout": 2})
     assert "moved no money" in result["explanation"][0]
 

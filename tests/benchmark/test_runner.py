@@ -6,6 +6,7 @@ The fake bank has two clusters. Node 1 leads nodes 1 to 3, and node 4 leads node
 import asyncio
 import itertools
 import time
+from collections import Counter
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
@@ -210,7 +211,7 @@ async def test_replicas_that_never_reach_the_same_slot_are_not_compared(
 class AbortingLeaders:
     """Makes the leaders abort the first ``aborts_per_transfer`` attempts of every transfer.
 
-    ``ages_by_legs`` records the ``age_us`` of each attempt. A transfer is identified by its legs, which are
+    ``attempts`` counts the attempts of each transfer. A transfer is identified by its legs, which are
     (payer, -amount, payee, amount).
     """
 
@@ -218,16 +219,15 @@ class AbortingLeaders:
         self.admin_replies = admin_replies
         self.aborts_per_transfer = aborts_per_transfer
         self.reason = reason
-        self.ages_by_legs: dict[tuple[int, ...], list[int]] = {}
+        self.attempts: Counter[tuple[int, ...]] = Counter()
 
     def script(self, node: FakeNode, message: Any) -> list[Any] | None:
         if not isinstance(message, Submit) or node.leader != node.id:
             return self.admin_replies.script(node, message)
         answers: list[Any] = []
         for item in message.items:
-            ages = self.ages_by_legs.setdefault(item.legs, [])
-            ages.append(item.age_us)
-            status = 0 if len(ages) > self.aborts_per_transfer else int(self.reason)  # 0: committed
+            self.attempts[item.legs] += 1
+            status = 0 if self.attempts[item.legs] > self.aborts_per_transfer else int(self.reason)
             answers.append(node.commit(message, [item.number], status))
         return answers
 
@@ -244,20 +244,14 @@ def make_leaders_abort(
     return leaders
 
 
-async def test_lock_conflicts_are_retried_with_the_original_age(
-    bank: FakeBank, admin_replies: FakeAdminReplies
-) -> None:
+async def test_lock_conflicts_are_retried(bank: FakeBank, admin_replies: FakeAdminReplies) -> None:
     leaders = make_leaders_abort(bank, admin_replies, aborts_per_transfer=2)
     result = await run_bench(
         bank.topology, SECRET, BenchOptions(clients=1, transactions=6, warmup_s=0.0, amount_max=10**6)
     )
     assert (result["committed"], result["aborted"], result["transfers"]) == (6, {}, 6)
     assert (result["attempts"], result["retried"]) == (18, {"lock_conflict": 12})
-    ages_of_committed_transfers = [ages for ages in leaders.ages_by_legs.values() if len(ages) == 3]
-    assert len(ages_of_committed_transfers) >= 6
-    for first_age, second_age, third_age in ages_of_committed_transfers:
-        assert first_age == 0
-        assert second_age == third_age > 1_000_000_000_000_000, "a retry's age is a timestamp in µs"
+    assert list(leaders.attempts.values()).count(3) >= 6
 
 
 async def test_retries_stop_at_the_limit(bank: FakeBank, admin_replies: FakeAdminReplies) -> None:
@@ -266,7 +260,7 @@ async def test_retries_stop_at_the_limit(bank: FakeBank, admin_replies: FakeAdmi
     result = await run_bench(bank.topology, SECRET, options)
     assert (result["committed"], result["aborted"]) == (0, {"lock_timeout": 2})
     assert (result["attempts"], result["retried"]) == (8, {"lock_timeout": 6})
-    assert max(map(len, leaders.ages_by_legs.values())) == 4
+    assert max(leaders.attempts.values()) == 4
 
 
 async def test_insufficient_funds_are_not_retried(bank: FakeBank, admin_replies: FakeAdminReplies) -> None:

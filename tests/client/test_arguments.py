@@ -35,8 +35,6 @@ BAD_CALLS = [
     lambda client: client.transfer(1, 2, 1, deadline_s=float("nan")),
     lambda client: client.transfer(1, 2, 1, tx_id=7),
     lambda client: client.submit({1: -1, 2: 1}),
-    lambda client: client.submit([1, -1, 2, 1], age_us=1.5),
-    lambda client: client.submit([1, -1, 2, 1], age_us=2**70, keep=True),
     lambda client: client.submit_nowait((1, -1.0, 2, 1.0), print),
     lambda client: client.submit_nowait((1, -1, 2, 1), print, (1, 0, "5")),
     lambda client: client.read_nowait((True,), print),

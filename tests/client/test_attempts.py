@@ -1,7 +1,4 @@
-"""Retries of aborted transactions: which aborts are retried, and until when.
-
-Every retry keeps the first attempt's ``age_us``, the timestamp that sets its priority in lock conflicts.
-"""
+"""Retries of aborted transactions: which aborts are retried, and until when."""
 
 from typing import Any
 
@@ -29,7 +26,7 @@ class ScriptedClient:
         self.options_per_attempt.append(options)
         reason = self.script.pop(0) if len(self.script) > 1 else self.script[0]
         status = 0 if reason == "committed" else int(Status[reason.upper()])
-        stored_outcome = Outcome(status, slot=1, index=0, ballot=Ballot(1, 1), legs=())
+        stored_outcome = Outcome(status, slot=1, index=0, ballot=Ballot(1, 1), states=())
         outcome = "committed" if reason == "committed" else "aborted"
         tx_id = TxId(bytes(16), len(self.options_per_attempt))
         clusters, epoch, latency_ms = (1, 2), 0, 0.5
@@ -40,12 +37,10 @@ async def submit_with_retries(client: ScriptedClient, deadline_s: float = 5.0) -
     return await submit_until(client, LEGS, deadline_s)  # type: ignore[arg-type]
 
 
-async def test_transient_aborts_are_retried_with_the_age_of_the_first_attempt() -> None:
+async def test_transient_aborts_are_retried_within_one_deadline() -> None:
     client = ScriptedClient("lock_conflict", "lock_timeout", "participant_unavailable", "committed")
     result = await submit_with_retries(client)
     assert (result.outcome, result.id.number) == ("committed", 4)
-    assert len({options["age_us"] for options in client.options_per_attempt}) == 1
-    assert client.options_per_attempt[0]["age_us"] > 0
     remaining_seconds = [options["deadline_s"] for options in client.options_per_attempt]
     assert remaining_seconds == sorted(remaining_seconds, reverse=True)
     assert len(set(remaining_seconds)) == 4

@@ -161,7 +161,7 @@ async def test_a_bulk_that_gets_no_locks_shrinks_keeps_its_age_and_is_given_up(b
     assert result.latency_ms == pytest.approx(3_000, abs=100)
     bulks, singles = bank.heard(SubmitPackedBulk), [each.items[0] for each in bank.heard(Submit)]
     assert [len(bulk.amounts) for bulk in bulks] == [32, 32, 32, 32, 8, 2]
-    assert len({each.age_us for each in bulks[2:] + singles}) == 1
+    assert len({each.began_us for each in bulks[2:] + singles}) == 1
     assert max(bank.pauses_s(Submit)) == pytest.approx(0.1, abs=0.002)
 
 

@@ -13,7 +13,7 @@ LEGS = (69, -3, 7039, 3)  # account 69 pays 3 to account 7039
 
 
 def stored_outcome(status: int = 0, parts: tuple[int, ...] = ()) -> Outcome:
-    return Outcome(status, slot=12, index=0, ballot=Ballot(2, 1), legs=(), parts=parts)
+    return Outcome(status, slot=12, index=0, ballot=Ballot(2, 1), states=(), parts=parts)
 
 
 def test_commit_lists_the_clusters_that_took_part() -> None:

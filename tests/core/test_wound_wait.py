@@ -43,7 +43,7 @@ class Leader:
         return True
 
     def wound(self, tx, by):
-        if by < (self.requests[chr(tx.number)].age_us, tx):
+        if by < (self.requests[chr(tx.number)].began_us, tx):
             self.wounded.add(chr(tx.number))
 
     def is_decided(self, holder):
@@ -64,8 +64,8 @@ class Leader:
 
     def _request(self, kind, letter, accounts, coordinator, *rest, older_ms=0):
         self.ctx.now_us += 1
-        tx, age_us = TxId(ALICE, ord(letter)), self.ctx.now_us - 1_000 * older_ms
-        request = kind(tx, accounts, age_us, coordinator, 0, self.ctx.now_us, self._run, self._abort, *rest)
+        tx, began_us = TxId(ALICE, ord(letter)), self.ctx.now_us - 1_000 * older_ms
+        request = kind(tx, accounts, began_us, coordinator, 0, self.ctx.now_us, self._run, self._abort, *rest)
         self.requests[letter] = request
         is_taken = self.scheduler.request(request)
         self.scheduler.dispatch()
@@ -242,7 +242,7 @@ def test_a_long_line_reserves_accounts_in_other_clusters_until_it_is_short(leade
     ((to, message),) = leader.sent(TxReserve)
     assert (to, message.reservations) == (
         1,
-        [Reservation(1, leader.requests["B"].age_us, leader.requests["B"].tx)],
+        [Reservation(1, leader.requests["B"].began_us, leader.requests["B"].tx)],
     )
     leader.end("A")
     assert [(to, message.reservations) for to, message in leader.sent(TxReserve)] == [(1, [])]
@@ -265,13 +265,13 @@ def test_a_reservation_from_afar_holds_younger_ones_back_until(leader, is_lifted
 
 def test_newcomers_are_younger_than_a_waiter_whose_clock_is_ahead_also_in_third_clusters(leader):
     leader.cross("A", 11), leader.prepare("B", 11, older_ms=-HOUR_US // 1_000)
-    age_us = leader.requests["B"].age_us
-    assert leader.scheduler.age_for(stamp_us=1) > age_us
+    began_us = leader.requests["B"].began_us
+    assert leader.scheduler.age_for(stamp_us=1) > began_us
     leader.wait(50)
     _, (to, to_third) = leader.sent(TxReserve)
     third = Leader()
     third.scheduler.on_reservations(to_third)
-    assert to == 7 and third.scheduler.age_for(0) > age_us
+    assert to == 7 and third.scheduler.age_for(0) > began_us
 
 
 def test_a_bulk_that_comes_again_keeps_its_age_whatever_the_clock_of_its_client(leader):
@@ -310,7 +310,7 @@ def test_the_notices_are_repeated_and_then_name_holders_that_only_seem_older(lea
 def test_a_waiting_prepare_takes_the_age_with_which_it_is_asked_again(leader):
     leader.cross("A", 11), leader.prepare("B", 11)
     assert not leader.wounded
-    leader.scheduler.on_prepare_repeated(leader.requests["B"].tx, age_us=1)
+    leader.scheduler.on_prepare_repeated(leader.requests["B"].tx, began_us=1)
     leader.scheduler.dispatch()
     assert leader.wounded == {"A"}
 

@@ -42,7 +42,7 @@ def yes_without_an_entry(patch: Patch) -> None:
             slot=0,
             index=0,
             ballot=BALLOT_NONE,
-            legs=row.legs,
+            states=row.legs,
         )
         self._votes.setdefault(coordinator, []).append(vote)
 

@@ -67,7 +67,9 @@ async def test_each_transfer_gets_its_status_in_the_order_given(bank: LocalBank)
         assert result.versions == {1: 1, 2: 1, 3: 1, 4: 1, 21: 1}
         assert sorted(run.result.clusters for run in result.runs if run.is_bulk) == [(1, 2), (3,)]
         assert sorted(list(run.destinations) for run in result.runs) == [[1], [1, 1, 1, 2, 2, 2]]
-        assert type(result.runs) is list and {type(run.result.stored.legs) for run in result.runs} == {tuple}
+        assert type(result.runs) is list and {type(run.result.stored.states) for run in result.runs} == {
+            tuple
+        }
         for account, balance in {1: 0, 2: 0, 3: 3_000, 4: 0, 21: 2_000}.items():
             read = await client.read([account], Level.RYW, versions=[result.versions[account]])
             assert read.values == {account: (1, balance)}

@@ -933,7 +933,7 @@ class Claims:
         return self.votes_no() and self._are_frozen()
 
     def votes_no_stale_map(self):
-        named = {each for _, row in self.w.rows(self.node, txn.TxVote, self.tx) for each in row.legs[::3]}
+        named = {each for _, row in self.w.rows(self.node, txn.TxVote, self.tx) for each in row.states[::3]}
         return self.votes_no() and self._accounts() <= named
 
     def votes_again(self):
@@ -1199,7 +1199,7 @@ class Claims:
         for reply in self.w.ever_replied:
             for index, other in enumerate(self.w.bank.client.concerned(reply)):
                 if type(reply) in (client.Replies, client.ReadReplies):
-                    values = reply.outcomes[index].legs if other.item else reply.results[index].values
+                    values = reply.outcomes[index].states if other.item else reply.results[index].values
                     seen += zip(other.accounts, values[::2], strict=False)
         return any(
             account == request.accounts[0] and version > request.result.values[0] for account, version in seen

@@ -241,7 +241,7 @@ def test_a_bulk_that_exceeds_a_limit_is_cut(batch_bytes: int, columns: tuple[lis
     cluster.run(50)
     ((outcome,),) = [reply.outcomes for reply in cluster.replies(1, Replies)]
     assert len(columns[0]) // 2 < len(outcome.statuses) < len(columns[0])
-    assert len(outcome.statuses) <= BULK_MAX and len(outcome.legs) <= 2 * ACCOUNTS_MAX
+    assert len(outcome.statuses) <= BULK_MAX and len(outcome.states) <= 2 * ACCOUNTS_MAX
     assert max(map(len, cluster.checker.chosen.values())) <= batch_bytes
 
 

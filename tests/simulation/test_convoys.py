@@ -36,7 +36,7 @@ def test_each_member_has_its_own_versions_balances_and_positions():
     bank = bank_with((1, 11, 1), (1, 12, 2), (2, 11, 3), (3, 13, 4))
     bank.hop(2)
     outcomes = [bank.client.outcome(number) for number in (1, 2, 3, 4)]
-    assert [each.legs for each in outcomes] == [
+    assert [each.states for each in outcomes] == [
         (1, 99, 1, 101),
         (2, 97, 1, 102),
         (1, 97, 2, 104),
@@ -53,8 +53,8 @@ def test_those_who_wait_run_in_the_slot_of_the_commit_before_them():
         bank.pay(*transfer)
     bank.hop(3)
     first, second, third, local = map(bank.client.outcome, (1, 3, 4, 5))
-    assert (local.slot, local.legs) == (first.slot, (1, 95, 2, 95))
-    assert (second.legs, third.legs) == ((3, 75, 3, 131), (4, 45, 1, 130))
+    assert (local.slot, local.states) == (first.slot, (1, 95, 2, 95))
+    assert (second.states, third.states) == ((3, 75, 3, 131), (4, 45, 1, 130))
     assert second.slot == third.slot == first.slot + 1
     assert second.parts[1] == first.parts[1] + 1  # the participant's slots
 
@@ -140,7 +140,7 @@ def test_a_dead_participant_fails_only_its_own_transfers():
         bank.crash(node)
     bank.hop(210)
     assert statuses(bank) == [Status.PARTICIPANT_UNAVAILABLE, 0, Status.PARTICIPANT_UNAVAILABLE, 0, 0]
-    assert bank.client.outcome(3).legs == (0, 100, -1, -1)
+    assert bank.client.outcome(3).states == (0, 100, -1, -1)
 
 
 def test_local_transfers_overtake_a_convoy_that_waits_for_a_dead_participant_and_others_outlast_it():
@@ -168,7 +168,7 @@ def test_a_transfer_that_shares_only_its_receiver_with_a_waiter_commits():
 
 def test_the_oldest_possible_members_and_the_session_of_a_convoy_do_no_harm():
     bank = DistantBank()
-    items = [Item(number, (1, -1, 11, 1), age_us=-(2**63)) for number in (1, 2)]
+    items = [Item(number, (1, -1, 11, 1), began_us=-(2**63)) for number in (1, 2)]
     bank.request(1, Submit(SESSION, 0, items), Submit(bytes(10) + CONVOY_SUFFIX, 0, items))
     bank.hop(2)
     assert bank.client.status_by_number == {1: 0, 2: 0}
@@ -202,11 +202,11 @@ def test_a_receiver_that_stays_locked_does_not_stop_the_payments_to_another():
 @pytest.mark.parametrize("skew_s", [-2, 2])
 def test_members_that_give_way_run_again_although_the_clock_of_their_leader_is_wrong(skew_s):
     bank = DistantBank()
-    age_us = bank.replica(1).ctx.wall_us + 3_000_000
+    began_us = bank.replica(1).ctx.wall_us + 3_000_000
     for node, skew_us in ((1, skew_s * 1_000_000), (4, 0)):
         bank.replica(node).ctx.wall_offset_us += 3_000_000 + skew_us
     bank.pay(11, 1), bank.pay(11, 1)
-    bank.request(1, Submit(SESSION, 0, [Item(number, (1, -1, 11, 1), (), age_us + 9) for number in (3, 4)]))
+    bank.request(1, Submit(SESSION, 0, [Item(number, (1, -1, 11, 1), (), began_us + 9) for number in (3, 4)]))
     bank.hop(12)
     assert bank.client.status_by_number == dict.fromkeys((1, 2, 3, 4), 0)
 
@@ -268,7 +268,7 @@ def test_members_of_any_shape_have_their_own_values_and_a_position_in_each_parti
         ],
         [(2, -1, 11, -5, 1, 3, 21, 3), (11, Condition.BALANCE_AT_LEAST, 109)],
     )
-    assert [each.legs for each in outcomes] == [
+    assert [each.states for each in outcomes] == [
         (1, 90, 1, 109, 1, 101),
         (2, 102, 2, 86, 1, 96, 1, 109, 1, 107),
         (2, 95, 2, 104, 3, 89, 3, 105),
@@ -285,7 +285,7 @@ def test_members_that_a_participant_cannot_serve_fail_together_and_the_others_co
     assert [each.status for each in outcomes] == [0] * 3 + [Status.INSUFFICIENT_FUNDS] * 47 + [
         Status.CONDITION_FAILED
     ]
-    assert outcomes[3].legs == (3, 97, 3, 10, 3, 193) and commits_begun(bank) == 3
+    assert outcomes[3].states == (3, 97, 3, 10, 3, 193) and commits_begun(bank) == 3
 
 
 def test_a_participant_that_checks_each_member_alone_is_noticed(monkeypatch):

@@ -39,7 +39,7 @@ def test_hot_accounts_commit_and_nobody_starves() -> None:
     assert commit_count >= 0.3 * attempt_count, f"{commit_count} of {attempt_count} attempts"
     assert min(client.cross_cluster_commits for client in clients) >= 10, "a client starved"
     unfinished_waits_us = [
-        world.now_us - item.age_us for client in clients for item in client.unfinished_items
+        world.now_us - item.began_us for client in clients for item in client.unfinished_items
     ]
     slowest_us = max([*unfinished_waits_us, *(client.slowest_us for client in clients)])
     assert slowest_us <= HABITS.deadline_us, "a transfer took too long, counting all of its retries"

@@ -105,7 +105,7 @@ def test_a_batch_moves_and_its_accounts_are_served_by_the_new_owner() -> None:
     assert outcome_of(clusters, DESTINATION, early_tx) == first_outcome, "the outcome moved too"
     new_client.send(DESTINATION, 1, 2, 5)
     clusters.run_due_events()
-    assert outcome_of(clusters, DESTINATION, new_client.number).legs == (2, 65, 2, 135)  # version, balance
+    assert outcome_of(clusters, DESTINATION, new_client.number).states == (2, 65, 2, 135)  # version, balance
     new_client.resubmit(DESTINATION, late_tx)
     settle_and_check(clusters)
     assert outcome_of(clusters, DESTINATION, late_tx).status == Status.COMMITTED, (

@@ -34,7 +34,7 @@ class Transaction:
 
     id: TxId
     began_s: float
-    age_us: int
+    began_us: int
     ended_s: float = math.inf
     stamped_s: float = -math.inf
     """When a leader gave it its age. That of a retry or a bulk comes from the client, at an unknown time."""
@@ -45,7 +45,7 @@ class Transaction:
 
     @property
     def age(self):
-        return self.age_us, self.id
+        return self.began_us, self.id
 
     def __str__(self):
         name = "convoy" if self.id.session.endswith(CONVOY_SUFFIX) else "transaction"
@@ -125,9 +125,9 @@ class Aborts:
             patch.setattr(Machine, "apply", apply_and_note)
             yield self
 
-    def _note(self, session, number, age_us, legs):
+    def _note(self, session, number, began_us, legs):
         tx = TxId(session, number)
-        known = self._transactions.get(tx) or Transaction(tx, time.monotonic(), age_us)
+        known = self._transactions.get(tx) or Transaction(tx, time.monotonic(), began_us)
         self._transactions[tx] = known
         known.accounts.update(legs[::2])
         return known
@@ -136,13 +136,15 @@ class Aborts:
         for each in input.inputs if type(input) is InputGroup else (input,):
             for message in each.messages if type(each) is Requests else ():
                 for item in message.items if type(message) is Submit else ():
-                    transfer = self._note(message.session, item.number, item.age_us or ctx.wall_us, item.legs)
+                    transfer = self._note(
+                        message.session, item.number, item.began_us or ctx.wall_us, item.legs
+                    )
                     transfer.legs = item.legs
-                    transfer.stamped_s = -math.inf if item.age_us else transfer.began_s
+                    transfer.stamped_s = -math.inf if item.began_us else transfer.began_s
         for send in outputs.sends:
             if type(send.message) is TxPrepare:
                 for row in send.message.rows:
-                    self._note(row.session, row.number, row.age_us, row.legs)
+                    self._note(row.session, row.number, row.began_us, row.legs)
             elif type(send.message) is TxVote:
                 for row in send.message.rows:
                     if row.status in FOR_A_LOCK:
@@ -178,14 +180,14 @@ class Aborts:
                     self._moved[account].add(batch.destination)
         for tx, each in prepared.items():
             if tx not in held:
-                new[tx] = Lock(self._note(*tx, each.age_us, each.legs), each.legs[::2], proposed_s)
+                new[tx] = Lock(self._note(*tx, each.began_us, each.legs), each.legs[::2], proposed_s)
         held |= new
         self._locks += new.values()
 
     def _note_attempts(self, cluster, entry, slot, proposed_s):
         for item in entry.items:
-            carrier = self._note(entry.session, item.number, item.age_us, item.legs)
-            carrier.age_us = item.age_us
+            carrier = self._note(entry.session, item.number, item.began_us, item.legs)
+            carrier.began_us = item.began_us
             members = []
             if isinstance(entry, Convoy):
                 members = [self._transactions[member.session, member.number] for member in entry.members]
@@ -270,7 +272,7 @@ class Aborts:
         """Whether a wrong clock puts ``other`` first, although it queued more than a lock wait later."""
         queued_s = transfer.attempts[-1].proposed_s if transfer.attempts else transfer.began_s
         is_late = other is not None and other.stamped_s > queued_s + self._lock_wait_s
-        return is_late and other.age_us < transfer.age_us
+        return is_late and other.began_us < transfer.began_us
 
     def _rivals(self, transfer, from_s, to_s):
         """The transactions that are undecided in this time, besides its last convoy and its fellows."""

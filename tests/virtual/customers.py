@@ -5,7 +5,6 @@ import itertools
 import time
 from functools import partial
 
-from consensus.client.bank import age_now_us
 from consensus.client.errors import TransactionError
 from consensus.client.results import TRANSIENT, UNKNOWN
 from consensus.protocol.messages.client import Level
@@ -124,17 +123,16 @@ class Customers:
         if self._plan.legs_max > 3 and random.random() < 0.1:
             others = set(self._traffic.zipf(random.randint(2, self._plan.legs_max - 2))) - {sender}
             legs = _one_each(sender, sorted({receiver, *others}))
-        age_us = age_now_us()
-        if (await self._submit(client, legs, 0)).reason in TRANSIENT:
-            await self._submit(client, legs, age_us)
+        if (await self._submit(client, legs)).reason in TRANSIENT:
+            await self._submit(client, legs)
 
-    async def _submit(self, client, legs, age_us):
+    async def _submit(self, client, legs):
         single = self._books.new_single(client.new_tx_id(), legs)
         deadline_s = self._random.choice((None, None, None, 0.01, 0.2)) if self._plan.faults else None
         try:
             with self._world.waits.single():
                 async with self._timeout():
-                    call = client.submit(legs, tx_id=single.id, age_us=age_us, deadline_s=deadline_s)
+                    call = client.submit(legs, tx_id=single.id, deadline_s=deadline_s)
                     result = await _result_of(call)
         except TimeoutError:
             self._world.seen["transfer cancelled"] += 1

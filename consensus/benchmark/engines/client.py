@@ -79,9 +79,8 @@ class EngineClient:
         conditions: Sequence[int] = (),
         deadline_s: float | None = None,
         tx_id: TxId | None = None,
-        age_us: int = 0,
     ) -> None:
-        """Run a transfer and call ``on_done`` once, on the event loop. ``age_us`` is ignored."""
+        """Run a transfer and call ``on_done`` once, on the event loop."""
         self._spawn(self._submit(tuple(legs), _required_versions(conditions), on_done))
 
     def read_nowait(

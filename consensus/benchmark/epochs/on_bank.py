@@ -17,7 +17,7 @@ from consensus.benchmark.options import BenchOptions
 from consensus.benchmark.replay.name_book import NameBook
 from consensus.benchmark.stream import RETRYABLE_REASONS, retry_pause_s
 from consensus.client.admin_client import AdminClient
-from consensus.client.bank import BankClient, age_now_us
+from consensus.client.bank import BankClient
 from consensus.client.errors import OperatorError
 from consensus.client.results import ABORTED, COMMITTED, STATUS_NAMES
 from consensus.protocol.types import ClusterId
@@ -164,9 +164,9 @@ class OnBank:
 
     async def _send_one(self, pairs: Ints, amounts: Ints) -> None:
         (payer, payee), amount = pairs[0].tolist(), int(amounts[0])
-        began_s, age_us = time.monotonic(), age_now_us()
+        began_s = time.monotonic()
         for attempt in range(1, self._load.retries + 2):
-            result = await self._client.submit((payer, -amount, payee, amount), age_us=age_us)
+            result = await self._client.submit((payer, -amount, payee, amount))
             if result.reason not in RETRYABLE_REASONS or attempt > self._load.retries:
                 break
             self.tally.record_retry(result)

@@ -14,7 +14,7 @@ from consensus.benchmark.stream import RETRYABLE_REASONS, retry_pause_s
 from consensus.cli.bench.bulk_rows import OnNewBank
 from consensus.cli.bench.harness import Figure, Group
 from consensus.client.admin_client import AdminClient
-from consensus.client.bank import BankClient, age_now_us
+from consensus.client.bank import BankClient
 from consensus.client.results import COMMITTED
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId
@@ -65,11 +65,10 @@ async def _send(client: BankClient, load: str, options: BenchOptions, random: Ra
     end_s = begin_s + options.duration_s
 
     async def commits(sender: AccountId, receiver: AccountId) -> bool:
-        age_us = age_now_us()
         for attempts in range(options.retries + 1):
             if attempts:
                 await asyncio.sleep(retry_pause_s(attempts, random))
-            result = await client.submit((sender, -1, receiver, 1), age_us=age_us)
+            result = await client.submit((sender, -1, receiver, 1))
             if result.reason not in RETRYABLE_REASONS:
                 break
         return result.outcome == COMMITTED

@@ -14,7 +14,7 @@ from consensus.core.bank.accounts import Accounts
 from consensus.core.bank.state import BankState
 from consensus.protocol.messages.bulk import NOT_RUN, PackedBulk, changed_accounts
 from consensus.protocol.messages.client import Status
-from consensus.protocol.messages.packed import Pairs, pack, unpack
+from consensus.protocol.messages.packed import Pairs, accounts_in, pack, unpack
 from consensus.protocol.types import AccountId, ClusterId
 
 
@@ -112,7 +112,7 @@ def _is_free(state: BankState, id: AccountId) -> bool:
 
 def are_free(state: BankState, legs: Pairs) -> bool:
     """Whether all accounts are here, and neither locked nor migrating."""
-    return all(_is_free(state, id) for id in legs[::2])
+    return all(_is_free(state, id) for id in accounts_in(legs))
 
 
 def apply(accounts: Accounts, legs: Pairs, *, commit: bool, hold: bool = False) -> Pairs:

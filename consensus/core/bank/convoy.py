@@ -29,7 +29,7 @@ from consensus.protocol.messages.entries import (
     PlainConvoy,
     Shapes,
 )
-from consensus.protocol.messages.packed import Flat
+from consensus.protocol.messages.packed import Flat, accounts_in, pairs_in
 from consensus.protocol.messages.txn import MOVED, PrepareRow
 from consensus.protocol.types import (
     CONVOY_SUFFIX,
@@ -127,7 +127,7 @@ def _split(
         yield (
             member,
             2 * start,
-            CrossItem(member.number, member.age_us, its_legs, homes[start:end], shape[1:]),
+            CrossItem(member.number, member.began_us, its_legs, homes[start:end], shape[1:]),
         )
 
 
@@ -159,7 +159,7 @@ def prepare(
             return Disbanded(tx, items, [], set())
         after = rules.apply_legs(legs)
     prepared = Prepared(
-        *tx, rules.own, slot, whole.age_us, legs, after, slot, index, ballot,
+        *tx, rules.own, slot, whole.began_us, legs, after, slot, index, ballot,
         whole.legs, whole.homes, whole.conditions, members=members, shapes=convoy.shapes,
     )  # fmt: skip
     state.cross.store_prepared(tx, prepared)
@@ -182,7 +182,7 @@ def free_values(state: BankState, row: PrepareRow, locked: Container[AccountId])
     if not row.session.endswith(CONVOY_SUFFIX):
         return ()
     values: list[int] = []
-    for id in row.legs[::2]:
+    for id in accounts_in(row.legs):
         account = state.accounts.get(id)
         values += _UNKNOWN if id in locked else (account.version, account.balance) if account else (0, 0)
     return tuple(values)
@@ -227,18 +227,18 @@ def _commits(convoy: Prepared, decision: DecideRow) -> Iterator[_Share]:
             if leg_count := item.homes.count(position[0]):
                 parts += position
                 position[2] += leg_count
-        yield i, member, item, 0, decision.legs[start : start + len(item.legs)], tuple(parts)
+        yield i, member, item, 0, decision.states[start : start + len(item.legs)], tuple(parts)
 
 
 def _aborts(state: BankState, convoy: Prepared, decision: DecideRow, rest: Disbanded) -> Iterator[_Share]:
     """The members that would have failed alone too. The others are added to ``rest``."""
     voter = decision.parts[0] if decision.parts else convoy.homes[1]
-    values = zip(decision.legs[::2], decision.legs[1::2], strict=True)
-    legs = zip(convoy.all_legs[::2], convoy.homes, values, strict=False)
+    values = pairs_in(decision.states)
+    legs = zip(accounts_in(convoy.all_legs), convoy.homes, values, strict=False)
     reported = {account: its_values for account, home, its_values in legs if home == voter}
     trial, is_for_values = Trial(voter, reported.get), decision.status in FOR_ITS_VALUES
     for i, (member, _, item) in enumerate(members_of(convoy)):
-        status, accounts = decision.status, item.legs[::2]
+        status, accounts = decision.status, accounts_in(item.legs)
         if status == Status.LOCK_TIMEOUT:
             locked = [account for account in accounts if reported.get(account) == _UNKNOWN]
             rest.locked.extend(locked)

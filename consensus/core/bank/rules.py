@@ -6,6 +6,7 @@ from typing import Final
 from consensus.core.bank.accounts import Account
 from consensus.protocol.messages.client import Status
 from consensus.protocol.messages.entries import Condition, Item
+from consensus.protocol.messages.packed import accounts_in, deltas_in
 from consensus.protocol.types import AMOUNT_MAX, BALANCE_MAX, LEGS_MAX, LEGS_MIN, AccountId, ClusterId
 
 ITEM_INTEGERS_MAX: Final = 5 * LEGS_MAX
@@ -28,7 +29,7 @@ def coordinator_of(legs: tuple[int, ...], leg_clusters: tuple[ClusterId, ...]) -
         only_second_is_debited = legs[1] >= 0 and legs[3] < 0
         return leg_clusters[1] if only_second_is_debited else leg_clusters[0]
     return next(
-        (leg_cluster for leg_cluster, delta in zip(leg_clusters, legs[1::2], strict=True) if delta < 0),
+        (leg_cluster for leg_cluster, delta in zip(leg_clusters, deltas_in(legs), strict=True) if delta < 0),
         leg_clusters[0],
     )
 
@@ -41,8 +42,8 @@ def well_formed(legs: tuple[int, ...], conditions: tuple[int, ...]) -> bool:
         return debit + credit == 0 and payer != payee and -AMOUNT_MAX <= debit <= AMOUNT_MAX
     if integer_count % 2 or not LEGS_MIN <= integer_count // 2 <= LEGS_MAX:
         return False
-    account_ids = legs[::2]
-    deltas = legs[1::2]
+    account_ids = accounts_in(legs)
+    deltas = deltas_in(legs)
     if sum(deltas) != 0 or len(set(account_ids)) != len(account_ids):
         return False
     if max(deltas) > AMOUNT_MAX or min(deltas) < -AMOUNT_MAX:
@@ -75,7 +76,7 @@ def check_balances_and_conditions(
         if 0 <= new_balance <= BALANCE_MAX:
             return 0  # Status.COMMITTED
         return Status.INSUFFICIENT_FUNDS if new_balance < 0 else Status.INVALID
-    for account, delta in zip(held, legs[1::2], strict=True):
+    for account, delta in zip(held, deltas_in(legs), strict=True):
         new_balance = account.balance + delta
         if new_balance < 0:
             return Status.INSUFFICIENT_FUNDS
@@ -92,4 +93,4 @@ def check_balances_and_conditions(
 
 
 def has_no_effect(legs: tuple[int, ...], conditions: tuple[int, ...]) -> bool:
-    return not conditions and not any(legs[1::2])
+    return not conditions and not any(deltas_in(legs))

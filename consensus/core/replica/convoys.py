@@ -19,7 +19,7 @@ from consensus.core.scheduler.requests import Transaction, age_of
 from consensus.core.scheduler.wound_wait import WoundWait
 from consensus.core.tracing import id_traced_like
 from consensus.protocol.messages.entries import Condition, Convoy, CrossItem, Member, MixedConvoy
-from consensus.protocol.messages.packed import accounts_in
+from consensus.protocol.messages.packed import accounts_in, deltas_in, pairs_in
 from consensus.protocol.types import (
     BALANCE_MAX,
     CONVOY_SUFFIX,
@@ -110,7 +110,7 @@ class Convoys:
                 return state.accounts[account].version, state.committed_balance(state.accounts[account])
             if account not in committed:
                 holder = state.cross.prepared[handed_over[account].holder]
-                after = zip(holder.after[::2], holder.after[1::2], strict=True)
+                after = pairs_in(holder.after)
                 committed.update(zip(accounts_in(holder.legs), after, strict=True))
             return committed[account]
 
@@ -125,7 +125,7 @@ class Convoys:
 
     def give_way(self, prepared: Prepared) -> None:
         item = CrossItem(
-            prepared.number, prepared.age_us, prepared.all_legs, prepared.homes, prepared.conditions
+            prepared.number, prepared.began_us, prepared.all_legs, prepared.homes, prepared.conditions
         )
         self.giving_way[prepared.tx] = item
 
@@ -148,7 +148,7 @@ class Convoys:
         self._reruns.clear()
 
     def _claim_for(self, scheduler: WoundWait, requests: list[Transaction]) -> Convoy:
-        members = tuple([Member(*each.tx, each.settled_below, each.age_us) for each in requests])
+        members = tuple([Member(*each.tx, each.settled_below, each.began_us) for each in requests])
         items = list(map(_item, requests))
         legs = tuple(chain.from_iterable([item.legs for item in items]))
         homes = tuple(chain.from_iterable([item.homes for item in items]))
@@ -157,11 +157,11 @@ class Convoys:
         tx = id_traced_like(members, session, self._formed)
         self._arrivals[tx] = {each.tx: each.arrived_us for each in requests}
         # Older than each member, since its id must not put it behind their reservations.
-        age_us = max(min(member.age_us for member in members) - 1, _INT64_MIN)
-        scheduler.claim(replace(requests[0], tx=tx, accounts=accounts_in(legs), age_us=age_us))
+        began_us = max(min(member.began_us for member in members) - 1, _INT64_MIN)
+        scheduler.claim(replace(requests[0], tx=tx, accounts=accounts_in(legs), began_us=began_us))
         self._ctx.counters["convoys"] += 1
         whole = CrossItem(
-            tx.number, age_us, legs, homes, conditions_at_participants(items, self._ctx.cluster.id)
+            tx.number, began_us, legs, homes, conditions_at_participants(items, self._ctx.cluster.id)
         )
         shapes = tuple([(len(item.homes), *item.conditions) for item in items])
         clusters = set(homes)
@@ -179,7 +179,7 @@ def conditions_at_participants(items: list[CrossItem], own: ClusterId) -> tuple[
     gained, changes, minimum = Counter[AccountId](), Counter[AccountId](), Counter[AccountId]()
     versions: dict[tuple[AccountId, int], None] = {}
     for item in items:
-        legs = zip(item.legs[::2], item.legs[1::2], item.homes, strict=True)
+        legs = zip(accounts_in(item.legs), deltas_in(item.legs), item.homes, strict=True)
         deltas = {account: delta for account, delta, home in legs if home != own}
         for i in range(0, len(item.conditions), 3):
             account, kind, value = item.conditions[i : i + 3]

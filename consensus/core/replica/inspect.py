@@ -421,7 +421,9 @@ def document(entry: Struct) -> dict[str, Any]:
 
 def _printed_fields(struct: Struct) -> dict[str, Any]:
     _, printed_names = KINDS[type(struct)]
-    attributes = printed_names if isinstance(struct, bulk.AnyBulk) else struct.__struct_fields__  # unpacked
+    attributes = struct.__struct_fields__
+    if isinstance(struct, bulk.AnyBulk):  # its columns are printed unpacked
+        attributes = tuple("began_us" if name == "age_us" else name for name in printed_names)
     return {
         printed_name: _to_json_value(getattr(struct, attribute))
         for printed_name, attribute in zip(printed_names, attributes, strict=True)

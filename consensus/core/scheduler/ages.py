@@ -21,13 +21,13 @@ class Ages:
     def now_us(self) -> int:
         return max(self._latest_us, self._ctx.wall_us)
 
-    def hear_of(self, age_us: int) -> None:
-        if self._latest_us < age_us < FAR_US:  # a stored transaction may have any age that a client chose
-            self._latest_us = age_us
+    def hear_of(self, began_us: int) -> None:
+        if self._latest_us < began_us < FAR_US:  # a stored transaction may have any age that a client chose
+            self._latest_us = began_us
 
     def next(self) -> int:
-        self._latest_us = age_us = max(self._latest_us + 1, self._ctx.wall_us)
-        return age_us
+        self._latest_us = began_us = max(self._latest_us + 1, self._ctx.wall_us)
+        return began_us
 
     def of_bulk(self, stamp_us: int) -> int:
         """A cancelled bulk comes again from its client, with the same stamp, and keeps its age."""

@@ -85,7 +85,7 @@ class Scheduler(LockTable):
     def on_pending(self, txs: Collection[TxId]) -> None:
         """Their coordinator has answered that ``txs`` are undecided."""
 
-    def on_prepare_repeated(self, tx: TxId, age_us: int) -> None:
+    def on_prepare_repeated(self, tx: TxId, began_us: int) -> None:
         """A vote on a transaction that :meth:`is_pending` was asked for again."""
 
     def on_reservations(self, message: TxReserve) -> None:

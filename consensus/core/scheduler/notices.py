@@ -58,7 +58,7 @@ class Notices:
             if type(first) is Transaction and type(first.item) is CrossItem:
                 for account, home in zip(first.accounts, first.item.homes, strict=True):
                     if home != own:
-                        rows.setdefault(home, []).append(Reservation(account, first.age_us, first.tx))
+                        rows.setdefault(home, []).append(Reservation(account, first.began_us, first.tx))
         if rows == self._told and not to_all:
             return
         for cluster in self._ctx.topology.cluster_by_id:
@@ -80,6 +80,6 @@ class Notices:
         self._heard = {cluster: each for cluster, each in self._heard.items() if each[0] > self._ctx.now_us}
         for _, rows in self._heard.values():
             for row in rows:
-                age = (row.age_us, row.tx)
+                age = (row.began_us, row.tx)
                 self.reserved[row.account] = min(age, self.reserved.get(row.account, age))
         return before

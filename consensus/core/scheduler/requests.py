@@ -17,7 +17,7 @@ class Request(Struct, eq=False):
 
     tx: TxId
     accounts: Sequence[AccountId]
-    age_us: int
+    began_us: int
     coordinator: ClusterId
     attempt_slot: Slot
     arrived_us: int
@@ -48,7 +48,7 @@ type Holder = Request | Prepared
 type Age = tuple[int, TxId]
 """The smaller is the older. Ids break ties, so all clusters agree on the order."""
 
-age_of: Callable[[Holder], Age] = attrgetter("age_us", "tx")
+age_of: Callable[[Holder], Age] = attrgetter("began_us", "tx")
 
 
 class Waiter(Struct, eq=False):

@@ -101,14 +101,14 @@ class WoundWait(Scheduler):
         self.waiters[request.tx], self._have_lines_changed = waiter, True
         self._lines.join(waiter, account)
         if is_prepare:
-            self._ages.hear_of(request.age_us)
+            self._ages.hear_of(request.began_us)
             self._notices.report(request)
 
-    def on_prepare_repeated(self, tx: TxId, age_us: int) -> None:
+    def on_prepare_repeated(self, tx: TxId, began_us: int) -> None:
         """A deposed leader gave the transaction another age. The present one prevails by asking on."""
         waiter = self.waiters.get(tx)
-        if waiter and type(waiter.request) is Prepare and waiter.request.age_us != age_us:
-            self._admit(replace(self.withdraw(waiter), age_us=age_us))
+        if waiter and type(waiter.request) is Prepare and waiter.request.began_us != began_us:
+            self._admit(replace(self.withdraw(waiter), began_us=began_us))
 
     def withdraw(self, waiter: Waiter) -> Request:
         self.withdraw_all((waiter,))

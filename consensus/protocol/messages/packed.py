@@ -85,3 +85,12 @@ type Flat = tuple[int, ...] | Pairs
 def accounts_in(legs: Flat) -> Sequence[int]:
     """The account of each leg, where ``legs`` has flattened (account, delta) pairs."""
     return legs[::2]
+
+
+def deltas_in(legs: Flat) -> Sequence[int]:
+    return legs[1::2]
+
+
+def pairs_in(flat: Sequence[int] | Pairs) -> Iterator[tuple[int, int]]:
+    """Each (account, delta) of legs, or each (version, balance) of states."""
+    return zip(flat[::2], flat[1::2], strict=True)

@@ -117,7 +117,7 @@ class _Log:
 class _StoppedAges(Ages):
     now_us = 0
 
-    def hear_of(self, age_us: int) -> None:
+    def hear_of(self, began_us: int) -> None:
         """The ages are the scope's."""
 
 

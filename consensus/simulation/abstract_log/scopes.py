@@ -92,7 +92,7 @@ def transfers_of(request: Request) -> list[Transfer]:
 def pay(number: int, payer: AccountId, *receivers: AccountId) -> Item:
     amount = 10**number
     paid_in = [value for receiver in receivers for value in (receiver, amount)]
-    return Item(number, (payer, -amount * len(receivers), *paid_in), age_us=1 + number)
+    return Item(number, (payer, -amount * len(receivers), *paid_in), began_us=1 + number)
 
 
 def _submit(*items: Item, settled_below: int = 0) -> Submit:
@@ -101,7 +101,7 @@ def _submit(*items: Item, settled_below: int = 0) -> Submit:
 
 def _bulk(payer: AccountId, *receivers: AccountId) -> SubmitPackedBulk:
     amounts = [10**row for row in range(len(receivers))]
-    empty = SubmitPackedBulk(SESSION, settled_below=0, number=0, age_us=1)
+    empty = SubmitPackedBulk(SESSION, settled_below=0, number=0, began_us=1)
     return empty.with_transfers([payer] * len(receivers), receivers, amounts, home_of)
 
 
@@ -109,7 +109,7 @@ _FIRST, _SECOND = _submit(pay(0, 1, 11)), _submit(pay(1, 2, 12))
 _TOGETHER = _submit(pay(0, 1, 11), pay(1, 2, 11))
 _PAYOUTS = _submit(pay(0, 1, 11, 21), pay(1, 1, 12, 21))
 _OVERDRAFT = _submit(
-    Item(0, (1, -1, 11, -600, 2, 601), age_us=1), Item(1, (1, -10, 11, -700, 2, 710), age_us=2)
+    Item(0, (1, -1, 11, -600, 2, 601), began_us=1), Item(1, (1, -10, 11, -700, 2, 710), began_us=2)
 )
 """Account 11 can pay either, but not both."""
 _RESOLVE = ResolveRequest(SESSION, numbers=[0], payers=(1,))

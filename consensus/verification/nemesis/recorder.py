@@ -114,7 +114,7 @@ class Recorder:
         changes: Counter[int] = Counter()
         for _, sender, receiver, amount, _ in committed or transfers:
             changes.update({sender: -amount, receiver: amount})
-        accounts, values = run.changed_accounts(), result.stored.legs
+        accounts, values = run.changed_accounts(), result.stored.states
         states = {account: AccountState(*values[2 * i : 2 * i + 2]) for i, account in enumerate(accounts)}
         name, legs = str(result.id), list(changes.items())
         self.events += [

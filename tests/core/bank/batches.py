@@ -95,7 +95,7 @@ def cross_prepare_entry(
     """
     if homes is None:
         homes = tuple(home(account) for account in legs[::2])
-    item = CrossItem(number, age_us=5, legs=legs, homes=homes, conditions=conditions)
+    item = CrossItem(number, began_us=5, legs=legs, homes=homes, conditions=conditions)
     return CrossPrepare(session, settled_below=0, items=[item])
 
 

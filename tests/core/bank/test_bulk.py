@@ -68,7 +68,7 @@ def stages(bank, request, commit=True):
     values = []
     for cluster, legs in zip(prepared.homes, prepared.parts, strict=True):
         (result,) = apply(bank[cluster], PartPrepare(1, 0, [PrepareRow(*tx, prepared.slot, 1, legs)]))
-        values += [vote.legs for vote in result.votes if not vote.status]
+        values += [vote.states for vote in result.votes if not vote.status]
         yield result
     commit = commit and len(values) == len(prepared.parts)
     row = (
@@ -151,7 +151,7 @@ def test_the_largest_sums_do_not_overflow(count, receiver):
     bank[1].state.accounts[1].balance = affordable * AMOUNT_MAX
     outcome = outcome_of(bank, [(1, receiver, AMOUNT_MAX)] * count)
     assert list(outcome.statuses) == [0] * affordable + [Status.INSUFFICIENT_FUNDS] * (count - affordable)
-    assert outcome.legs == (1, 0, 1, 100 + affordable * AMOUNT_MAX)
+    assert outcome.states == (1, 0, 1, 100 + affordable * AMOUNT_MAX)
 
 
 @pytest.mark.usefixtures("both")
@@ -231,7 +231,7 @@ def test_memory_follows_the_accounts_that_a_cluster_owns(monkeypatch):
     accounts.add(10**7, 50, 7, 1)
     request = PackedBulk(ALICE, 0, 1, 1).with_transfers([1, 3], [10**7, 2], [5, 5], lambda _: 1)
     outcome = apply_single_entry(machine, request).outcomes[0].unpacked()
-    assert (list(outcome.statuses), outcome.legs) == ([0, NOT_RUN], (2, 90, 8, 55))
+    assert (list(outcome.statuses), outcome.states) == ([0, NOT_RUN], (2, 90, 8, 55))
     assert (len(accounts.balances), accounts.place_table) == (3, (0, None))
 
 

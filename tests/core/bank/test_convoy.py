@@ -100,7 +100,7 @@ def test_a_stored_convoy_without_shapes_applies_like_one_of_plain_transfers(is_p
     apply(machine, convoy_of((1, 0), (1, 1), is_plain=is_plain))
     apply(machine, Decide([DecideRow(CONVOY, 0, 0, (1, 99, 1, 101, 2, 98, 2, 102), (2, 5, 3, 1, 4))]))
     outcome = machine.state.sessions[ALICE].outcomes[1]
-    assert (outcome.legs, outcome.parts, machine.state.level) == ((2, 98, 2, 102), (2, 5, 4, 1, 4), level)
+    assert (outcome.states, outcome.parts, machine.state.level) == ((2, 98, 2, 102), (2, 5, 4, 1, 4), level)
 
 
 def machine_with_a_mixed_convoy():

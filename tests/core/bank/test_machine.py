@@ -108,7 +108,7 @@ def test_a_payment_commits() -> None:
     machine = make_machine()
     outcome = apply_single_entry(machine, transact(7, pay(1, 2, 30))).outcomes[0]
     assert (outcome.status, outcome.slot, outcome.index, outcome.ballot) == (Status.COMMITTED, 2, 0, BALLOT)
-    assert outcome.legs == (1, 70, 1, 130)
+    assert outcome.states == (1, 70, 1, 130)
     assert balances(machine)[:3] == [70, 130, 100] and versions(machine)[:3] == [1, 1, 0]
 
 
@@ -227,7 +227,7 @@ def test_legs_and_conditions_determine_a_final_outcome(
     if status != Status.COMMITTED:
         assert are_ten_accounts_untouched(machine), "an abort changes no account"
         initial_legs = (0, BALANCE) * (len(legs) // 2)
-        assert outcome.legs == initial_legs or status in (Status.INVALID, Status.UNKNOWN_ACCOUNT)
+        assert outcome.states == initial_legs or status in (Status.INVALID, Status.UNKNOWN_ACCOUNT)
     assert machine.state.sessions[ALICE].outcomes == {0: outcome}
     assert run_transaction(machine, 0, pay(4, 5, 1)) == outcome, "an abort is final, too"
 
@@ -236,15 +236,15 @@ def test_a_balance_over_its_maximum_aborts() -> None:
     machine = make_machine()
     set_balance(machine, 2, BALANCE_MAX - 1)
     assert run_transaction(machine, 0, pay(1, 2, 2)).status == Status.INVALID
-    assert run_transaction(machine, 1, pay(1, 2, 1)).legs == (1, 99, 1, BALANCE_MAX)
+    assert run_transaction(machine, 1, pay(1, 2, 1)).states == (1, 99, 1, BALANCE_MAX)
     assert run_transaction(machine, 2, (1, -1, 2, 1, 3, 0)).status == Status.INVALID
     assert balances(machine)[:2] == [99, BALANCE_MAX]
 
 
 def test_a_zero_or_negative_payment_follows_the_general_rules() -> None:
     machine = make_machine()
-    assert run_transaction(machine, 0, pay(1, 2, 0)).legs == (0, 100, 0, 100)
-    assert run_transaction(machine, 1, pay(1, 2, -30)).legs == (1, 130, 1, 70)
+    assert run_transaction(machine, 0, pay(1, 2, 0)).states == (0, 100, 0, 100)
+    assert run_transaction(machine, 1, pay(1, 2, -30)).states == (1, 130, 1, 70)
 
 
 @pytest.mark.parametrize("leg_count", range(2, LEGS_MAX + 2))
@@ -260,7 +260,7 @@ def test_a_transaction_may_have_two_to_sixteen_legs(leg_count: int) -> None:
     if leg_count > LEGS_MAX:
         assert outcome.status == Status.INVALID and are_all_accounts_untouched(machine)
     else:
-        assert outcome.legs == (1, 101 - leg_count, *(1, 101) * (leg_count - 1))
+        assert outcome.states == (1, 101 - leg_count, *(1, 101) * (leg_count - 1))
         assert sum(balances(machine)) == 30 * BALANCE
 
 
@@ -281,7 +281,7 @@ def test_either_all_legs_are_applied_or_none() -> None:
 def test_a_leg_with_zero_delta_leaves_the_version_unchanged() -> None:
     machine = make_machine()
     outcome = run_transaction(machine, 0, (1, -10, 2, 10, 3, 0), (3, Condition.BALANCE_AT_LEAST, 100))
-    assert outcome.legs == (1, 90, 1, 110, 0, 100)
+    assert outcome.states == (1, 90, 1, 110, 0, 100)
     assert versions(machine)[:4] == [1, 1, 0, 0]
 
 
@@ -293,7 +293,7 @@ def test_conditions_see_the_balance_before_the_transaction() -> None:
     )
     two_conditions = (1, Condition.VERSION_EQUALS, 1, 1, Condition.BALANCE_AT_LEAST, 41)
     outcome = run_transaction(machine, 1, pay(1, 2, 1), two_conditions)
-    assert outcome.status == Status.INSUFFICIENT_FUNDS and outcome.legs == (1, 40, 1, 160)
+    assert outcome.status == Status.INSUFFICIENT_FUNDS and outcome.states == (1, 40, 1, 160)
 
 
 # --- Abort, Resolve --------------------------------------------------------------------

@@ -189,7 +189,7 @@ def test_migrated_accounts_keep_balance_and_version_and_get_a_new_epoch() -> Non
     assert [(a.balance, a.version, a.epoch) for a in moved_accounts] == [(65, 2, 1), (135, 2, 1)]
     assert (source.state.epoch, destination.state.epoch) == (1, 1)
     assert apply_single_entry(source, transact(2, pay(1, 3, 1))).refused == [(2, Refusal.WRONG_OWNER)]
-    assert run_transaction(destination, 2, pay(1, 2, 1)).legs == (3, 64, 3, 136)  # (version, balance) pairs
+    assert run_transaction(destination, 2, pay(1, 2, 1)).states == (3, 64, 3, 136)  # (version, balance) pairs
 
 
 def test_an_account_goes_and_comes_back() -> None:
@@ -537,14 +537,14 @@ def test_a_migrating_payer_causes_a_refusal_even_if_the_payee_is_unknown(legs: t
 
 def test_a_participant_votes_moved_during_a_migration_and_then_names_the_new_owner() -> None:
     source, destination = source_and_destination()
-    row = PrepareRow(NOBODY, 0, attempt_slot=9, age_us=5, legs=(1, 10))
+    row = PrepareRow(NOBODY, 0, attempt_slot=9, began_us=5, legs=(1, 10))
     apply(source, prepare_entry([1]))
     assert vote_status(source, row) == MOVED
     apply(destination, MoveReserve(1, 1, 1), install_entry(source))
     apply(source, MoveFlip(1))
     (result,) = apply(source, PartPrepare(3, 0, [row]))
     assert isinstance(result, PartPrepared)
-    assert (result.votes[0].status, result.votes[0].legs) == (MOVED, (1, 2, 1))  # account, owner, epoch
+    assert (result.votes[0].status, result.votes[0].states) == (MOVED, (1, 2, 1))  # account, owner, epoch
     assert not source.state.cross.prepared
 
 
@@ -686,7 +686,7 @@ def test_an_account_in_a_prepared_transaction_is_left_out_of_the_batch() -> None
 def test_a_transaction_with_malformed_homes_is_invalid_rather_than_moved() -> None:
     """The item has two legs, but ``homes`` names the cluster of only one."""
     machine = make_machine(1)
-    item = CrossItem(number=0, age_us=5, legs=pay(1, 11, 5), homes=(1,), conditions=())
+    item = CrossItem(number=0, began_us=5, legs=pay(1, 11, 5), homes=(1,), conditions=())
     entry = cross_prepare_entry(0, pay(1, 11, 5))
     (answer, _, _) = apply(machine, type(entry)(ALICE, 0, [item]))
     assert isinstance(answer, Applied) and answer.outcomes[0].status == Status.INVALID

@@ -14,7 +14,7 @@ from consensus.protocol.types import OPEN_NUMBERS_MAX, Ballot
 
 
 def make_outcome(number: int) -> Outcome:
-    return Outcome(status=0, slot=number, index=0, ballot=Ballot(1, 1), legs=(1, 99, 1, 101))
+    return Outcome(status=0, slot=number, index=0, ballot=Ballot(1, 1), states=(1, 99, 1, 101))
 
 
 def session_with_outcomes(*numbers: int) -> Session:

@@ -144,7 +144,7 @@ def test_transaction_that_cannot_commit_is_aborted_at_prepare(
     assert machine.state.cross.unfinished == {TX: Unfinished(2, False, (2,))}
     assert balances(machine) == [100] * 10 and not machine.state.cross.locks
     if status in (Status.INSUFFICIENT_FUNDS, Status.CONDITION_FAILED):
-        assert outcome.legs == (0, 100, -1, -1), "version and balance are -1 for the remote account"
+        assert outcome.states == (0, 100, -1, -1), "version and balance are -1 for the remote account"
     assert apply_single_entry(machine, cross_prepare_entry(0, pay(1, 11, 1))).outcomes == [outcome]
 
 
@@ -205,7 +205,7 @@ def test_commit_increments_versions_and_stores_the_decision() -> None:
     apply(machine, cross_prepare_entry(0, (1, -30, 2, 0, 11, 30)))
     row = DecideRow(ALICE, 0, Status.COMMITTED, (1, 70, 0, 100, 1, 130), (2, 4, 0, 1, 4))
     answer, decided = apply(machine, Decide([row]), ballot=Ballot(2, 2))
-    outcome = Outcome(Status.COMMITTED, 3, 0, Ballot(2, 2), row.legs, row.parts, 1)
+    outcome = Outcome(Status.COMMITTED, 3, 0, Ballot(2, 2), row.states, row.parts, 1)
     assert answer == Applied(ALICE, [0], [outcome], [], False)
     assert decided == Decided([(TX, Unfinished(2, True, (2,)))], [1, 2])
     assert balances(machine)[:2] == [70, 100] and versions(machine)[:2] == [1, 0]

@@ -49,7 +49,7 @@ def proposed_numbers(node: LeaderHarness) -> list[int]:
 
 def lock(node: LeaderHarness, account: int, number: int = 900) -> None:
     """Lock ``account`` by preparing a transaction that cluster 2 coordinates."""
-    row = PrepareRow(BOB, number, attempt_slot=5, age_us=100, legs=(account, 1))
+    row = PrepareRow(BOB, number, attempt_slot=5, began_us=100, legs=(account, 1))
     node.receive_from(4, TxPrepare(2, 0, [row]))
     assert account in node.replica.machine.state.cross.locks
 
@@ -68,7 +68,7 @@ def test_transaction_is_answered_only_after_it_is_applied() -> None:
     assert proposed_numbers(node) == [0] and node.take_outcomes() == {}
     node.followers_reply = True
     node.wait_ms(100)
-    assert node.take_outcomes()[0].legs == (1, 70, 1, 130)  # version and balance of each account
+    assert node.take_outcomes()[0].states == (1, 70, 1, 130)  # version and balance of each account
 
 
 def test_duplicate_of_an_in_flight_transaction_is_not_proposed() -> None:
@@ -413,7 +413,7 @@ def test_transaction_that_finds_a_lock_when_applied_waits_and_is_proposed_again(
     """The account is free when the transaction is proposed, but a prepare earlier in the log locks it."""
     node = LeaderHarness(Limits(window_slots=4))
     node.followers_reply = False
-    node.receive_from(4, TxPrepare(2, 0, [PrepareRow(BOB, 900, attempt_slot=5, age_us=100, legs=(1, 1))]))
+    node.receive_from(4, TxPrepare(2, 0, [PrepareRow(BOB, 900, attempt_slot=5, began_us=100, legs=(1, 1))]))
     node.replica.scheduler.claims.clear()  # the leader forgets that the prepare needs account 1
     node.submit(Item(0, pay(1, 2, 1)))
     node.wait_ms(5)
@@ -443,15 +443,15 @@ def test_cross_cluster_transaction_is_answered_when_it_is_decided() -> None:
     assert node.take_outcomes() == {} and node.balance(1) == 95
     receive_vote(node)
     outcome = node.take_outcomes()[0]
-    assert outcome.status == Status.COMMITTED and outcome.legs == (1, 95, 1, 105)
+    assert outcome.status == Status.COMMITTED and outcome.states == (1, 95, 1, 105)
     assert outcome.parts == (2, 3, 0, 0, 0)  # cluster, slot, index and ballot from the vote
 
 
 def test_retry_keeps_the_arrival_time_of_the_first_attempt() -> None:
     node = LeaderHarness(policy=WaitDie)
-    node.submit(Item(0, pay(1, 11, 5), (), age_us=77), Item(1, pay(2, 11, 5)))
+    node.submit(Item(0, pay(1, 11, 5), (), began_us=77), Item(1, pay(2, 11, 5)))
     ages = {
-        item.number: item.age_us
+        item.number: item.began_us
         for accept in node.proposed
         for entry in decode_batch(accept.value).entries
         if isinstance(entry, CrossPrepare)
@@ -462,17 +462,17 @@ def test_retry_keeps_the_arrival_time_of_the_first_attempt() -> None:
 
 def test_the_bank_takes_no_age_from_a_client() -> None:
     node = LeaderHarness()
-    node.submit(Item(0, pay(1, 11, 5), (), age_us=77))
+    node.submit(Item(0, pay(1, 11, 5), (), began_us=77))
     (prepare,) = [send.message for send in node.sent]
-    assert prepare.rows[0].age_us == node.now_us
+    assert prepare.rows[0].began_us == node.now_us
 
 
 def test_younger_transaction_aborts_and_unblocks_the_waiters_behind_it() -> None:
-    """``age_us`` is an arrival time, so Bob's transaction (100) is younger than Alice's number 2 (50)."""
+    """``began_us`` is an arrival time, so Bob's transaction (100) is younger than Alice's number 2 (50)."""
     node = LeaderHarness(policy=WaitDie)
-    node.submit(Item(0, pay(1, 11, 5), (), age_us=10**17))
-    node.receive_from(4, TxPrepare(2, 0, [PrepareRow(BOB, 0, 9, age_us=100, legs=(1, 4, 2, -4))]))
-    node.submit(Item(1, pay(2, 3, 1)), Item(2, pay(1, 12, 5), (), age_us=50))
+    node.submit(Item(0, pay(1, 11, 5), (), began_us=10**17))
+    node.receive_from(4, TxPrepare(2, 0, [PrepareRow(BOB, 0, 9, began_us=100, legs=(1, 4, 2, -4))]))
+    node.submit(Item(1, pay(2, 3, 1)), Item(2, pay(1, 12, 5), (), began_us=50))
     assert len(node.replica.scheduler.waiters) == 3
     node.sent.clear()
     receive_vote(node)

@@ -47,7 +47,7 @@ def query_decision(
 
 def yes_vote(attempt_slot: int) -> TxVote:
     """Cluster 2's vote for the transfer. A commit gives account 11 version 1 and a balance of 105."""
-    row = VoteRow(ALICE, 0, attempt_slot, status=0, slot=3, index=0, ballot=BALLOT_NONE, legs=(1, 105))
+    row = VoteRow(ALICE, 0, attempt_slot, status=0, slot=3, index=0, ballot=BALLOT_NONE, states=(1, 105))
     return TxVote(2, [row])
 
 
@@ -170,7 +170,7 @@ def test_payers_new_cluster_refuses_a_retry_until_the_earlier_attempt_is_decided
     Only cluster 2, the coordinator of that attempt, may decide it.
     """
     node = LeaderHarness()
-    node.propose(PartPrepare(2, 0, [PrepareRow(ALICE, 0, attempt_slot=9, age_us=5, legs=(2, 5))]))
+    node.propose(PartPrepare(2, 0, [PrepareRow(ALICE, 0, attempt_slot=9, began_us=5, legs=(2, 5))]))
     node.submit(Item(0, LEGS))
     assert node.take_refusals() == {0: Refusal.MIGRATING}
     assert node.balance(1) == 100
@@ -188,7 +188,7 @@ def test_query_for_an_already_settled_number_is_answered_with_abort() -> None:
 def test_transaction_prepared_by_an_earlier_leader_is_not_proposed_again() -> None:
     """The client retries at the new leader, and gets the decision on the attempt that is already prepared."""
     node = LeaderHarness()
-    node.propose(CrossPrepare(ALICE, 0, [CrossItem(0, age_us=5, legs=LEGS, homes=(1, 2))]))
+    node.propose(CrossPrepare(ALICE, 0, [CrossItem(0, began_us=5, legs=LEGS, homes=(1, 2))]))
     node.replica.coordinator.adopt()
     prepare_count = len(proposed_entries(node, CrossPrepare))
     node.sent.clear()

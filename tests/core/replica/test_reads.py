@@ -47,7 +47,7 @@ def take_read_refusals(node: LeaderHarness) -> dict[int, int]:
 
 def prepare(node: LeaderHarness, account: int, delta: int) -> None:
     """Prepare a change of ``account`` for a transaction that cluster 2 coordinates."""
-    row = PrepareRow(BOB, number=900, attempt_slot=5, age_us=100, legs=(account, delta))
+    row = PrepareRow(BOB, number=900, attempt_slot=5, began_us=100, legs=(account, delta))
     node.receive_from(4, TxPrepare(2, 0, [row]))
 
 

@@ -47,7 +47,7 @@ def test_they_commit_within_and_across_clusters_and_change_no_account(leader: Le
 
 
 def test_no_payment_waits_for_an_older_undecided_one_or_gives_way_to_it(leader: LeaderHarness) -> None:
-    leader.submit(Item(0, pay(1, 11, 0), age_us=1), Item(1, pay(2, 12, 0), age_us=1), session=SITE)
+    leader.submit(Item(0, pay(1, 11, 0), began_us=1), Item(1, pay(2, 12, 0), began_us=1), session=SITE)
     leader.submit(Item(0, pay(1, 3, 100)))
     leader.receive_from(4, TxPrepare(2, 0, [PrepareRow(ALICE, 1, 7, 9, (2, 5))]))
     assert statuses(leader.take_outcomes()) == {0: Status.COMMITTED}

@@ -36,7 +36,9 @@ def vote(
     cluster: int, status: int = 0, attempt_slot: int = 2, number: int = 0, legs: tuple[int, ...] = (1, 110)
 ) -> TxVote:
     """A vote of ``cluster``. Here ``legs`` holds the version and the balance of its account."""
-    row = VoteRow(ALICE, number, attempt_slot, status, slot=7, index=cluster, ballot=Ballot(1, 4), legs=legs)
+    row = VoteRow(
+        ALICE, number, attempt_slot, status, slot=7, index=cluster, ballot=Ballot(1, 4), states=legs
+    )
     return TxVote(cluster, [row])
 
 
@@ -71,8 +73,8 @@ def test_prepares_are_sent_immediately_to_all_participants() -> None:
     leader.begin(0, LEGS)
     leader.coordinator.flush()
     assert leader.take_messages(TxPrepare) == [
-        ((4,), TxPrepare(1, 2, [PrepareRow(ALICE, 0, attempt_slot=2, age_us=5, legs=(11, 10))])),
-        ((7,), TxPrepare(1, 2, [PrepareRow(ALICE, 0, attempt_slot=2, age_us=5, legs=(21, 20))])),
+        ((4,), TxPrepare(1, 2, [PrepareRow(ALICE, 0, attempt_slot=2, began_us=5, legs=(11, 10))])),
+        ((7,), TxPrepare(1, 2, [PrepareRow(ALICE, 0, attempt_slot=2, began_us=5, legs=(21, 20))])),
     ]
     assert leader.coordinator.busy and leader.coordinator.is_open(TX)
     leader.wait(49)
@@ -107,7 +109,7 @@ def test_commits_when_every_vote_is_yes() -> None:
     legs = (1, 70, 1, 110, 4, 120)  # version and balance of each account
     # Where each participant logged its prepare: cluster, slot, index, ballot round, ballot node.
     parts = (2, 7, 2, 1, 4, 3, 7, 3, 1, 4)
-    assert leader.decide_rows == [DecideRow(ALICE, 0, status=0, legs=legs, parts=parts)]
+    assert leader.decide_rows == [DecideRow(ALICE, 0, status=0, states=legs, parts=parts)]
     leader.coordinator.on_votes(vote(3))
     assert len(leader.decide_rows) == 1
 
@@ -119,7 +121,7 @@ def test_single_negative_vote_aborts_without_waiting_for_the_other_votes(order: 
     (row,) = leader.decide_rows
     assert (row.status, row.parts) == (Status.INSUFFICIENT_FUNDS, ())
     # The version and balance are -1 for the account of the cluster that has not voted.
-    assert row.legs == ((0, 100, 0, 100, -1, -1) if order[0] == 2 else (0, 100, -1, -1, 0, 100))
+    assert row.states == ((0, 100, 0, 100, -1, -1) if order[0] == 2 else (0, 100, -1, -1, 0, 100))
     leader.coordinator.on_votes(vote(order[1]))
     assert len(leader.decide_rows) == 1
 
@@ -156,7 +158,7 @@ def test_prepared_transaction_aborts_when_votes_time_out() -> None:
     leader.take_sends()
     leader.wait(1)
     (row,) = leader.decide_rows
-    assert row.status == Status.PARTICIPANT_UNAVAILABLE and row.legs == (0, 100, 0, 100, -1, -1)
+    assert row.status == Status.PARTICIPANT_UNAVAILABLE and row.states == (0, 100, 0, 100, -1, -1)
     leader.wait(600)
     assert len(leader.decide_rows) == 1 and leader.take_sends() == [], "the decision is waiting to be logged"
 
@@ -176,17 +178,17 @@ def test_a_participant_that_owes_its_vote_gets_time_while_it_reports_a_wait(clus
 
 
 @pytest.mark.parametrize(
-    ("age_us", "waits", "has_voted", "gives_way"),
+    ("began_us", "waits", "has_voted", "gives_way"),
     [(0, True, False, True), (0, False, False, False), (0, True, True, False), (10**9, True, False, False)],
     ids=["wounded and waiting", "only wounded", "it waits no more", "wounded by a younger one"],
 )
-def test_who_gives_way(age_us, waits, has_voted, gives_way) -> None:
+def test_who_gives_way(began_us, waits, has_voted, gives_way) -> None:
     leader = leader_awaiting_votes()
     if waits:
         leader.coordinator.on_waits(waits_at(3))
     if has_voted:
         leader.coordinator.on_votes(vote(3))
-    leader.coordinator.on_waits(TxWaits(2, [], [Wound(TxId(ALICE, 0), age_us, TxId(ALICE, 9))]))
+    leader.coordinator.on_waits(TxWaits(2, [], [Wound(TxId(ALICE, 0), began_us, TxId(ALICE, 9))]))
     assert [row.status for row in leader.decide_rows] == [MOVED] * gives_way
     assert len(leader.gave_way) == gives_way
 

@@ -82,7 +82,7 @@ def test_a_yes_leaves_only_once_the_entry_is_applied() -> None:
     assert leader.apply_next_batch() == [PartPrepare(1, 4, [prepare_row(0, 11, 20)])]
     ((receivers, message),) = leader.take_messages(TxVote)
     # In a yes vote, ``legs`` holds the account's version and balance after a commit.
-    assert receivers == (1,) and message.participant == 2 and message.rows[0].legs == (1, 120)
+    assert receivers == (1,) and message.participant == 2 and message.rows[0].states == (1, 120)
     assert balances(leader.machine)[0] == 120
 
 

@@ -51,11 +51,11 @@ def group(session: bytes, *numbers: int, settled_below: int = 0, arrived_us: int
 
 
 def cross_item(number: int) -> CrossItem:
-    return CrossItem(number, age_us=1, legs=LEGS, homes=(1, 2))
+    return CrossItem(number, began_us=1, legs=LEGS, homes=(1, 2))
 
 
 def prepare_row(number: int) -> PrepareRow:
-    return PrepareRow(BOB, number, attempt_slot=4, age_us=9, legs=(3, 5))
+    return PrepareRow(BOB, number, attempt_slot=4, began_us=9, legs=(3, 5))
 
 
 def take_batch(queue: ProposalQueue, now_us: int = 100) -> list[Entry]:
@@ -263,7 +263,7 @@ def test_longest_prepare_fits_into_the_smallest_batch_along_with_transactions() 
     queue.add_cross(
         BOB,
         0,
-        CrossItem(7, age_us=1, legs=legs, homes=tuple(range(16)), conditions=tuple(range(48))),
+        CrossItem(7, began_us=1, legs=legs, homes=tuple(range(16)), conditions=tuple(range(48))),
         QUEUED_AT_US,
     )
     assert [type(entry) for entry in take_batch(queue)] == [Transact, CrossPrepare]
