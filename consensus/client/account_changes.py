@@ -29,7 +29,7 @@ class AccountChanges:
         self._found: dict[int, Change] = {}
         self._low, self._high = 1, 0
         """Each version from ``_low`` to ``_high`` is either in ``_found``, or with no node that answers."""
-        self._patience_s = ELECTION_S
+        self._election_wait_left_s = ELECTION_S
 
     async def newest(self, high: int, above: int, lines_ahead: int = 1) -> Change | None:
         """The newest known change with a version up to ``high`` and higher than ``above``.
@@ -101,11 +101,11 @@ class AccountChanges:
     async def _fetch(self, low: int, high: int, lines: int) -> None:
         self._found, self._low, self._high = {}, low, high
         await self._ask_in_turn(lines)
-        while self._missing() and self._patience_s > 0 and any(map(_may_elect, self._clusters)):
+        while self._missing() and self._election_wait_left_s > 0 and any(map(_may_elect, self._clusters)):
             began_s = time.monotonic()
             await asyncio.sleep(PAUSE_S)
             await self._ask_in_turn(lines)
-            self._patience_s -= time.monotonic() - began_s
+            self._election_wait_left_s -= time.monotonic() - began_s
         if self._missing() and any(each.busy for each in self._clusters):
             raise HistoryError("the nodes are busy with other queries of the history; try again", "busy")
 

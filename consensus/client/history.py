@@ -261,11 +261,11 @@ class Replicas:
         return None
 
     async def all_blocks(
-        self, last: Slot, patience_s: float = 0.0, first: Slot = 1
+        self, last: Slot, silence_max_s: float = 0.0, first: Slot = 1
     ) -> AsyncIterator[Block | Missing]:
         """The slots from ``first`` to ``last`` in their order, each once. Call :meth:`survey` first.
 
-        Busy nodes are waited for, and other silent ones until no block has come for ``patience_s``.
+        Busy nodes are waited for, and other silent ones until no block has come for ``silence_max_s``.
         """
         slot, waited_s = first, 0.0
         while slot <= last:
@@ -276,7 +276,7 @@ class Replicas:
                 part = missing[0]
                 if part.cause == "lost" and part.span.last > self.applied:  # they have restarted, and lag
                     part = part._replace(cause="unreachable")
-                if self.busy or (part.cause == "unreachable" and waited_s < patience_s):
+                if self.busy or (part.cause == "unreachable" and waited_s < silence_max_s):
                     began_s, was_busy = time.monotonic(), bool(self.busy)
                     await asyncio.sleep(PAUSE_S)
                     await self.survey_again()

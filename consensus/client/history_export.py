@@ -24,7 +24,7 @@ from consensus.history.holdings import CAUSES, Cause, Span
 from consensus.protocol.types import ClusterId
 
 HEADER: Final = b"time,sender,receiver,amount,id\n"
-PATIENCE_S: Final = 10.0
+SILENCE_MAX_S: Final = 10.0
 """How long to wait for a leader, or for nodes that have stopped answering."""
 LINES_MAX: Final = 200
 """A bulk is written in pieces, so that the writer can rest between them."""
@@ -76,8 +76,8 @@ class Export:
 
     async def write(self, write: Callable[[bytes], object]) -> None:
         """Raises ClientError if the bank is reset meanwhile, does not answer, or does not fit ``start``."""
-        client, until_s = self._client, time.monotonic() + PATIENCE_S
-        await client.ready(PATIENCE_S)  # opening a session shows that a leader still has its majority
+        client, until_s = self._client, time.monotonic() + SILENCE_MAX_S
+        await client.ready(SILENCE_MAX_S)  # opening a session shows that a leader still has its majority
         if not client.incarnation:
             raise OperatorError(SECRET_REFUSED if client.secret_refused else "no node of the bank answers")
         start, now = self._start, (client.identity.name, client.incarnation)
@@ -128,7 +128,7 @@ class Export:
             earlier = self._start.clusters.get(cluster, Bookmark())
             self._note(Gap(cluster, "restore", BEGAN_ANEW, earlier.time), open_gaps)
         last_slot = replicas.applied if is_readable else 0
-        async for part in replicas.all_blocks(last_slot, PATIENCE_S, start.first_to_read):
+        async for part in replicas.all_blocks(last_slot, SILENCE_MAX_S, start.first_to_read):
             last = reached.last
             if isinstance(part, Missing):
                 gap = Gap(cluster, part.cause, CAUSES[part.cause], reached.time)

@@ -10,7 +10,7 @@ def test_a_deaf_leader_and_its_followers_do_not_both_wait_out_their_extended_tim
     cluster = ManualCluster()
     cluster.run(100)
     for node in (1, 2, 3):
-        cluster.replica(node).paxos.timer.patience.note(cluster.now_us, LONGEST_DELAY_US)
+        cluster.replica(node).paxos.timer.leeway.note(cluster.now_us, LONGEST_DELAY_US)
     for follower in (2, 3):
         cluster.cut(follower, 1, both=False)
     cluster.run(700)

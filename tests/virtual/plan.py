@@ -139,7 +139,7 @@ def _draw_load(seed):
     is_payroll = payers and random.random() < (0.2 if tellers else 0.6)
     setup = _draw_setup(random, is_payroll)
     setup.constants.update(SMALL_HISTORY if seed % 2 else {})
-    setup.constants["consensus.client.history_export:PATIENCE_S"] = 0.5  # so that faults outlast it
+    setup.constants["consensus.client.history_export:SILENCE_MAX_S"] = 0.5  # so that faults outlast it
     faults = tuple(random.sample(KINDS, pick((0, 0, 1, 3, len(KINDS)))))
     if random.random() < 0.05:
         faults = ("rollout",)

@@ -13,7 +13,7 @@ from consensus.node import history as node_history
 from consensus.supervisor import backup
 from tests.virtual.bank import Setup, on_virtual_bank
 
-SMALL = {"consensus.node.notes:BLOCK_ROWS": 2, "consensus.client.history_export:PATIENCE_S": 4}
+SMALL = {"consensus.node.notes:BLOCK_ROWS": 2, "consensus.client.history_export:SILENCE_MAX_S": 4}
 TWO = Setup(clusters=2, accounts=20, constants=SMALL)
 PAYMENTS = [(1, 2, 1), (11, 12, 2), (1, 12, 3), (13, 3, 4)] * 4
 

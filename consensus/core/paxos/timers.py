@@ -36,7 +36,7 @@ class ElectionTimer:
         self.held_until_us = 0
         """An operator has suspended elections until then."""
         self.leader_seen_us = -FAR_US
-        self.patience = Patience(ctx.election_max_us)
+        self.leeway = Leeway(ctx.election_max_us)
         self.quorum = QuorumCheck(ctx)
         self._last_leader: NodeId = 0
         self._silent_since_us = -FAR_US
@@ -71,11 +71,11 @@ class ElectionTimer:
         arrived_us = max(ctx.now_us - ctx.buffered_us, self.leader_seen_us)
         late_us = arrived_us - self.leader_seen_us - ctx.heartbeat_us
         if late_us > 0 and leader == self._last_leader:
-            self.patience.note(ctx.now_us, late_us)
+            self.leeway.note(ctx.now_us, late_us)
         self._last_leader, self._was_excused = leader, False
         self.leader_seen_us = self._silent_since_us = arrived_us
         self.quorum.reset()
-        timeout_us = self.timeout_us + self.patience.extra_us(ctx.now_us)
+        timeout_us = self.timeout_us + self.leeway.extra_us(ctx.now_us)
         self.deadline_us = max(arrived_us + timeout_us, self.held_until_us)
 
     def on_leader_resigned(self) -> None:
@@ -113,9 +113,9 @@ class Heartbeats:
     leader had chosen anything when it was sent.
     """
 
-    def __init__(self, ctx: Context, patience: Patience) -> None:
+    def __init__(self, ctx: Context, leeway: Leeway) -> None:
         self._ctx = ctx
-        self._patience = patience
+        self._leeway = leeway
         self.peers = {node: Peer(ctx.now_us) for node in ctx.others}
         self.round = 0
         self.confirmed = 0
@@ -175,7 +175,7 @@ class Heartbeats:
         previous_us = min(peer.seen_us, ctx.now_us)  # wait_for_others() sets a time in the future
         peer.seen_us = max(ctx.now_us - ctx.buffered_us, previous_us)
         expected_gap_us = (HEARTBEATS_PER_ACK_REQUEST + 1) * ctx.heartbeat_us  # one interval is slack
-        self._patience.note(ctx.now_us, late_us=peer.seen_us - previous_us - expected_gap_us)
+        self._leeway.note(ctx.now_us, late_us=peer.seen_us - previous_us - expected_gap_us)
         if message.round <= peer.round:
             return False
         peer.round, peer.mark = message.round, message.mark
@@ -226,7 +226,7 @@ class Heartbeats:
         return self._was_excused
 
     def timeout_us(self) -> int:
-        return self._ctx.election_max_us + self._patience.extra_us(self._ctx.now_us)
+        return self._ctx.election_max_us + self._leeway.extra_us(self._ctx.now_us)
 
     def majority_seen_within(self, span_us: int) -> bool:
         cutoff_us = self._ctx.now_us - span_us
@@ -243,7 +243,7 @@ class Heartbeats:
         self.due_us = self.upkeep_us = self._ctx.now_us
 
 
-class Patience:
+class Leeway:
     """Extends timeouts on a busy machine, so that a leader that only waits for a processor is not replaced.
 
     The extension is twice the longest delay of a heartbeat, an acknowledgement or a leader's own sync in the

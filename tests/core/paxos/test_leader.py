@@ -25,7 +25,7 @@ MS = 1_000
 def make_leader(nodes: int = 3, chosen_up_to: int = 0, lease: bool = False) -> Paxos:
     """Node 1 as the leader of ballot ``B2``, before its first heartbeat."""
     paxos = make_member(1, msgspec.structs.replace(generate(1, nodes), lease=lease), B2, chosen_up_to)
-    paxos.leader = Leader(B2, chosen_up_to, Heartbeats(paxos.ctx, paxos.timer.patience))
+    paxos.leader = Leader(B2, chosen_up_to, Heartbeats(paxos.ctx, paxos.timer.leeway))
     return paxos
 
 
