@@ -49,6 +49,7 @@ from consensus.simulation.chosen import Acceptances, Choice
 from consensus.simulation.invariants import Checker
 from consensus.simulation.manual_cluster import Flight, ManualCluster, Note
 from consensus.simulation.node import FAR_US
+from consensus.simulation.wait_die import WaitDie
 
 STEPS_MAX: Final = 30_000
 """Replica steps in one sandbox, heartbeats included. They take about a second."""
@@ -65,6 +66,9 @@ SENT_EARLY: Final[dict[str, type[Message]]] = {
 
 class Bank(ManualCluster):
     """If the caller has switched a ``rule`` off, only the damage is looked for."""
+
+    policy = WaitDie
+    """It forms no convoys, and so shows plain two-phase commit."""
 
     def __init__(self, shape: Shape, rule: str = "", variant: str = "") -> None:
         self.shape = shape

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from consensus.core.scheduler.base import Scheduler
+from consensus.core.scheduler.wound_wait import WoundWait
 from consensus.core.step_io import Disconnected, Input, Receive, Requests, Wake
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Refused, Replies
@@ -19,7 +20,6 @@ from consensus.simulation.config import topology_of
 from consensus.simulation.disk import Disk
 from consensus.simulation.invariants import Checker
 from consensus.simulation.node import FAR_US, Clock, SimNode
-from consensus.simulation.wait_die import WaitDie
 from consensus.simulation.whole_bank import WholeBank
 
 ROUNDS_MAX = 100_000
@@ -50,8 +50,7 @@ class ManualCluster:
     :meth:`run_until` and :meth:`pass_time`.
     """
 
-    policy: type[Scheduler] = WaitDie
-    """The sandbox's, which forms no convoys and so shows plain two-phase commit."""
+    policy: type[Scheduler] = WoundWait
 
     def __init__(
         self,

@@ -129,6 +129,7 @@ def scenario_config(name: str, seed: int, schedule: list[Fault] | None = None) -
         profile=scenario.profile,
         habits=client_habits,
         clients=2,
+        has_convoys=True,
         schedule=schedule,
         drift_ppm=scenario.drift_ppm,
         audit_every_us=base_config.audit_every_us,

@@ -19,9 +19,13 @@ def broken_invariant(config: Config, steps: int = 3_000) -> str | None:
     return None if violation is None else violation.invariant
 
 
+def wait_die_config() -> Config:
+    return msgspec.structs.replace(scenario_config("lone-client", 1), has_convoys=False)
+
+
 def slow_disks_config() -> Config:
     """Logging a decision takes longer than a transaction may wait for a lock."""
-    config = scenario_config("lone-client", 1)
+    config = wait_die_config()
     timings = msgspec.structs.replace(config.topology.timings, lock_wait_ms=5)
     topology = msgspec.structs.replace(config.topology, timings=timings)
     return msgspec.structs.replace(config, topology=topology, profile=QUIET, sync_us=8_000)
@@ -39,7 +43,7 @@ def test_dying_without_asking_the_coordinator_is_detected(monkeypatch: pytest.Mo
         self.on_pending(self._state().cross.prepared)
 
     monkeypatch.setattr(WaitDie, "_judge", presume_pending)
-    assert broken_invariant(scenario_config("lone-client", 1)) == INVARIANT
+    assert broken_invariant(wait_die_config()) == INVARIANT
 
 
 def test_the_wait_for_a_decided_transaction_does_not_time_out(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -30,6 +30,7 @@ from consensus.simulation.manual_cluster import Flight, ManualCluster, Note
 from consensus.simulation.node import SimNode
 from consensus.simulation.small_world import OMITTED_MESSAGE_TYPES
 from consensus.simulation.tracing import Tracer
+from consensus.simulation.wait_die import WaitDie
 
 CLIENT: Final = b"client".ljust(16, b".")
 ACCOUNTS: Final = 10
@@ -132,6 +133,8 @@ class SteppedCluster(ManualCluster):
     off a safety rule, so that the cluster continues until the damage is visible. With ``filmed``, a trace of
     the moves is recorded in ``film``.
     """
+
+    policy = WaitDie
 
     TOPOLOGY = topology_of(NODES, ACCOUNTS, BALANCE)
 
