@@ -7,6 +7,8 @@ and its answer is at least as new as they are.
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from cachetools import FIFOCache
+
 from consensus.protocol.types import AccountId
 
 SEEN_MAX: Final = 100_000
@@ -17,7 +19,7 @@ class SeenVersions:
     """For each account, the highest version that the bank has returned to the caller."""
 
     def __init__(self) -> None:
-        self._versions: dict[AccountId, int] = {}
+        self._versions: FIFOCache[AccountId, int] = FIFOCache(SEEN_MAX)
 
     def note(self, accounts: Mapping[Any, Mapping[str, int]]) -> None:
         """Record the versions in a transaction's result.
@@ -28,11 +30,7 @@ class SeenVersions:
 
     def note_versions(self, pairs: Iterable[tuple[AccountId, int]]) -> None:
         for account, version in pairs:
-            # Removing and reinserting moves the account to the end, as the most recently seen.
-            previous_version = self._versions.pop(account, 0)
-            self._versions[account] = max(previous_version, version)
-        while len(self._versions) > SEEN_MAX:
-            del self._versions[next(iter(self._versions))]
+            self._versions[account] = max(self._versions.get(account, 0), version)
 
     def versions(self, accounts: Sequence[AccountId]) -> tuple[int, ...]:
         """The versions that a read-your-writes read must require; 0 for accounts never seen."""

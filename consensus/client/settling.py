@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 import msgspec
+from cachetools import FIFOCache
 
 from consensus.client.cluster_channel import ClusterChannel
 from consensus.client.session import Session, Sessions
@@ -35,7 +36,7 @@ class Settling:
     def __init__(self, sessions: Sessions, channels: Mapping[ClusterId, ClusterChannel]) -> None:
         self._sessions = sessions
         self._channels = channels
-        self._unconfirmed: dict[SessionId, dict[ClusterId, _Notice]] = {}
+        self._unconfirmed: FIFOCache[SessionId, dict[ClusterId, _Notice]] = FIFOCache(SESSIONS_MAX)
         self._deletable_before: dict[Session, int] = {}
         """Each session's ``deletable_below`` in the round before."""
         self._next_round_s = 0.0
@@ -59,8 +60,6 @@ class Settling:
         for cluster in clusters:
             session.told_below[cluster] = below
             self._unconfirmed.setdefault(session.id, {})[cluster] = _Notice(below, cluster in session.opened)
-        if len(self._unconfirmed) > SESSIONS_MAX:
-            del self._unconfirmed[next(iter(self._unconfirmed))]
 
     def _send(self, session_id: SessionId, notices: dict[ClusterId, _Notice]) -> None:
         """A cluster that lacks the session confirms at once, though a move may be bringing it outcomes.

@@ -6,6 +6,8 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 from zlib import crc32
 
+from cachetools import FIFOCache
+
 from consensus.node.clock import read_us
 from consensus.node.sampling import SAMPLE_LEVEL, ClassLimits, Sampler, is_kept, level_of
 from consensus.protocol.messages.client import Refusal, Refused, Replies, Status, Submit, reason_name
@@ -160,7 +162,7 @@ class SlowReplies:
     """
 
     def __init__(self) -> None:
-        self._frames: dict[SessionId, deque[_Frame]] = {}
+        self._frames: FIFOCache[SessionId, deque[_Frame]] = FIFOCache(SESSIONS_MAX)
         self.threshold_us = 0
         """The latency above which a reply is slow; 0 until enough latencies were measured."""
         self._histogram: Counter[int] = Counter()
@@ -187,8 +189,6 @@ class SlowReplies:
             return
         frames = self._frames.get(message.session)
         if frames is None:
-            if len(self._frames) >= SESSIONS_MAX:
-                del self._frames[next(iter(self._frames))]  # the oldest session
             frames = self._frames[message.session] = deque(maxlen=FRAMES_MAX)
         last_number = message.items[-1].number
         while frames and frames[0].last_number < message.settled_below:
