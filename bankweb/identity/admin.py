@@ -27,8 +27,8 @@ class PersonAdmin(UserAdmin):
             "Role",
             {
                 "fields": ("groups", "is_superuser"),
-                "description": "A viewer sees everything and changes nothing; an operator uses the bank; "
-                "an admin (superuser) also manages people.",
+                "description": "A viewer sees everything and changes nothing; a teller also pays; "
+                "an operator also operates the bank; an admin (superuser) also manages people.",
             },
         ),
     )

@@ -72,7 +72,7 @@ class Gate:
                 if request.role == Role.ADMIN and not is_api(request) and "HX-Request" not in request.headers:
                     request.manages_people = request.is_person or await sign_in.people().aexists()
         response = await self.get_response(request)
-        if Role.NOBODY < request.role < Role.ADMIN:  # a viewer or an operator
+        if Role.NOBODY < request.role < Role.ADMIN:
             disable_forms(request, response, Person(request.user, request.role))
         return response
 

@@ -15,7 +15,7 @@ from django.db.models.signals import m2m_changed, post_delete, post_save, pre_sa
 from django.dispatch import Signal
 
 from bankweb.identity.models import PersonalToken
-from bankweb.identity.roles import Role
+from bankweb.identity.roles import GROUP_ROLES
 
 access_changed: Final = Signal()
 """Sent, from any thread, when a session or a token may have become invalid."""
@@ -52,7 +52,7 @@ def _end_access_and_announce() -> None:
 
 
 def _end_access_without_role() -> None:
-    groups = [role.name.lower() for role in (Role.VIEWER, Role.OPERATOR)]
+    groups = [role.name.lower() for role in GROUP_ROLES]
     with_role = User.objects.filter(Q(is_superuser=True) | Q(groups__name__in=groups), is_active=True)
     without_role = User.objects.exclude(pk__in=with_role)
     user_ids = {str(pk) for pk in without_role.values_list("pk", flat=True)}

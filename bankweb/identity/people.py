@@ -23,14 +23,15 @@ from bankweb.identity import action_log
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.action_words import deed_of, remark_on
 from bankweb.identity.models import Action
-from bankweb.identity.roles import RIGHTS, Role, role_of
+from bankweb.identity.roles import GROUP_ROLES, RIGHTS, Role, role_of
 from bankweb.identity.sign_in import people
 from consensus.project import shell_word
 
 ACTIONS_SHOWN: Final = 20
 ROLE_LABELS: Final = {
     Role.VIEWER: "viewer: watches",
-    Role.OPERATOR: "operator: also uses the bank",
+    Role.TELLER: "teller: also pays",
+    Role.OPERATOR: "operator: also operates the bank",
     Role.ADMIN: "admin: also manages people",
     Role.NOBODY: "no access",
 }
@@ -165,6 +166,6 @@ def _store(user: Any, role: Role, password: str = "") -> None:
     user.is_superuser = user.is_staff = role == Role.ADMIN
     with transaction.atomic():
         user.save()
-        for group_role in (Role.VIEWER, Role.OPERATOR):
+        for group_role in GROUP_ROLES:
             group, _ = Group.objects.get_or_create(name=group_role.name.lower())
             (user.groups.add if role == group_role else user.groups.remove)(group)

@@ -1,11 +1,12 @@
 """User roles, and the role that each URL requires.
 
 * A **viewer** sees everything and changes nothing.
-* An **operator** may also use the bank: make transfers, inject faults, redistribute accounts, make
-  recordings, and run benchmarks, test sets and lab experiments.
+* A **teller** may also pay, singly or from files, and open accounts.
+* An **operator** may also inject faults, reset the bank, redistribute accounts, make recordings, and run
+  benchmarks, test sets and lab experiments.
 * An **admin** may do everything, including adding, draining and rejoining clusters, and managing users.
 
-Viewers and operators are the members of the Django groups ``viewer`` and ``operator``. Superusers are admins,
+Viewers, tellers and operators are the members of the Django groups with those names. Superusers are admins,
 and so is anyone who has the bank's shared token.
 
 The URLconfs and the websocket routes mark each URL with one of the ``open_to_…`` functions. An unmarked URL
@@ -22,12 +23,17 @@ from asgiref.sync import sync_to_async
 class Role(IntEnum):
     NOBODY = 0
     VIEWER = 1
-    OPERATOR = 2
-    ADMIN = 3
+    TELLER = 2
+    OPERATOR = 3
+    ADMIN = 4
 
     @property
     def phrase(self) -> str:
-        return f"an {self.name.lower()}" if self > Role.VIEWER else f"a {self.name.lower()}"
+        return f"an {self.name.lower()}" if self > Role.TELLER else f"a {self.name.lower()}"
+
+
+GROUP_ROLES: Final = (Role.OPERATOR, Role.TELLER, Role.VIEWER)
+"""The roles that a Django group gives, the strongest first."""
 
 
 class RequiredRoles(NamedTuple):
@@ -68,6 +74,11 @@ def open_to_viewers(view: Any) -> Any:
     return _mark_view(view, RequiredRoles(Role.VIEWER, Role.OPERATOR))
 
 
+def changed_by_tellers(view: Any) -> Any:
+    """Let viewers read ``view``; methods that may change something need a teller."""
+    return _mark_view(view, RequiredRoles(Role.VIEWER, Role.TELLER))
+
+
 def open_to_operators(view: Any) -> Any:
     """Let operators use ``view``; viewers cannot even read it."""
     return _mark_view(view, RequiredRoles(Role.OPERATOR, Role.OPERATOR))
@@ -103,7 +114,7 @@ def role_in(user: Any, group_names: Container[str]) -> Role:
         return Role.NOBODY
     if user.is_superuser:
         return Role.ADMIN
-    for role in (Role.OPERATOR, Role.VIEWER):
+    for role in GROUP_ROLES:
         if role.name.lower() in group_names:
             return role
     return Role.NOBODY
@@ -131,7 +142,8 @@ RIGHTS: Final = [
     (right, [role.name.lower() for role in Role if role >= least], examples)
     for right, least, examples in (
         ("Watch", Role.VIEWER, "sees stage, map and statements"),
-        ("Use the bank", Role.OPERATOR, "pays, kills nodes, runs tests"),
+        ("Pay", Role.TELLER, "pays, also files, and opens accounts"),
+        ("Operate", Role.OPERATOR, "kills nodes, moves accounts, runs tests"),
         ("Add people", Role.ADMIN, "decides who may do what"),
     )
 ]

@@ -2,30 +2,32 @@
 
 from django.urls import path
 
-from bankweb.identity.roles import changed_by_admins, open_to_operators, open_to_viewers
+from bankweb.identity.roles import changed_by_admins, changed_by_tellers, open_to_operators, open_to_viewers
 from bankweb.ledger import accounts, bulk_views, by_key, lost_key_views, reset, statements, transactions
 
 urlpatterns = [
     # Django tries these in order, so the busiest comes first. ``bankweb.urls`` has that of one account.
-    path("transactions/", open_to_viewers(transactions.Transactions.as_view()), name="api-transactions"),
+    path("transactions/", changed_by_tellers(transactions.Transactions.as_view()), name="api-transactions"),
     path(
         "transactions/batch/",
-        open_to_operators(transactions.TransactionBatch.as_view()),
+        changed_by_tellers(transactions.TransactionBatch.as_view()),
         name="api-transaction-batch",
     ),
     path("transactions/by-key/", open_to_viewers(by_key.ByKey.as_view()), name="api-transaction-by-key"),
-    path("transactions/bulk/", open_to_viewers(bulk_views.BulkTransfers.as_view()), name="api-bulks"),
+    path("transactions/bulk/", changed_by_tellers(bulk_views.BulkTransfers.as_view()), name="api-bulks"),
     path(
-        "transactions/bulk/<slug:bulk_id>/", open_to_viewers(bulk_views.BulkDetail.as_view()), name="api-bulk"
+        "transactions/bulk/<slug:bulk_id>/",
+        changed_by_tellers(bulk_views.BulkDetail.as_view()),
+        name="api-bulk",
     ),
     path(
         "transactions/loaded/<slug:digest>/",
-        open_to_viewers(bulk_views.LoadedFile.as_view()),
+        changed_by_tellers(bulk_views.LoadedFile.as_view()),
         name="api-loaded",
     ),
     path(
         "transactions/loaded/<slug:digest>/renewals/",
-        open_to_viewers(bulk_views.Renewals.as_view()),
+        changed_by_tellers(bulk_views.Renewals.as_view()),
         name="api-renewals",
     ),
     path(
@@ -38,7 +40,7 @@ urlpatterns = [
         open_to_viewers(transactions.TransactionSteps.as_view()),
         name="api-transaction-steps",
     ),
-    path("accounts/", open_to_viewers(accounts.Accounts.as_view()), name="api-accounts"),
+    path("accounts/", changed_by_tellers(accounts.Accounts.as_view()), name="api-accounts"),
     path("accounts/summary/", open_to_viewers(accounts.AccountSummary.as_view()), name="api-account-summary"),
     path("accounts/balances/", open_to_viewers(accounts.Balances.as_view()), name="api-balances"),
     path(

@@ -39,6 +39,7 @@ from consensus.protocol.types import KEYED_MARK, AccountId, ClusterId, TxId, pay
 _log = logging.getLogger(__name__)
 
 Legs = tuple[int, ...]
+type Conditions = tuple[int, ...]
 
 BATCH_OUTSTANDING_MAX: Final = 1_000
 """Maximum number of transactions from batches that are in flight at one time.
@@ -172,12 +173,14 @@ class Gateway:
         """This does not start the client, whose session would be written to the logs of an unused bank."""
         return await (self._client or client_factory()).keyed_sessions(cluster)
 
-    async def submit(self, legs: Legs, tx_id: TxId | None = None, *, keep: bool = False) -> TxResult:
+    async def submit(
+        self, legs: Legs, tx_id: TxId | None = None, conditions: Conditions = (), *, keep: bool = False
+    ) -> TxResult:
         """Run one transaction under the reserved ``tx_id``, or under a new id."""
         spared().note(legs[::2])
         client = await self.client()
         with _ErrorsAsProblems():
-            return await client.submit(legs, tx_id=tx_id, keep=keep)
+            return await client.submit(legs, conditions, tx_id=tx_id, keep=keep)
 
     async def submit_ambient(self, legs: Legs) -> TxResult:
         """Run one zero transfer of the ambient traffic."""
@@ -185,7 +188,9 @@ class Gateway:
         with _ErrorsAsProblems():
             return await client.submit(legs, tx_id=client.new_tx_id(ambient=True))
 
-    async def submit_all(self, batch: Sequence[Legs], tx_ids: Sequence[TxId]) -> list[TxResult]:
+    async def submit_all(
+        self, batch: Sequence[tuple[Legs, Conditions]], tx_ids: Sequence[TxId]
+    ) -> list[TxResult]:
         """Run independent transactions and return their results in order.
 
         If the client cannot submit a transaction, for example because too many are pending, the result is
@@ -205,13 +210,13 @@ class Gateway:
                 all_answered.set()
 
         async with self._large_batches if len(batch) > SMALL_BATCH else contextlib.nullcontext():
-            for index, legs in enumerate(batch):
+            for index, (legs, conditions) in enumerate(batch):
                 await self._batch_slots.acquire()
                 tx_id = tx_ids[index] if tx_ids else None
                 try:
                     if began_in and client.incarnation != began_in:  # a batch is stored under one incarnation
                         raise ClientError("the bank was reset or restored")
-                    client.submit_nowait(legs, partial(on_result, index), tx_id=tx_id)
+                    client.submit_nowait(legs, partial(on_result, index), conditions, tx_id=tx_id)
                 except ClientError as error:
                     reason = "overloaded" if isinstance(error, ClientSaturatedError) else "unavailable"
                     clusters = client.clusters_of(legs)

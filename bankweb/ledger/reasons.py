@@ -3,10 +3,10 @@
 from typing import Final
 
 OF_ABORTS: Final = {
-    "insufficient_funds": "a balance would fall below 0",
+    "insufficient_funds": "a balance would fall below 0, or is below a condition's minimum",
     "unknown_account": "an account does not exist",
     "invalid": "a balance would leave the allowed range",
-    "condition_failed": "a condition did not hold; REST cannot set one",
+    "condition_failed": "an account does not have the version that a condition requires",
     "lock_timeout": "an account stayed locked too long",
     "lock_conflict": "it gave way to an older transaction",
     "participant_unavailable": "another cluster did not vote in time",

@@ -88,6 +88,7 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
         body: :attr:`result` as JSON, which is stored as it is. Empty until :meth:`resolved`.
         reference: the caller's own text, or "". ``body`` has it too, and so every place that stores a result.
         is_keyed: whether its request is known to have had an Idempotency-Key.
+        conditions: flat triples, as the bank takes them. Only sending needs them, so no row has them.
     """
 
     legs: Legs
@@ -99,10 +100,13 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
     body: bytes = b""
     reference: str = ""
     is_keyed: bool = False
+    conditions: tuple[int, ...] = ()
 
     @property
     def content(self) -> object:
         """What must be the same in a repeat. Its hash is stored, so a request must keep its encoding."""
+        if self.conditions:
+            return self.legs, self.reference, self.conditions
         return (self.legs, self.reference) if self.reference else self.legs
 
     @property

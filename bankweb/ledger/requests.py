@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from django.http import HttpRequest
 from drf_spectacular.utils import OpenApiParameter
+from msgspec import UNSET
 
 from bankweb.identity.request_keys import (
     HEADER,
@@ -27,7 +28,8 @@ from bankweb.rest.bodies import checked
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.store import read
 from consensus.client.arguments import check_reference
-from consensus.protocol.types import TransferError, transfer_legs
+from consensus.protocol.messages.entries import Condition
+from consensus.protocol.types import LEGS_MAX, TransferError, transfer_legs
 
 KEY: Final = OpenApiParameter(
     HEADER,
@@ -52,8 +54,8 @@ def check_transfer(sender: Any, receiver: Any, amount: Any, where: str = "") -> 
         raise invalid(f"{where}.{error.field}" if where else error.field, error.detail) from error
 
 
-def check_transaction(body: Any, where: str = "") -> Legs:
-    """Check one transaction and return its legs.
+def check_transaction(body: Any, source: schemas.Source, actor: str, key: str, where: str = "") -> Record:
+    """Check one transaction.
 
     ``body`` is either ``{"sender", "receiver", "amount"}`` or ``{"legs": [[account, delta], …]}``.
     """
@@ -64,8 +66,31 @@ def check_transaction(body: Any, where: str = "") -> Legs:
         except TransferError as error:
             raise invalid(f"{where}.reference" if where else "reference", error.detail) from error
     if isinstance(request, schemas.Transfer):
-        return check_transfer(request.sender, request.receiver, request.amount, where)
-    return _check_and_flatten_legs(request.legs, f"{where}.legs" if where else "legs")
+        legs = check_transfer(request.sender, request.receiver, request.amount, where)
+    else:
+        legs = _check_and_flatten_legs(request.legs, f"{where}.legs" if where else "legs")
+    conditions = _check_and_flatten_conditions(request.conditions, legs, where) if request.conditions else ()
+    reference = request.reference or ""
+    return Record(legs, source, actor, reference=reference, is_keyed=bool(key), conditions=conditions)
+
+
+def _check_and_flatten_conditions(
+    conditions: list[schemas.Condition], legs: Legs, where: str
+) -> tuple[int, ...]:
+    field_path = f"{where}.conditions" if where else "conditions"
+    triples: list[tuple[int, int, int]] = []
+    for index, each in enumerate(conditions):
+        if each.account not in legs[::2]:
+            detail = f"must be one of the transaction's accounts; add the leg [{each.account}, 0]"
+            raise invalid(f"{field_path}[{index}].account", detail)
+        values = {Condition.VERSION_EQUALS: each.version, Condition.BALANCE_AT_LEAST: each.min_balance}
+        required = [(each.account, kind, value) for kind, value in values.items() if value is not UNSET]
+        if not required:
+            raise invalid(f"{field_path}[{index}]", "must have a version or a min_balance")
+        triples += required
+    if len(triples) > LEGS_MAX:
+        raise invalid(field_path, f"must have at most {LEGS_MAX} versions and balances, not {len(triples)}")
+    return tuple(number for triple in triples for number in triple)
 
 
 def _check_and_flatten_legs(pairs: list[list[int]], field_path: str) -> Legs:
@@ -92,24 +117,14 @@ def _items_of(body: Any) -> list[Any]:
     return items
 
 
-def _check_item(item: Any, index: int) -> Legs:
-    try:
-        return check_transaction(item)
-    except Problem:  # only now is it worth building the path by which the error names the item
-        return check_transaction(item, f"items[{index}]")
-
-
-def single_record(body: Any, actor: str, key: str) -> Record:
-    legs = check_transaction(body)
-    return Record(legs, "rest", actor, reference=body.get("reference") or "", is_keyed=bool(key))
-
-
 async def batch_records(body: Any, actor: str, key: str) -> list[Record]:
     """``body`` is ``[…]`` or ``{"items": […]}``."""
 
     def record_of(index: int, item: Any) -> Record:
-        legs = _check_item(item, index)
-        return Record(legs, "batch", actor, reference=item.get("reference") or "", is_keyed=bool(key))
+        try:
+            return check_transaction(item, "batch", actor, key)
+        except Problem:  # only now is it worth building the path by which the error names the item
+            return check_transaction(item, "batch", actor, key, f"items[{index}]")
 
     items = _items_of(body)
     return await mapped(record_of, range(len(items)), items)

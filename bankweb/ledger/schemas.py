@@ -40,11 +40,34 @@ type _Reference = Annotated[
 ]
 
 
+class Condition(RequestBody):
+    """What must hold of an account just before the transaction. Give `version`, `min_balance`, or both."""
+
+    account: Annotated[AccountId, about("One of the transaction's accounts."), example(1)]
+    version: (
+        Annotated[int, Meta(ge=0, le=INT_MAX), about("Any other version aborts with `condition_failed`.")]
+        | UnsetType
+    ) = UNSET
+    min_balance: (
+        Annotated[int, Meta(ge=0, le=INT_MAX), about("A lower balance aborts with `insufficient_funds`.")]
+        | UnsetType
+    ) = UNSET
+
+
+type _Conditions = Annotated[
+    list[Condition],
+    Meta(max_length=LEGS_MAX),
+    about(f"The transaction commits only if all of them hold. At most {LEGS_MAX} versions and balances."),
+    example([{"account": 1, "min_balance": 3}]),
+]
+
+
 class Transfer(RequestBody):
     sender: Annotated[AccountId, about("Account that pays."), example(1)]
     receiver: Annotated[AccountId, about("Account that is paid; not the sender."), example(2)]
     amount: Annotated[int, Meta(ge=1, le=AMOUNT_MAX), example(3)]
     reference: _Reference = None
+    conditions: _Conditions = field(default_factory=list)
 
 
 class Legs(RequestBody):
@@ -55,6 +78,7 @@ class Legs(RequestBody):
         example([[1, -3], [2, 3]]),
     ]
     reference: _Reference = None
+    conditions: _Conditions = field(default_factory=list)
 
 
 TRANSACTION: Final = OneOf("Transaction", Transfer, Legs)

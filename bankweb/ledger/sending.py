@@ -82,9 +82,11 @@ async def _send(items: list[Record], key: Key | None) -> list[Told]:
     try:
         unstored().require_room()
         if is_batch:
-            results = await gateway().submit_all([item.legs for item in items], reservation.tx_ids)
+            batch = [(item.legs, item.conditions) for item in items]
+            results = await gateway().submit_all(batch, reservation.tx_ids)
         else:
-            results = [await gateway().submit(items[0].legs, reservation.tx_ids[0], keep=keep)]
+            [item], [tx_id] = items, reservation.tx_ids
+            results = [await gateway().submit(item.legs, tx_id, item.conditions, keep=keep)]
     except Problem:
         await keys.release(claim, reservation, items)
         raise

@@ -60,7 +60,7 @@ class Transactions(BankView):
         `Session-Position` header with that read.
         """
         key = await requests.key_of(request)
-        record = requests.single_record(read_json(request), actor_of(request), key)
+        record = requests.check_transaction(read_json(request), "rest", actor_of(request), key)
         [told] = await sending.send([record], key, keys.owner_of(request))
         body = told.answer(has_key=bool(key))
         if body.outcome == UNKNOWN:

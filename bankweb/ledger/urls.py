@@ -2,7 +2,13 @@
 
 from django.urls import path
 
-from bankweb.identity.roles import changed_by_admins, open_to_all, open_to_operators, open_to_viewers
+from bankweb.identity.roles import (
+    changed_by_admins,
+    changed_by_tellers,
+    open_to_all,
+    open_to_operators,
+    open_to_viewers,
+)
 from bankweb.ledger import bulk_pages, lost_key_views, pages
 from bankweb.ledger.books.view import books
 
@@ -12,8 +18,8 @@ urlpatterns = [
     path("books/", open_to_all(books), name="books"),  # the view checks the bank's secret
     path("lost-keys/", changed_by_admins(lost_key_views.page), name="lost-keys"),
     path("recordings/", open_to_viewers(pages.shelf), name="recordings"),
-    path("transactions/", open_to_viewers(pages.transactions), name="transactions"),
-    path("transactions/bulk/", open_to_operators(bulk_pages.upload), name="bulk-upload"),
-    path("transactions/bulk/<slug:bulk_id>/", open_to_viewers(bulk_pages.bulk), name="bulk"),
+    path("transactions/", changed_by_tellers(pages.transactions), name="transactions"),
+    path("transactions/bulk/", changed_by_tellers(bulk_pages.upload), name="bulk-upload"),
+    path("transactions/bulk/<slug:bulk_id>/", changed_by_tellers(bulk_pages.bulk), name="bulk"),
     path("transactions/<str:tx_id>/", open_to_viewers(pages.transaction), name="transaction"),
 ]

@@ -84,6 +84,7 @@ def place_of(page: str) -> dict[str, Any]:
 
 def shell(request: HttpRequest) -> dict[str, Any]:
     bank_topology = topology()
+    role = getattr(request, "role", Role.NOBODY)
     url_match = request.resolver_match
     page = url_match.url_name if url_match and url_match.url_name else "error"
     return {
@@ -105,5 +106,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
         "experiments": experiments().row(),
         "live_path": "/ws/live/",
         "actor": getattr(request, "actor", ""),
-        "role": getattr(request, "role", Role.NOBODY).name.lower(),
+        "role": role.name.lower(),
+        "may_pay": role >= Role.TELLER,
+        "may_operate": role >= Role.OPERATOR,
     }

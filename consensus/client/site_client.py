@@ -9,6 +9,7 @@ import time
 import zlib
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Sequence
 from functools import partial
+from itertools import batched
 from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qs, urlencode, urlsplit
 
@@ -66,6 +67,7 @@ from consensus.client.statement import Request, Statement, time_of
 from consensus.net import releases
 from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Level
+from consensus.protocol.messages.entries import Condition
 from consensus.protocol.topology import Cluster, Node, Timings, Topology
 from consensus.protocol.types import SCOPED_PREFIX, AccountId, ClusterId, TxId
 
@@ -86,6 +88,7 @@ STATEMENT_TIMEOUT_S: Final = 30.0
 _LAST_MS: Final = 253_402_300_799_999
 """The end of the year 9999, the latest time that a query can name."""
 _CODES: Final = {name: code for code, name in STATUS_NAMES.items()} | {"undone": NOT_RUN}
+_CONDITION_FIELDS: Final = {Condition.BALANCE_AT_LEAST: "min_balance", Condition.VERSION_EQUALS: "version"}
 _OUTLIVED: Final = {"restored", "undone"}
 _ELSEWHERE: Final = {OTHER_BANK: "in another bank", OTHER_SCOPE: "as another user, or at another site"}
 TOKEN_REFUSED: Final = (
@@ -94,6 +97,19 @@ TOKEN_REFUSED: Final = (
 )
 
 _log = logging.getLogger(__name__)
+
+
+class _Posting(NamedTuple):
+    """The request that runs a transaction."""
+
+    path: str
+    body: dict[str, Any]
+    legs: tuple[int, ...] = ()
+
+
+def _condition_of(account: AccountId, kind: int, value: int) -> dict[str, int]:
+    """The site refuses an unknown kind as ``invalid``, as the nodes do."""
+    return {"account": account, _CONDITION_FIELDS.get(kind, f"kind_{kind}"): value}
 
 
 class _BulkProgress(NamedTuple):
@@ -195,8 +211,8 @@ class SiteClient(BankClient):
         self._api = api
         self._scope = scope
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._resendable: dict[TxId, tuple[tuple[int, ...], str]] = {}
-        """The legs and the reference of each transaction that :meth:`resolve` can send again."""
+        self._resendable: dict[TxId, _Posting] = {}
+        """The transactions that :meth:`resolve` can send again."""
         for channel in self._channels.values():
             channel.leadership.leader = 0
 
@@ -238,11 +254,15 @@ class SiteClient(BankClient):
         tx_id: TxId | None = None,
         reference: str = "",
     ) -> TxId:
-        """Like :meth:`BankClient.submit_nowait`, but rejects ``conditions``."""
+        """Like :meth:`BankClient.submit_nowait`, with a ``reference``."""
         self.require_running()
+        legs, conditions = check_flat(legs, 2, "legs"), check_flat(conditions, 3, "conditions")
+        body: dict[str, Any] = {"legs": list(batched(legs, 2, strict=True)), "reference": reference or None}
         if conditions:
-            raise ClientError("a site does not accept conditions; connect to the bank's data folder instead")
-        legs = check_flat(legs, 2, "legs")
+            body["conditions"] = [_condition_of(*each) for each in batched(conditions, 3, strict=True)]
+        return self._post(_Posting("transactions/", body, legs), on_done, deadline_s, tx_id)
+
+    def _post(self, posting: _Posting, on_done: OnDone, deadline_s: float | None, tx_id: TxId | None) -> TxId:
         until_s = self._absolute_deadline(deadline_s)
         tx_id = self.new_tx_id() if tx_id is None else check_tx_id(tx_id)
         # The id serves only as the Idempotency-Key, so the session that issued it need not track it.
@@ -250,11 +270,11 @@ class SiteClient(BankClient):
         is_unused = session is not None and session.is_reserved(tx_id.number)
         if is_unused:
             self.drop_tx_id(tx_id)
-        self._resendable[tx_id] = legs, reference
+        self._resendable[tx_id] = posting
         if len(self._resendable) > RESENDABLE_MAX:
             del self._resendable[next(iter(self._resendable))]
-        fallback = _non_final_result(tx_id, UNKNOWN, "no_answer", "the client was closed", legs)
-        transaction = self._transact(tx_id, legs, reference, until_s, was_sent_before=not is_unused)
+        fallback = _non_final_result(tx_id, UNKNOWN, "no_answer", "the client was closed", posting.legs)
+        transaction = self._transact(tx_id, posting, until_s, was_sent_before=not is_unused)
         self._spawn(transaction, on_done, fallback)
         return tx_id
 
@@ -392,13 +412,13 @@ class SiteClient(BankClient):
         return _Part(bytes([IN_DOUBT]) * size, "no_answer", f"/api/{path} does not give the statuses")
 
     async def _transact(
-        self, tx_id: TxId, legs: tuple[int, ...], reference: str, until_s: float, was_sent_before: bool
+        self, tx_id: TxId, posting: _Posting, until_s: float, was_sent_before: bool
     ) -> TxResult:
         """With ``was_sent_before``, an earlier call may have run it, so an error leaves it ``unknown``."""
         started_s = self.now()
-        body = {"legs": [legs[i : i + 2] for i in range(0, len(legs), 2)], "reference": reference or None}
+        path, body, legs = posting
         headers = {"Idempotency-Key": str(tx_id)}
-        replies = await self._api.repeat(ends_payment, until_s, "POST", "transactions/", body, headers)
+        replies = await self._api.repeat(ends_payment, until_s, "POST", path, body, headers)
         answer = replies[-1]
         # With ``same_key``, even an abort is not final: the site cannot rule out a restore.
         if is_result(answer) and (ends_payment(answer) or answer.body["outcome"] != ABORTED):
@@ -418,7 +438,7 @@ class SiteClient(BankClient):
         self.require_running()
         until_s = self._absolute_deadline(deadline_s)
         if tx_id in self._resendable:
-            result = await self._transact(tx_id, *self._resendable[tx_id], until_s, was_sent_before=True)
+            result = await self._transact(tx_id, self._resendable[tx_id], until_s, was_sent_before=True)
             return require_committed(result) if result.reason == KEY_REUSED else result
         answer = await self._get(until_s, f"transactions/{tx_id}/")
         if isinstance(answer, Answer) and answer.body.get("code") == "not_found":

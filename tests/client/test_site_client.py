@@ -91,6 +91,14 @@ async def test_transfer_and_balances_use_the_rest_api(site: FakeSite) -> None:
     )
 
 
+async def test_conditions_are_sent_by_name(site: FakeSite) -> None:
+    site.answers["/api/transactions/"] = (200, COMMITTED_RESPONSE)
+    async with connect(f"{site.url}/?token=tok") as bank:
+        await bank.submit([(1, -2), (2, 2)], conditions=[(1, 1, 5), (2, 2, 0)])
+    conditions = site.received_requests[1][2]["conditions"]
+    assert conditions == [{"account": 1, "min_balance": 5}, {"account": 2, "version": 0}]
+
+
 async def test_balances_of_all_clusters_take_one_request(site: FakeSite) -> None:
     async with connect(f"{site.url}/?token=tok") as bank:
         last = bank.topology.accounts

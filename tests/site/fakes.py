@@ -165,6 +165,7 @@ class FakeBank:
         self.moved: dict[int, int] = {}
         self.stored: dict[TxId, Outcome] = {}
         self.submitted: list[tuple[TxId, tuple[int, ...]]] = []
+        self.conditions: list[tuple[int, ...]] = []
         self.reserved: set[TxId] = set()
         self.keep_flags: list[bool] = []
         self.read_refusal = ""
@@ -283,6 +284,7 @@ class FakeBank:
         tx_id = tx_id or self.new_tx_id()
         self.reserved.discard(tx_id)
         self.submitted.append((tx_id, legs))
+        self.conditions.append(conditions)
         self._legs_in_flight[tx_id] = legs
         verdict = self.verdicts.pop(0) if self.verdicts else "commit"
         answer_coroutine = self._answer(tx_id, legs, self.clusters_of(legs), verdict, on_done)

@@ -188,7 +188,7 @@ async def test_role_change_and_deactivation_apply_to_an_open_session(site: Site)
     transfer = urlencode({"sender": 1, "receiver": 2, "amount": 1}).encode()
     refusal = await browser.request("POST", "/transactions/", transfer, FORM_HEADERS, token=None)
     assert refusal.status == 403
-    assert "ann is a viewer; this needs an operator" in refusal.text
+    assert "ann is a viewer; this needs a teller" in refusal.text
     ann = await User.objects.aget(username="ann")
     await ann.groups.aset([await Group.objects.aget(name="operator")])
     assert (await browser.form("/transactions/", sender=1, receiver=2, amount=1)).status == 302
@@ -225,16 +225,17 @@ async def test_viewer_is_refused_over_rest_in_the_standard_error_format(site: Si
     answer = await browser.post("/api/transactions/", transfer, token=None)
     assert answer.headers["content-type"] == "application/problem+json"
     assert (answer.status, answer.json["code"]) == (403, "forbidden")
-    assert answer.json["detail"] == "ann is a viewer; this needs an operator"
+    assert answer.json["detail"] == "ann is a viewer; this needs a teller"
     assert not bank.submitted
 
 
 @pytest.mark.long
-async def test_pages_disable_every_form_that_a_viewer_may_not_submit(
-    site: Site, workers: dict[int, FakeWorker]
+@pytest.mark.parametrize("role", ["viewer", "teller"])
+async def test_pages_disable_every_form_that_a_role_may_not_submit(
+    site: Site, workers: dict[int, FakeWorker], role: str
 ) -> None:
     examples = (await populate(site, workers)).examples
-    await create_user(site, "ann", "viewer")
+    await create_user(site, "ann", role)
     browser, _ = await sign_in_with_password(site, "ann")
     disabled_form_count = 0
     for route in routes(examples):
@@ -250,13 +251,42 @@ async def test_pages_disable_every_form_that_a_viewer_may_not_submit(
             target = action[1] if action else route.path
             if 'method="post"' not in opening_tag or target.startswith(("/sign-", "/tokens/")):
                 continue
+            if role == "teller" and target.startswith(("/transactions/", "/accounts/")):
+                assert "disabled" not in form_content, form
+                continue
             assert form_content.startswith(
-                '<fieldset class="not-allowed" disabled title="ann is a viewer;'
+                f'<fieldset class="not-allowed" disabled title="ann is a {role};'
             ), form
             disabled_form_count += 1
         page_without_forms = re.sub(r"<form\b.*?</form>", "", page.text, flags=re.DOTALL)
         assert "hx-post" not in page_without_forms, route.path
     assert disabled_form_count > 40
+
+
+async def test_teller_pays_and_cannot_reset(site: Site, bank: FakeBank) -> None:
+    await create_user(site, "ann", "teller")
+    browser, _ = await sign_in_with_password(site, "ann")
+    page = (await browser.get("/", token=None)).text
+    assert "You are a teller" in page and "Reset the bank" not in page
+    assert re.search(r'data-do="kill"[^>]*disabled', page)
+    await browser.form("/transactions/", sender=1, receiver=2, amount=3)
+    assert bank.balances[2] == 13
+    refusal = await browser.form("/reset/")
+    assert refusal.status == 403 and "ann is a teller; this needs an operator" in refusal.text
+
+
+def test_upgrade_makes_no_teller_of_those_in_an_older_group_of_that_name(transactional_db: None) -> None:
+    from django.contrib.auth.models import Group, User
+    from django.core.management import call_command
+
+    from bankweb.identity.roles import Role, role_of
+
+    call_command("migrate", "identity", "0004", verbosity=0)
+    ann = User.objects.create(username="ann")
+    ann.groups.set(Group.objects.filter(name__in=("teller", "viewer")))
+    call_command("migrate", "identity", verbosity=0)
+    assert role_of(ann) == Role.VIEWER and Group.objects.filter(name="teller").exists()
+    ann.groups.exclude(name="viewer").delete()
 
 
 async def test_action_log_names_the_user(site: Site, workers: dict[int, FakeWorker]) -> None:

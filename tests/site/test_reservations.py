@@ -77,7 +77,7 @@ async def test_a_key_answers_with_a_resolved_item_after_the_bank_and_the_list_ha
 @on_virtual_bank(Setup(clusters=1, nodes=1, constants={"consensus.client.session:SPAN_MAX": 8}))
 async def test_twenty_batches_at_once_run_and_their_outcomes_go_once_they_are_stored(bank, monkeypatch):
     monkeypatch.setattr(gateway, "client_factory", bank.client)
-    site, batch = gateway.Gateway(), [(1, -1, 2, 1)] * 4
+    site, batch = gateway.Gateway(), [((1, -1, 2, 1), ())] * 4
     await (await site.client()).ready()
     reservations = [await site.reserve(len(batch)) for _ in range(20)]
     answers = await asyncio.gather(*(site.submit_all(batch, each.tx_ids) for each in reservations))
@@ -95,7 +95,7 @@ async def test_the_bank_holds_the_outcomes_of_only_a_few_large_batches_at_a_time
     monkeypatch.setattr(gateway, "client_factory", bank.client)
     monkeypatch.setattr(gateway, "BATCH_OUTSTANDING_MAX", 1)
     monkeypatch.setattr(gateway, "SMALL_BATCH", 1)
-    site, large, counts = gateway.Gateway(), [(1, -1, 2, 1)] * 30, []
+    site, large, counts = gateway.Gateway(), [((1, -1, 2, 1), ())] * 30, []
 
     async def run(batch):
         reservation = await site.reserve(len(batch))

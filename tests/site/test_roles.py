@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 from channels.testing import WebsocketCommunicator
 
-from tests.site.fakes import Site
+from tests.site.fakes import FakeWorker, Site
 
 if TYPE_CHECKING:
     from bankweb.identity.gate import Gate
 
 METHODS: Final = ("GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE")
-ROLES: Final = ("nobody", "viewer", "operator", "admin")
+ROLES: Final = ("nobody", "viewer", "teller", "operator", "admin")
 
 # The general rule: GET and HEAD need a viewer, and all other methods need an operator.
 # The exceptions follow.
@@ -34,6 +34,15 @@ CHANGED_BY_ADMINS: Final = {
     *(f"/{root}/clusters/1/{command}/" for root in ("api", "shards") for command in ("drain", "rejoin")),
 }
 """Here the other methods need an admin."""
+CHANGED_BY_TELLERS: Final = {
+    "/transactions/",
+    "/transactions/bulk/",
+    "/transactions/bulk/1/",
+    "/api/accounts/",
+    *(f"/api/transactions/{path}" for path in ("", "batch/", "bulk/", "bulk/1/", "loaded/1/")),
+    "/api/transactions/loaded/1/renewals/",
+}
+"""These pay, or open accounts. They are all that a teller can change."""
 OPEN_SOCKETS: Final = {"ws/worker/", ""}
 """These need no role. The nodes' socket checks their secret itself, and "" is the route for unknown paths."""
 
@@ -113,7 +122,9 @@ def lowest_role(url: str, method: str) -> str:
         return "nobody"
     if url.startswith(ADMIN_PREFIXES) or (url in CHANGED_BY_ADMINS and method not in ("GET", "HEAD")):
         return "admin"
-    return "viewer" if method in ("GET", "HEAD") or url in SELF_SERVICE_URLS else "operator"
+    if method in ("GET", "HEAD") or url in SELF_SERVICE_URLS:
+        return "viewer"
+    return "teller" if url in CHANGED_BY_TELLERS else "operator"
 
 
 async def access_violations(gate: Gate, urls: Iterable[str]) -> list[str]:
@@ -127,8 +138,8 @@ async def access_violations(gate: Gate, urls: Iterable[str]) -> list[str]:
                 if role == "nobody" and required_rank:
                     expected_status = 401 if url.startswith("/api/") else 302
                 status = await response_status(gate, method, url, role)
-                is_viewer_denied_read = method in ("GET", "HEAD") and role == "viewer" and status == 403
-                if status == expected_status or (is_viewer_denied_read and await is_write_only(url)):
+                is_denied_read = method in ("GET", "HEAD") and role in ("viewer", "teller") and status == 403
+                if status == expected_status or (is_denied_read and await is_write_only(url)):
                     continue
                 violations.append(f"{method} {url} as {role}: {status}, not {expected_status}")
     return violations
@@ -216,3 +227,24 @@ async def test_websocket_without_a_role_wrapper_refuses_a_viewer_with_a_reason(
         "text": "ann is a viewer; this needs an admin",
     }
     assert await _close_code(socket) == 4403
+
+
+async def test_no_message_on_the_live_socket_lets_a_teller_command_a_node(
+    site: Site, workers: dict[int, FakeWorker], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The socket takes only acknowledgements and wishes about its own feed, and closes on anything else."""
+    from bankweb.identity import sign_in
+    from bankweb.identity.roles import Person, Role
+    from bankweb.observatory.consumers import CLOSE_MALFORMED
+
+    async def holder_of(token: str) -> Person:
+        return Person(SimpleNamespace(username="ann"), Role.TELLER)
+
+    monkeypatch.setattr(sign_in, "holder_of", holder_of)
+    for command in ("fail", "recover", "link", "heal", "kill", "seal", "reset"):
+        socket = site.live(authorization="Token the-token")
+        assert (await socket.connect())[0]
+        await socket.send_json_to({"type": command, "name": command, "node": 1})
+        assert await _close_code(socket) == CLOSE_MALFORMED
+        await socket.disconnect()
+        assert not any(worker.received(command) for worker in workers.values())

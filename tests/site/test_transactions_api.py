@@ -237,3 +237,45 @@ async def test_number_of_stored_transactions_is_limited(
 async def test_client_cannot_forge_the_body_cut_header(site: Site, bank: FakeBank) -> None:
     """The HTTP server marks an oversized body with a header. Its name has a secret suffix."""
     assert (await site.post(URL, TRANSFER, headers={"x-body-cut": "5"})).status == 200
+
+
+async def test_conditions_reach_the_bank_singly_and_in_a_batch(site: Site, bank: FakeBank) -> None:
+    guarded = {**TRANSFER, "conditions": [{"account": 2, "version": 0, "min_balance": 4}]}
+    assert (await site.post(URL, guarded)).status == 200
+    assert (await site.post(f"{URL}batch/", [TRANSFER, guarded])).status == 200
+    assert bank.conditions == [(2, 2, 0, 2, 1, 4), (), (2, 2, 0, 2, 1, 4)]
+
+
+@pytest.mark.parametrize(
+    ("conditions", "field"),
+    [
+        ([{"account": 3, "version": 0}], "conditions[0].account"),
+        ([{"account": 1}], "conditions[0]"),
+        ([{"account": 1, "version": -1}], "conditions[0].version"),
+        ([{"account": 1, "version": None}], "conditions[0].version"),
+        ([{"account": 1, "balance": 1}], "conditions[0].balance"),
+        ([{"account": 1, "version": 0, "min_balance": 0}] * 9, "conditions"),
+        ([[1, 2, 0]], "conditions[0]"),
+    ],
+)
+async def test_malformed_condition_is_named(site: Site, bank: FakeBank, conditions: Any, field: str) -> None:
+    body = {**TRANSFER, "conditions": conditions}
+    assert (await site.post(URL, body)).json["field"] == field
+    assert (await site.post(f"{URL}batch/", [body])).json["field"] == f"items[0].{field}"
+    assert not bank.submitted
+
+
+async def test_key_stands_for_the_conditions_only_if_there_are_any(site: Site, bank: FakeBank) -> None:
+    async def status(key: str, *versions: int) -> int:
+        body = {**TRANSFER, "conditions": [{"account": 1, "version": each} for each in versions]}
+        return (await site.post(URL, body, headers={"Idempotency-Key": key})).status
+
+    await site.post(URL, TRANSFER, headers={"Idempotency-Key": "plain"})
+    assert [await status("plain"), await status("plain", 1)] == [200, 422]
+    assert [await status("k", 1), await status("k", 1), await status("k", 2), await status("k")] == [
+        200,
+        200,
+        422,
+        422,
+    ]
+    assert len(bank.submitted) == 2
