@@ -45,6 +45,7 @@ def test_every_kind_of_log_entry_that_the_first_release_lacks_has_a_level() -> N
         "ZeroTransact",
         "ZeroPrepare",
         "MoveInstall",
+        "Enrol",
     }, "a new kind needs a higher feature level and protocol version"
 
 

@@ -79,8 +79,7 @@ class Gatherer(Listener):
         self._lock = asyncio.Lock()
 
     def on_topology(self) -> None:
-        for cluster in topology().clusters[len(self.placement.clusters) :]:
-            self.placement.add_cluster(cluster.id)
+        self.placement.follow(topology())
 
     async def gather(self, *, fresh_s: float = FRESH_S) -> None:
         """Read new traffic from every connected node. Concurrent calls run one after the other.

@@ -452,7 +452,7 @@ class Dispatcher:
         tls = self.topology.tls
         nodes = tuple(Node(place.node, place.host, place.port, "", tls, place.life) for place in places)
         self.topology = self.topology.with_cluster(cluster, nodes)
-        self.directory.add_cluster(cluster)
+        self.directory.follow(self.topology)
         # A client that opens its sessions in advance in all clusters does so in the new cluster, too.
         if self._eager_clusters == self.channels.keys():
             self._eager_clusters.add(cluster)

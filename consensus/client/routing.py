@@ -19,14 +19,14 @@ class Directory(ShardMap):
 
     def __init__(self, topology: Topology) -> None:
         super().__init__(topology)
-        self._cluster_tuples = {cluster.id: (cluster.id,) for cluster in topology.clusters}
+        self.follow(topology)
+
+    def follow(self, topology: Topology) -> None:
+        super().follow(topology)
+        self._cluster_tuples = {cluster.id: (cluster.id,) for cluster in topology.listed}
         """A one-element tuple per cluster, so that the common case allocates nothing."""
         self._fallback_clusters = (topology.clusters[0].id,)
         """Holds the one cluster to ask if none of the accounts exists."""
-
-    def add_cluster(self, cluster: ClusterId) -> None:
-        super().add_cluster(cluster)
-        self._cluster_tuples[cluster] = (cluster,)
 
     def clusters_of(self, legs: Sequence[int]) -> tuple[ClusterId, ...]:
         """The clusters that a transaction touches.

@@ -118,7 +118,7 @@ class Groups:
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
-        self._leader_by_cluster = {cluster.id: cluster.first_leader for cluster in ctx.topology.clusters}
+        self._leader_by_cluster: dict[ClusterId, NodeId] = {}
 
     def note_leader(self, sender: NodeId) -> None:
         """``sender`` has sent a message that only leaders send, unless it has forwarded it to this one."""
@@ -134,8 +134,8 @@ class Groups:
         """
         target_cluster = self._ctx.topology.cluster_by_id.get(cluster)
         if target_cluster is not None:
-            recipients = target_cluster.members if everyone else (self._leader_by_cluster[cluster],)
-            self._ctx.send(recipients, message)
+            leader = self._leader_by_cluster.get(cluster, target_cluster.first_leader)
+            self._ctx.send(target_cluster.members if everyone else (leader,), message)
 
 
 def _mix(x: int) -> int:

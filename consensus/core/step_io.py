@@ -17,6 +17,7 @@ import msgspec
 
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.bulk import PACKED_LEVEL
+from consensus.protocol.messages.entries import Enrol
 from consensus.protocol.messages.records import Record
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Position, Slot
@@ -152,6 +153,7 @@ type Input = (
     | Hold
     | Cut
     | Move
+    | Enrol
     | InputGroup
 )
 

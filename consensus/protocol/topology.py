@@ -1,13 +1,15 @@
 """The topology that every process starts with: clusters, nodes, account ranges, timings, limits."""
 
+from collections.abc import Iterable
 from functools import cached_property
 
 import msgspec
+from msgspec.structs import replace
 
 from consensus.protocol.types import AccountId, ClusterId, NodeId
 
 
-class Node(msgspec.Struct, frozen=True):
+class Node(msgspec.Struct, frozen=True, omit_defaults=True):
     id: NodeId
     host: str
     port: int
@@ -23,16 +25,28 @@ class Node(msgspec.Struct, frozen=True):
         return self.listen or self.host
 
 
-class Cluster(msgspec.Struct, frozen=True, dict=True):
+class Cluster(msgspec.Struct, frozen=True, dict=True, omit_defaults=True):
     """A Paxos group and its initial accounts, ``first_account..last_account``.
 
-    The range is empty (last < first) if the cluster starts without accounts.
+    The range is empty (last < first) if the cluster starts without accounts. Logs and states hold clusters
+    too, so a further field needs a default.
     """
 
     id: ClusterId
     nodes: tuple[Node, ...]
     first_account: AccountId
     last_account: AccountId
+    retired_into: ClusterId = 0
+    """Its heir, if it is retired."""
+    retired_in: int = 0
+    """The incarnation that retired it; 0 if the bank has taken that from its file."""
+    enrolled_by: str = ""
+    """The id of the seal with which it was added to the running bank."""
+
+    @property
+    def shared(self) -> Cluster:
+        """Without the settings that only concern one machine."""
+        return replace(self, nodes=tuple(replace(node, listen="", tls="") for node in self.nodes))
 
     @cached_property
     def members(self) -> tuple[NodeId, ...]:
@@ -87,6 +101,7 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
     """All clusters and settings of a bank. Account ids run from 1 to ``accounts``."""
 
     clusters: tuple[Cluster, ...]
+    """Those that serve. ``nodes`` and ``cluster_by_id`` leave out the retired ones too."""
     initial_balance: int
     timings: Timings = Timings()
     limits: Limits = Limits()
@@ -96,11 +111,25 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
     """Whether nodes wait for the ``init`` command instead of bootstrapping the bank themselves."""
     sites: tuple[str, ...] = ()
     """URLs of the Django sites that every node reports to."""
+    retired: tuple[Cluster, ...] = ()
+
+    @cached_property
+    def listed(self) -> tuple[Cluster, ...]:
+        """All clusters, serving or retired."""
+        return tuple(sorted((*self.clusters, *self.retired), key=_id)) if self.retired else self.clusters
+
+    @cached_property
+    def listed_by_id(self) -> dict[ClusterId, Cluster]:
+        return {cluster.id: cluster for cluster in self.listed}
+
+    @cached_property
+    def listed_nodes(self) -> dict[NodeId, Node]:
+        return {node.id: node for cluster in self.listed for node in cluster.nodes}
 
     @cached_property
     def accounts(self) -> int:
         """The number of accounts, which is also the highest account id."""
-        return max((cluster.last_account for cluster in self.clusters), default=0)
+        return max((cluster.last_account for cluster in self.listed), default=0)
 
     @cached_property
     def nodes(self) -> dict[NodeId, Node]:
@@ -113,7 +142,7 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def cluster_by_node(self) -> dict[NodeId, Cluster]:
-        return {node.id: cluster for cluster in self.clusters for node in cluster.nodes}
+        return {node.id: cluster for cluster in self.listed for node in cluster.nodes}
 
     @cached_property
     def cluster_by_id(self) -> dict[ClusterId, Cluster]:
@@ -122,16 +151,59 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
     @property
     def first_clusters(self) -> tuple[Cluster, ...]:
         """The clusters that begin with accounts, unlike those that were added."""
-        return tuple(cluster for cluster in self.clusters if not cluster.begins_empty)
+        return tuple(cluster for cluster in self.listed if not cluster.begins_empty)
+
+    def heir_of(self, cluster: ClusterId, before: int | None = None) -> ClusterId:
+        """The cluster that serves in its place, which may be itself.
+
+        With ``before``, only the retirements of earlier incarnations count.
+        """
+        while (each := self.listed_by_id.get(cluster)) and each.retired_into:
+            if before is not None and each.retired_in >= before:
+                break
+            cluster = each.retired_into
+        return cluster
+
+    @property
+    def registrar(self) -> Cluster:
+        """The cluster whose log decides which clusters are added."""
+        first = self.initial_owner(1)
+        assert first is not None
+        return self.listed_by_id[self.heir_of(first.id)]
+
+    def with_clusters(self, listed: Iterable[Cluster]) -> Topology:
+        """The same settings with these clusters, serving or retired."""
+        listed = tuple(listed)
+        serving = tuple(cluster for cluster in listed if not cluster.retired_into)
+        return replace(self, clusters=serving, retired=tuple(c for c in listed if c.retired_into))
+
+    def with_list(self, listed: Iterable[Cluster]) -> Topology:
+        """These settings with the bank's own list of clusters. At equal lives, these addresses win."""
+
+        def local(node: Node) -> Node:
+            own = self.listed_nodes.get(node.id)
+            return own if own and own.life >= node.life else replace(node, tls=self.tls)
+
+        order = {id: place for place, id in enumerate(self.listed_by_id)}
+        in_order = sorted(listed, key=lambda cluster: (order.get(cluster.id, len(order)), cluster.id))
+        return self.with_clusters(replace(each, nodes=tuple(map(local, each.nodes))) for each in in_order)
+
+    def with_retired(self, cluster: ClusterId, heir: ClusterId, incarnation: int = 0) -> Topology:
+        retired = replace(self.listed_by_id[cluster], retired_into=heir, retired_in=incarnation)
+        return self.with_clusters(retired if each.id == cluster else each for each in self.listed)
 
     def with_cluster(self, cluster: ClusterId, nodes: tuple[Node, ...]) -> Topology:
         """This topology with one more cluster, which starts without accounts."""
         new_cluster = Cluster(cluster, nodes, first_account=self.accounts + 1, last_account=self.accounts)
-        return msgspec.structs.replace(self, clusters=(*self.clusters, new_cluster))
+        return replace(self, clusters=(*self.clusters, new_cluster))
 
     def initial_owner(self, account: AccountId) -> Cluster | None:
         """The initial owner of ``account``; None when there is no such account."""
-        for cluster in self.clusters:
+        for cluster in self.listed:
             if cluster.first_account <= account <= cluster.last_account:
                 return cluster
         return None
+
+
+def _id(cluster: Cluster) -> ClusterId:
+    return cluster.id

@@ -2,12 +2,12 @@
 
 import re
 from collections import Counter
-from collections.abc import Hashable
+from collections.abc import Hashable, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
 from consensus.protocol import topology_keys
-from consensus.protocol.topology import Limits, Timings, Topology
+from consensus.protocol.topology import Cluster, Limits, Timings, Topology
 from consensus.protocol.topology_keys import ACCOUNTS_MAX, PORT_MAX, SITES_MAX, Key, TopologyError
 from consensus.protocol.types import BALANCE_MAX, majority
 
@@ -65,7 +65,7 @@ def _check_ids_and_addresses(topology: Topology) -> None:
     path_by_cluster_id: dict[int, str] = {}
     path_by_node_id: dict[int, str] = {}
     path_by_address: dict[tuple[str, int], str] = {}
-    for index, cluster in enumerate(topology.clusters):
+    for index, cluster in enumerate(topology.listed):
         path = f"clusters[{index}]"
         _check_unique(path_by_cluster_id, cluster.id, f"{path}.id")
         if not cluster.nodes:
@@ -77,7 +77,20 @@ def _check_ids_and_addresses(topology: Topology) -> None:
             check_host(node.bind, f"{node_path}.listen")
             if not 1 <= node.port <= PORT_MAX:
                 raise TopologyError(f"{node_path}.port: must be 1–{PORT_MAX}, not {node.port}")
-            _check_unique(path_by_address, (node.host, node.port), f"{node_path}.port")
+            if not cluster.retired_into:  # otherwise its address is free again
+                _check_unique(path_by_address, (node.host, node.port), f"{node_path}.port")
+
+
+def check_heirs(clusters: Sequence[Cluster]) -> None:
+    """Raises TopologyError unless the heirs of each retired cluster lead to one that serves."""
+    heirs = {cluster.id: cluster.retired_into for cluster in clusters}
+    for index, cluster in enumerate(clusters):
+        heir, passed = cluster.retired_into, {cluster.id}
+        while heir:
+            if heir in passed or heir not in heirs:
+                raise TopologyError(f"clusters[{index}].retired_into: must lead to a cluster that serves")
+            passed.add(heir)
+            heir = heirs[heir]
 
 
 def _check_sites(topology: Topology) -> None:
@@ -111,8 +124,7 @@ def _check_ranges(topology: Topology) -> None:
     next_account = 1
     previous_range_text = ""
     sorted_ranges = sorted(
-        (cluster.first_account, cluster.last_account, index)
-        for index, cluster in enumerate(topology.clusters)
+        (cluster.first_account, cluster.last_account, index) for index, cluster in enumerate(topology.listed)
     )
     for first, last, index in sorted_ranges:
         path = f"clusters[{index}]"

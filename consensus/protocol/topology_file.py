@@ -16,7 +16,7 @@ from consensus.files import NoTextError, strict_yaml
 from consensus.files.text import decode_file
 from consensus.protocol import topology_keys
 from consensus.protocol.topology import Cluster, Limits, Node, Timings, Topology
-from consensus.protocol.topology_checks import abbreviated, check_host, validate, warnings
+from consensus.protocol.topology_checks import abbreviated, check_heirs, check_host, validate, warnings
 from consensus.protocol.topology_keys import (
     ACCOUNTS_MAX,
     BASE_PORT,
@@ -97,6 +97,8 @@ def parse(text: str) -> Topology:
     )
     if "tls" in fields:
         topology = with_tls(topology, _parse_text(fields["tls"], "tls"))
+    check_heirs(topology.clusters)
+    topology = topology.with_clusters(topology.clusters)
     validate(topology)
     return topology
 
@@ -106,7 +108,8 @@ def _parse_sites(value: Any) -> tuple[str, ...]:
 
 
 def _parse_cluster(value: Any, key_path: str) -> Cluster:
-    fields = _parse_mapping(value, key_path, required=("id", "first_account", "last_account", "nodes"))
+    required = ("id", "first_account", "last_account", "nodes")
+    fields = _parse_mapping(value, key_path, required, optional=("retired_into",))
     return Cluster(
         id=_parse_integer(fields["id"], f"{key_path}.id", 1, ID_MAX),
         nodes=tuple(
@@ -117,6 +120,7 @@ def _parse_cluster(value: Any, key_path: str) -> Cluster:
             fields["first_account"], f"{key_path}.first_account", 1, ACCOUNTS_MAX + 1
         ),
         last_account=_parse_integer(fields["last_account"], f"{key_path}.last_account", 0, ACCOUNTS_MAX),
+        retired_into=_parse_integer(fields.get("retired_into", 0), f"{key_path}.retired_into", 0, ID_MAX),
     )
 
 
@@ -267,13 +271,12 @@ def with_ports(topology: Topology, ports: Iterable[int]) -> Topology:
 
 def with_tls(topology: Topology, folder: str) -> Topology:
     """The same topology with the certificates in ``folder``. An empty ``folder`` turns TLS off."""
-    clusters = tuple(
+    return topology.with_clusters(
         msgspec.structs.replace(
             cluster, nodes=tuple(msgspec.structs.replace(node, tls=folder) for node in cluster.nodes)
         )
-        for cluster in topology.clusters
+        for cluster in topology.listed
     )
-    return msgspec.structs.replace(topology, clusters=clusters)
 
 
 def dump(topology: Topology) -> str:
@@ -292,7 +295,7 @@ def dump(topology: Topology) -> str:
         "# Paxos groups. Each owns a range of accounts and survives the loss of a minority of its nodes.",
         "clusters:",
     ]
-    for index, cluster in enumerate(topology.clusters):
+    for index, cluster in enumerate(topology.listed):
         lines += _dump_cluster(cluster, with_comments=index == 0)
     sections = (
         (
@@ -345,6 +348,8 @@ def _dump_cluster(cluster: Cluster, with_comments: bool) -> list[str]:
             lines.append(f"{indent}{name}:")
         else:
             lines.append(f"{indent}{name}: {getattr(cluster, name)}")
+    if cluster.retired_into:
+        lines.insert(len(lines) - 1 - with_comments, f"    retired_into: {cluster.retired_into}")
     if with_comments:
         lines.append(f"      # {topology_keys.NODE_COMMENT}")
     for node in cluster.nodes:

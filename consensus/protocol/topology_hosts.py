@@ -79,8 +79,8 @@ def generate_hosts(
 
 
 def with_new_cluster(topology: Topology, hosts: Sequence[str]) -> Topology:
-    first_id = max(topology.nodes) + 1
-    first_port = 1 + max(node.port for node in topology.nodes.values())
+    first_id = max(topology.listed_nodes) + 1
+    first_port = 1 + max(node.port for node in topology.listed_nodes.values())
     # The new nodes copy the TLS setting of an existing node. They also copy its listen address, unless that
     # is the node's host. An empty address makes each node listen on its own host.
     existing_node = next(iter(topology.nodes.values()))
@@ -92,7 +92,7 @@ def with_new_cluster(topology: Topology, hosts: Sequence[str]) -> Topology:
     # With ``init=True``, the new nodes wait until ``paxos-bank init`` bootstraps their cluster, even if the
     # bank was first started with --bootstrap. Nodes that already have data ignore this flag.
     new_topology = msgspec.structs.replace(topology, init=True)
-    new_topology = new_topology.with_cluster(max(topology.cluster_by_id) + 1, tuple(nodes))
+    new_topology = new_topology.with_cluster(max(topology.listed_by_id) + 1, tuple(nodes))
     validate(new_topology)
     return new_topology
 

@@ -87,6 +87,7 @@ ENTRIES: Final[dict[type[Message], EntryWords]] = {
     entries.PartDecide: DECISION,
     entries.Finish: _FINISH,
     entries.Audit: EntryWords("audit", "audit", "the sum of all balances is taken", is_housekeeping=True),
+    entries.Enrol: EntryWords("enrol", "enrol", "a cluster joins the bank", is_housekeeping=True),
     entries.MovePrepare: EntryWords("freeze", "move", "the accounts that are to move take no more transfers"),
     entries.MoveReserve: EntryWords(
         "reserve", "move", "the destination expects a batch", is_housekeeping=True, is_incidental=True

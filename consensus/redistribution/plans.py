@@ -95,18 +95,25 @@ class Placement(ShardMap):
 
     def clear(self) -> None:
         super().clear()
-        for block, cluster in enumerate(self._topology.clusters):
-            self.blocks[cluster.first_account - 1 : cluster.last_account] = block
+        for cluster in self._topology.first_clusters:
+            self.blocks[cluster.first_account - 1 : cluster.last_account] = self._block(cluster.id)
 
-    def add_cluster(self, cluster: ClusterId) -> None:
-        super().add_cluster(cluster)
-        self.block_of = {**self.block_of, cluster: len(self.clusters)}
-        self.clusters = [*self.clusters, cluster]
+    def follow(self, topology: Topology) -> None:
+        import numpy as np
+
+        super().follow(topology)
+        former, self.clusters, self._topology = self.clusters, list(topology.cluster_by_id), topology
+        self.block_of = {cluster: block for block, cluster in enumerate(self.clusters)}
+        self.blocks = np.array(list(map(self._block, former)), dtype=np.int32)[self.blocks]
+
+    def _block(self, cluster: ClusterId) -> int:
+        """A cluster that is no longer listed has no accounts, so any block will do."""
+        return self.block_of.get(self._topology.heir_of(cluster), 0)
 
     def update(self, account: AccountId, cluster: ClusterId, epoch: int) -> bool:
         changed = super().update(account, cluster, epoch)
         if changed:
-            self.blocks[account - 1] = self.block_of[cluster]
+            self.blocks[account - 1] = self._block(cluster)
         return changed
 
     def owner(self, account: AccountId) -> ClusterId:

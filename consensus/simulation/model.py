@@ -19,6 +19,7 @@ from consensus.protocol.messages.entries import (
     CrossPrepare,
     Decide,
     DecideRow,
+    Enrol,
     Entry,
     EvictSessions,
     Finish,
@@ -107,7 +108,7 @@ class Bank(ModelState):
             elif isinstance(entry, EvictSessions):
                 for session_id in entry.sessions:
                     self._evict(session_id)
-            else:
+            elif not isinstance(entry, Enrol):  # it changes no account and no session
                 assert isinstance(entry, NewView)
                 self.views += 1
         if self.held != held_before:

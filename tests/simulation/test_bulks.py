@@ -92,8 +92,6 @@ def test_bulks_are_admitted_by_size_and_leave_room_for_single_transfers() -> Non
         *(replace(bulk(0), accounts=ids) for ids in ([], [1], [1, 1], [2, 1], [1, 2, 3])),
         replace(bulk(0, 1), pairs=bytes([0, 0, 2, 0])),
         bulk(0).with_transfers([1, 2], [2, 2], [1, 1]),
-        bulk(0, to=7),
-        packed(0, receivers=(2, 70)),
         replace(packed(0), packed_amounts=b""),
         replace(bulk(2**63), settled_below=2**63),
         replace(bulk(0), session=b"short"),
@@ -104,6 +102,14 @@ def test_a_malformed_bulk_is_refused(request_: SubmitBulk) -> None:
     cluster.request(1, request_)
     cluster.run(50)
     assert [refusal.reason for refusal in cluster.refusals(1)] == [Refusal.UNSUPPORTED]
+
+
+@pytest.mark.parametrize("request_", [bulk(0, to=7), packed(0, receivers=(2, 70))])
+def test_a_bulk_for_a_cluster_not_yet_heard_of_may_be_sent_again(request_: SubmitBulk) -> None:
+    cluster = opened()
+    cluster.request(1, request_)
+    cluster.run(50)
+    assert [refusal.reason for refusal in cluster.refusals(1)] == [Refusal.UNAVAILABLE]
 
 
 @pytest.mark.parametrize(

@@ -15,6 +15,7 @@ from consensus.protocol.codec import CHUNK_BYTES, CodecError, decode_batch
 from consensus.protocol.messages import bulk, entries, migration, txn
 from consensus.protocol.messages.migration import Step
 from consensus.protocol.messages.packed import Pairs
+from consensus.protocol.topology import Cluster, Node
 from consensus.protocol.types import AccountId, Slot, parse_tx_id
 
 # Limits on the number of accounts, log slots, outcomes and rows of the shard map in one answer.
@@ -368,6 +369,7 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
     entries.PartDecide: ("PartDecide", ("coordinator", "finished_below", "rows")),
     entries.Finish: ("Finish", ("rows",)),
     entries.Audit: ("Audit", ("number",)),
+    entries.Enrol: ("Enrol", ("cluster",)),
     entries.MovePrepare: ("MovePrepare", ("plan", "part", "destination", "accounts")),
     entries.MoveReserve: ("MoveReserve", ("source", "number", "below")),
     entries.MoveInstall: ("MoveInstall", ("source", "number", "accounts", "sessions")),
@@ -397,6 +399,11 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
         ),
     ),
     # Rows: the structs that are nested inside entries.
+    Cluster: (
+        "Cluster",
+        ("id", "nodes", "first_account", "last_account", "retired_into", "retired_in", "enrolled_by"),
+    ),
+    Node: ("Node", ("id", "host", "port", "listen", "tls", "life")),
     entries.Item: ("Item", ("number", "legs", "conditions", "age_us")),
     entries.ViewSlot: ("ViewSlot", ("slot", "accepted", "size_bytes")),
     entries.CrossItem: ("CrossItem", ("number", "age_us", "legs", "homes", "conditions")),

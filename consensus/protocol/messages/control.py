@@ -13,11 +13,12 @@ from consensus.protocol.types import ClusterId, NodeId
 
 PROTOCOL_VERSION = 5
 """Processes of different versions refuse each other. Release 0.11 has 4, and earlier ones 2 or 3."""
-FEATURE_LEVEL = 8
+FEATURE_LEVEL = 10
 """Which stored data this release can read. A higher level needs a higher ``PROTOCOL_VERSION`` too.
 
 Level 3 has bulks, level 4 packed bulks, level 5 the bank's identity, level 6 convoys, level 7 zero
-transfers and convoys of any shape, and level 8 convoys with mixed participants.
+transfers and convoys of any shape, level 8 convoys with mixed participants, and level 10 the list of
+clusters.
 """
 RESTORES_FROM = 10**9
 """A restore that left no origin has at least this incarnation, because it took the Unix time for it."""

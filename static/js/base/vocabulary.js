@@ -10,6 +10,7 @@ export const ENTRIES = {
   "decision": {"label": "decision", "meaning": "two-phase commit ends"},
   "finish": {"label": "end", "meaning": "the end record: a finished two-phase commit or migration is forgotten"},
   "audit": {"label": "audit", "meaning": "the sum of all balances is taken"},
+  "enrol": {"label": "enrol", "meaning": "a cluster joins the bank"},
   "freeze": {"label": "freeze", "meaning": "the accounts that are to move take no more transfers"},
   "reserve": {"label": "reserve", "meaning": "the destination expects a batch"},
   "copy": {"label": "copy", "meaning": "the destination stores the accounts, but does not serve them yet"},
@@ -21,7 +22,7 @@ export const ENTRIES = {
   "no-op": {"label": "no-op", "meaning": "it fills a gap, so that the later slots can be applied"},
 };
 /** The entries that recede. */
-export const HOUSEKEEPING = new Set(["audit", "finish", "no-op", "reserve", "session"]);
+export const HOUSEKEEPING = new Set(["audit", "enrol", "finish", "no-op", "reserve", "session"]);
 /** By type. An answer that has the type of its request is "<type> answer". */
 export const MESSAGES = {
   "prevote": {"label": "Pre-vote", "meaning": "Pre-vote: would you promise? It keeps a node that is only cut off from deposing the leader."},
