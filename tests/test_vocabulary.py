@@ -3,6 +3,7 @@
 import typing
 
 from consensus.protocol import vocabulary
+from consensus.protocol.messages.births import BirthsMessage
 from consensus.protocol.messages.entries import Entry
 from consensus.protocol.messages.migration import STEP_NAMES, MigrationMessage
 from consensus.protocol.messages.paxos import PaxosMessage
@@ -14,7 +15,9 @@ def test_every_kind_of_entry_has_its_row():
 
 
 def test_every_message_between_nodes_has_its_row():
-    assert vocabulary.MESSAGES.keys() == set(typing.get_args(PaxosMessage | TxnMessage | MigrationMessage))
+    assert vocabulary.MESSAGES.keys() == set(
+        typing.get_args(PaxosMessage | TxnMessage | MigrationMessage | BirthsMessage)
+    )
 
 
 def test_entries_that_share_a_word_differ_only_in_the_trace():

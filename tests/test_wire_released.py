@@ -46,6 +46,9 @@ def test_every_kind_of_log_entry_that_the_first_release_lacks_has_a_level() -> N
         "ZeroPrepare",
         "MoveInstall",
         "Enrol",
+        "BeginOpenings",
+        "OpenAccounts",
+        "MoveInstallBirths",
     }, "a new kind needs a higher feature level and protocol version"
 
 

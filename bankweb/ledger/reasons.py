@@ -7,6 +7,7 @@ OF_ABORTS: Final = {
     "unknown_account": "an account does not exist",
     "invalid": "a balance would leave the allowed range",
     "condition_failed": "an account does not have the version that a condition requires",
+    "account_limit": "the bank has no room for so many further accounts",
     "lock_timeout": "an account stayed locked too long",
     "lock_conflict": "it gave way to an older transaction",
     "participant_unavailable": "another cluster did not vote in time",

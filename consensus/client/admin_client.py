@@ -18,11 +18,12 @@ from consensus.client.operator import CALL_TIMEOUT_S, Operator
 from consensus.client.outage import SECRET_REFUSED
 from consensus.client.sealing import Sealing
 from consensus.net.releases import is_mismatch
+from consensus.protocol.births import births_in
 from consensus.protocol.faults import ENDING
 from consensus.protocol.seals import next_number
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import AccountId, ClusterId, NodeId
+from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId, NodeId
 from consensus.wording import numbered
 
 POLL_S: Final = 0.01
@@ -135,13 +136,14 @@ class AdminClient:
         Raises:
             OperatorError, SecretError: see :meth:`ask`.
         """
-        if self.topology.initial_owner(account) is None:
+        if not 1 <= account <= ACCOUNTS_MAX:
             return None
         # A node's shard map has a row (account, cluster, epoch) for each account that has moved. Ask every
         # node for the one row that could be this account's, and merge the rows.
         replies = await self.ask(self._operators, "map", timeout_s=ASK_TIMEOUT_S, after=account - 1, limit=1)
         shard_map = ShardMap(self.topology)
         for reply in replies.values():
+            shard_map.learn_births(births_in(reply))
             for row in reply["rows"]:
                 shard_map.update(*row)
         return shard_map.owner(account)

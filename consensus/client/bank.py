@@ -21,17 +21,19 @@ from consensus.client.balances_call import read_balances, read_by_cluster
 from consensus.client.bulks import Save
 from consensus.client.connection import NodeLink
 from consensus.client.dispatcher import NOT_RUNNING, Dispatcher
-from consensus.client.errors import ClientError, CrossClusterError, UnknownAccountError
+from consensus.client.errors import ClientError, CrossClusterError, ReadError, UnknownAccountError
 from consensus.client.keyed_sessions import KeyedSessions, ask_leader
 from consensus.client.reads import WAIT_SHARE, PendingRead
-from consensus.client.results import UNKNOWN, BulkResult, ReadValues, TxResult, located
+from consensus.client.results import UNKNOWN, UNKNOWN_ACCOUNT, BulkResult, ReadValues, TxResult, located
 from consensus.client.session import OnDone, Pending, Session, complete_future
 from consensus.client.statement import Request, Statement
 from consensus.net.releases import is_mismatch
+from consensus.protocol.births import OPENING_MAX, opening
 from consensus.protocol.messages.client import Level, ReadItem
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import (
+    ACCOUNTS_MAX,
     KEPT_PREFIX,
     ZERO_PREFIX,
     AccountId,
@@ -178,6 +180,46 @@ class BankClient:
         """Whether the bank refuses the client's secret: a node has refused it, and no connection is up."""
         return self.dispatcher.links.secret_refused
 
+    # --- accounts ---------------------------------------------------------
+
+    @property
+    def last_account(self) -> AccountId:
+        """The highest id that this client knows to exist. Others may have opened accounts since."""
+        return self.directory.last_account
+
+    async def count_accounts(self, at_least: int = ACCOUNTS_MAX, *, deadline_s: float | None = None) -> int:
+        """How many accounts the bank has, including all whose opening was acknowledged before the call.
+
+        Args:
+            at_least: return any count from this one on, as soon as it is certain. So the account ``id``
+                exists if ``id <= await count_accounts(id)``, and usually no node has to be asked.
+
+        Raises:
+            ReadError, SecretError: no cluster that can tell has answered by the deadline.
+        """
+        if check_integer(at_least, "at_least") <= self.last_account:
+            return self.last_account
+        self.require_running()
+        return await self.dispatcher.count_accounts(at_least, self._timeout_s(deadline_s))
+
+    async def open_accounts(
+        self,
+        count: int = 1,
+        *,
+        deadline_s: float | None = None,
+        tx_id: TxId | str | None = None,
+        keep: bool = False,
+    ) -> TxResult:
+        """Open ``count`` empty accounts, at most 4,096. The result's ``opened`` has their ids.
+
+        It is a transaction with the arguments and errors of :meth:`submit`. Another client can
+        :meth:`resolve` it with ``payer=topology.accounts``.
+        """
+        if not 1 <= (count := check_integer(count, "count")) <= OPENING_MAX:
+            raise ValueError(f"count: 1 to {OPENING_MAX} accounts can be opened at once, not {count}")
+        legs, conditions = opening(self.topology.accounts, count)
+        return await self.submit(legs, conditions, deadline_s=deadline_s, tx_id=tx_id, keep=keep)
+
     # --- transactions -----------------------------------------------------
 
     async def transfer(
@@ -294,7 +336,7 @@ class BankClient:
             raise ValueError("legs: none were given")
         submit_nowait = self.submit_nowait if reference is None else self._submitter_with(reference)
         if self._raises:
-            self._require_accounts(flat_legs[::2])
+            await self._require_accounts(flat_legs[::2], deadline_s)
         if tx_id is not None:
             tx_id = check_tx_id(tx_id)
         elif keep:
@@ -360,6 +402,11 @@ class BankClient:
         self, tx_id: TxId, cluster: ClusterId | None, payer: AccountId | None, deadline_s: float | None
     ) -> TxResult:
         self.require_running()
+        if payer is not None and self.last_account < payer <= ACCOUNTS_MAX:
+            try:
+                await self.count_accounts(payer, deadline_s=deadline_s)
+            except ReadError as error:
+                return TxResult(tx_id, UNKNOWN, "no_answer", (), (), None, 0, 0.0, error.values.detail)
         return await self.dispatcher.resolve(tx_id, cluster, payer, deadline_s)
 
     def submit_nowait(
@@ -406,6 +453,7 @@ class BankClient:
         now = time.monotonic()
         deadline = now + timeout_s
         pending = Pending(Item(number, legs, conditions), session, clusters, on_done, now, deadline)
+        pending.last_account = self.directory.last_account
         session.pending[number] = pending
         self._sessions.unrecorded.clear()
         channel = self._channels[clusters[0]]
@@ -522,12 +570,24 @@ class BankClient:
             )
         future: asyncio.Future[ReadValues] = self.loop.create_future()
         versions = flatten(versions, width=1, name="versions")
+        if max(account_ids) > self.last_account and (refused := await self._refusal(account_ids, deadline_s)):
+            return checks.require_answered(refused) if self._raises else refused
         if len(account_ids) > 1 and len(self.directory.clusters_of_accounts(account_ids)) > 1:
             # If one of these clusters is down, the client may know of only some of the accounts' moves.
             await self.dispatcher.rerouting.find(account_ids, self._timeout_s(deadline_s))
         self.read_nowait(account_ids, partial(complete_future, future), level, bound_ms, versions, deadline_s)
         values = await future
         return checks.require_answered(values) if self._raises else values
+
+    async def _refusal(self, accounts: Sequence[AccountId], deadline_s: float | None) -> ReadValues | None:
+        """Why a read of ``accounts`` fails; None if they all exist."""
+        try:
+            await self._require_accounts(accounts, deadline_s)
+        except UnknownAccountError as error:
+            return ReadValues("refused", UNKNOWN_ACCOUNT, 0, 0, {}, 0, 0.0, str(error))
+        except ReadError as error:
+            return error.values
+        return None
 
     async def balance(
         self, account: AccountId, level: Level | str = Level.LINEARIZABLE, *, deadline_s: float | None = None
@@ -557,7 +617,7 @@ class BankClient:
         """
         balances = dict.fromkeys(flatten(accounts, width=1, name="accounts"), 0)
         level = check_level(level)
-        self._require_accounts(balances)
+        await self._require_accounts(balances, deadline_s)
         await read_balances(self, balances, level, self._timeout_s(deadline_s), deadline_s is not None)
         return balances
 
@@ -598,7 +658,7 @@ class BankClient:
         """Internal: :meth:`statement`, once its arguments are checked."""
         from consensus.client.statement_call import read_statement  # loads NumPy
 
-        self._require_accounts((request.account,))
+        await self._require_accounts((request.account,), deadline_s)
         self.require_running()
         read = partial(self.read, [request.account], deadline_s=self._timeout_s(deadline_s))
         return await read_statement(self, request, read)
@@ -612,10 +672,13 @@ class BankClient:
         answer = await ask_leader(nodes, self.operator)
         return None if answer is None or self.identity.excludes(answer.bank) else answer
 
-    def _require_accounts(self, accounts: Iterable[AccountId]) -> None:
+    async def _require_accounts(self, accounts: Collection[AccountId], deadline_s: float | None) -> None:
+        last = self.last_account
+        if unheard_of := [account for account in accounts if last < account <= ACCOUNTS_MAX]:
+            last = await self.count_accounts(max(unheard_of), deadline_s=deadline_s)
         for account in accounts:
-            if self.owner_of(account) is None:
-                raise UnknownAccountError(account, self.topology.accounts)
+            if not 1 <= account <= last:
+                raise UnknownAccountError(account, last)
 
     # --- for subclasses ---------------------------------------------------
 

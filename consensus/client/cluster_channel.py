@@ -78,11 +78,14 @@ class Host(Protocol):
     def route(self, pending: Pending) -> None:
         """Submit ``pending`` (again) to the cluster that owns its payer."""
 
+    def stays(self, pending: Pending) -> bool:
+        """See :meth:`Pending.stays`."""
+
     def clusters_of(self, legs: tuple[int, ...]) -> tuple[ClusterId, ...]:
         """The clusters that ``legs`` (account, delta, account, delta, …) touch, the coordinator first."""
 
     def owner_of(self, account: AccountId) -> ClusterId | None:
-        """None if there is no such account."""
+        """None if the client knows no such account."""
 
     def clusters_of_accounts(self, accounts: tuple[AccountId, ...]) -> tuple[ClusterId, ...]: ...
 
@@ -321,7 +324,7 @@ class ClusterChannel:
         waiting: list[AccountId] = []
         for pending in [each for session in host.open_sessions() for each in session.pending.values()]:
             awaits_retry = pending.queued and pending not in in_queue  # and is routed anew then
-            if pending.clusters[0] != self.id or awaits_retry or (pending.bulk and pending.unanswered):
+            if pending.clusters[0] != self.id or awaits_retry or (pending.unanswered and host.stays(pending)):
                 continue
             bulk = pending.bulk
             payers = set(bulk.senders) if bulk else {payer_of(pending.item.legs)}
@@ -391,7 +394,7 @@ class ClusterChannel:
             # If the payer has a new owner, send the transaction there now. Retry the others here later.
             retry_here: list[Pending] = []
             for pending in refused:
-                if pending.bulk is not None or self._host.clusters_of(pending.item.legs)[0] == self.id:
+                if self._host.stays(pending) or self._host.clusters_of(pending.item.legs)[0] == self.id:
                     retry_here.append(pending)
                 else:
                     pending.queued = True

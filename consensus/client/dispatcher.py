@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from consensus.client.account_count import count_accounts
 from consensus.client.arguments import check_seconds, check_tx_id, flatten
 from consensus.client.bulks import Bulks
 from consensus.client.cluster_channel import ClusterChannel
@@ -148,6 +149,12 @@ class Dispatcher:
             timeout_s = self.deadline_s if timeout_s is None else timeout_s
             return await self.wait_until(lambda: not ask_unopened(), timeout_s)
 
+    async def count_accounts(self, at_least: AccountId, timeout_s: float) -> AccountId:
+        return await count_accounts(self, at_least, timeout_s)
+
+    def wake_waiters(self) -> None:
+        self._readiness_changed.set()
+
     async def wait_until(self, is_done: Callable[[], bool], timeout_s: float) -> bool:
         try:
             async with asyncio.timeout(check_seconds(timeout_s, "timeout_s")):
@@ -194,8 +201,11 @@ class Dispatcher:
             unsettled = Unsettled(result.clusters, result.legs, result.stored, result.epoch)
             session.hold_unknown(tx_id.number, unsettled)
 
+    def stays(self, pending: Pending) -> bool:
+        return pending.stays(self.directory.last_initial)
+
     def route(self, pending: Pending) -> None:
-        if pending.bulk is None:  # a bulk stays with its cluster
+        if not self.stays(pending):
             clusters = self.directory.clusters_of(pending.item.legs)
             if clusters[0] != pending.clusters[0]:
                 pending.refusal = 0  # the former owner's refusal is not why the new one may fail
@@ -390,8 +400,8 @@ class Dispatcher:
                 self.resolves.on_refused(message, channel.id)
                 channel.on_refused(link, message)
             elif message_type is ReadRefused:
-                if message.owners:
-                    self.directory.update_all(message.owners)
+                if message.owners and self.directory.update_all(message.owners):
+                    self.wake_waiters()  # for count_accounts
                 self.reads.on_refused(link, message)
             elif message_type is Leads:
                 self._channel_by_node[link.node.id].on_leads(link, message)

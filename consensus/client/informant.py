@@ -6,12 +6,14 @@ the account and its epoch are in its replicated state. Internal; docs/protocol/m
 
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
 from typing import Final, Self
 
 import msgspec
 
 from consensus.client.errors import OperatorError
 from consensus.client.operator import Operator
+from consensus.protocol.births import Births
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import AccountId, NodeId
 
@@ -24,8 +26,10 @@ class _Held(msgspec.Struct):
     """The id, balance, version and epoch of each."""
 
 
-class _Moves(msgspec.Struct):
+class Moves(msgspec.Struct):
     epoch: int
+    """How many batches of accounts have left or joined the cluster."""
+    births: Births = ()
 
 
 class Informant:
@@ -50,16 +54,16 @@ class Informant:
         await asyncio.gather(*(operator.close() for operator in self._operators.values()))
 
     async def claims(self, accounts: Sequence[AccountId], nodes: Iterable[NodeId]) -> tuple[int, ...] | None:
-        """The flat (account, cluster, epoch) of those ``accounts`` that it holds; None without an answer."""
+        """The flat (account, cluster, epoch) of the ``accounts`` that moved there; None without an answer."""
         held = await self._ask(nodes, "accounts", _Held, ids=accounts)
         if held is None:
             return None
-        return tuple(value for id, _, _, epoch in held.accounts for value in (id, self.cluster.id, epoch))
+        moved = ((id, self.cluster.id, epoch) for id, _, _, epoch in held.accounts if epoch)
+        return tuple(chain.from_iterable(moved))
 
-    async def epoch(self, nodes: Iterable[NodeId]) -> int | None:
-        """How many batches of accounts have left or joined it; None without an answer."""
-        moves = await self._ask(nodes, "batches", _Moves)
-        return None if moves is None else moves.epoch
+    async def moves(self, nodes: Iterable[NodeId]) -> Moves | None:
+        """None without an answer."""
+        return await self._ask(nodes, "batches", Moves)
 
     async def _ask[T](
         self, nodes: Iterable[NodeId], name: str, reply_type: type[T], **args: Sequence[int]

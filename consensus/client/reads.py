@@ -88,6 +88,9 @@ class Reads:
             self._flush_scheduled = True
             self._host.call_soon(self._flush_unsent)
 
+    def cancel(self, request_id: int) -> None:
+        self._pending.pop(request_id, None)
+
     def busy_since_s(self) -> dict[ClusterId, float]:
         """The start time of the oldest pending read, by cluster."""
         oldest_start_by_cluster: dict[ClusterId, float] = {}

@@ -23,7 +23,15 @@ from consensus.client.results import (
 )
 from consensus.protocol import codec, session_rules
 from consensus.protocol.messages.client import Open, Opened, Outcome, Refusal, Refused, ResolveRequest
-from consensus.protocol.types import OPEN_NUMBERS_MAX, SCOPED_PREFIX, AccountId, ClusterId, SessionId, TxId
+from consensus.protocol.types import (
+    ACCOUNTS_MAX,
+    OPEN_NUMBERS_MAX,
+    SCOPED_PREFIX,
+    AccountId,
+    ClusterId,
+    SessionId,
+    TxId,
+)
 
 NUMBERS_MAX: Final = 1_000
 NEXT_CLUSTER_DELAY_S: Final = 0.02
@@ -239,6 +247,8 @@ class Resolves:
                 self._give_up(resolve, SESSION_EXPIRED, FENCED)
             elif message.reason == Refusal.NO_PAYER and not resolve.payer:  # a later caller may have named it
                 self._give_up(resolve, NO_PAYER, "only the payer's cluster can tell, so name the payer")
+            elif message.reason == Refusal.NO_PAYER and self._is_unopened(resolve.payer):
+                self._give_up(resolve, NO_PAYER, f"there is no account {resolve.payer}")
             elif self._may_open(resolve):
                 resolve.is_opening, resolve.resend_s = True, 0.0
                 resolve.refusal = 0  # only the answer to the opener tells whether the outcome is lost
@@ -247,6 +257,9 @@ class Resolves:
                 self._give_up_unanswered(resolve)
             elif message.reason == Refusal.WRONG_OWNER:
                 self._on_wrong_owner(resolve)
+
+    def _is_unopened(self, payer: AccountId) -> bool:
+        return 0 < payer <= ACCOUNTS_MAX and self._host.owner_of(payer) is None
 
     def _may_open(self, resolve: PendingResolve) -> bool:
         own_session = self._host.session(resolve.tx_id.session)

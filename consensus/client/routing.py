@@ -1,6 +1,7 @@
 """The routing of requests: the cluster of each account and the leader of each cluster."""
 
 from collections.abc import Sequence
+from operator import attrgetter
 from typing import Final
 
 from consensus.protocol.shard_map import ShardMap
@@ -13,8 +14,8 @@ REDIRECTS_MAX: Final = 3
 class Directory(ShardMap):
     """The client's shard map, which also finds the clusters that a transaction or a read involves.
 
-    An account that does not exist has no cluster, so it is skipped. The request goes to the clusters of the
-    remaining accounts, where a transaction is aborted with ``unknown_account``.
+    An id that the map does not know counts as the opener's, or is skipped if no openings are known of. The
+    nodes then abort the transaction with ``unknown_account``, or say where the account is.
     """
 
     def __init__(self, topology: Topology) -> None:
@@ -25,7 +26,7 @@ class Directory(ShardMap):
         super().follow(topology)
         self._cluster_tuples = {cluster.id: (cluster.id,) for cluster in topology.listed}
         """A one-element tuple per cluster, so that the common case allocates nothing."""
-        self._fallback_clusters = (topology.clusters[0].id,)
+        self._fallback_clusters = (min(topology.clusters, key=attrgetter("begins_empty")).id,)
         """Holds the one cluster to ask if none of the accounts exists."""
 
     def clusters_of(self, legs: Sequence[int]) -> tuple[ClusterId, ...]:
@@ -45,16 +46,16 @@ class Directory(ShardMap):
         for want_debit in (True, False):  # first the debited legs, then the others
             for i in range(0, len(legs), 2):
                 is_debit = legs[i + 1] < 0
-                if is_debit is want_debit and (cluster := self.owner(legs[i])) is not None:
+                if is_debit is want_debit and (cluster := self.answering_for(legs[i])) is not None:
                     clusters[cluster] = None
         return tuple(clusters) if clusters else self._fallback_clusters
 
     def clusters_of_accounts(self, accounts: Sequence[AccountId]) -> tuple[ClusterId, ...]:
         if len(accounts) == 1:
-            owner = self.owner(accounts[0])
+            owner = self.owner(accounts[0]) or self.answering_for(accounts[0])
             return self._fallback_clusters if owner is None else self._cluster_tuples[owner]
         clusters = dict.fromkeys(
-            cluster for account in accounts if (cluster := self.owner(account)) is not None
+            cluster for account in accounts if (cluster := self.answering_for(account)) is not None
         )
         return tuple(clusters) if clusters else self._fallback_clusters
 

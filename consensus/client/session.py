@@ -18,7 +18,16 @@ from consensus.protocol import session_rules
 from consensus.protocol.messages.bulk import BulkRequest
 from consensus.protocol.messages.client import Outcome
 from consensus.protocol.messages.entries import Item
-from consensus.protocol.types import OPEN_NUMBERS_MAX, SESSION_BYTES, ClusterId, NodeId, SessionId, TxId
+from consensus.protocol.types import (
+    OPEN_NUMBERS_MAX,
+    SESSION_BYTES,
+    AccountId,
+    ClusterId,
+    NodeId,
+    SessionId,
+    TxId,
+    payer_of,
+)
 
 SPAN_MAX: Final = OPEN_NUMBERS_MAX * 3 // 4
 """The client starts a new session when the next number is this far ahead of ``settled_below``.
@@ -47,6 +56,7 @@ class Pending(msgspec.Struct, gc=False, eq=False):
         queued: whether the transaction is waiting to be sent, in its cluster's queue or after a delay.
         bulk: the request, if the transaction is a bulk. ``item`` then has only the number.
         tries: the requests that ``unanswered`` counts.
+        last_account: the highest id that the client knew when the transaction was submitted.
     """
 
     item: Item
@@ -64,6 +74,16 @@ class Pending(msgspec.Struct, gc=False, eq=False):
     done: bool = False
     bulk: BulkRequest | None = None
     tries: Tries = ()
+    last_account: AccountId = 0
+
+    def stays(self, last_initial: AccountId) -> bool:
+        """Whether it may have an outcome in its cluster that no other cluster would know of.
+
+        A bulk has no payer that its outcome could move with. Nor has a transaction that was aborted for an
+        unknown payer before the bank's first opening, and elsewhere it could commit once the payer exists.
+        """
+        may_precede_openings = self.last_account == last_initial < payer_of(self.item.legs)
+        return self.bulk is not None or (may_precede_openings and self.unanswered > 0)
 
     def on_sent(self, node: NodeId, serial: int) -> None:
         self.unanswered += 1

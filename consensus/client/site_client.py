@@ -240,6 +240,9 @@ class SiteClient(BankClient):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
+    async def count_accounts(self, at_least: int = 0, *, deadline_s: float | None = None) -> int:
+        return self.last_account
+
     # --- transactions -----------------------------------------------------
 
     def session_for(self, prefix: bytes) -> Session:
@@ -519,7 +522,7 @@ class SiteClient(BankClient):
 
     async def statement_for(self, request: Request, deadline_s: float | None = None) -> Statement:
         """A long statement takes several requests."""
-        self._require_accounts((request.account,))
+        await self._require_accounts((request.account,), deadline_s)
         self.require_running()
         bounds = {"since": request.since_ms, "until": request.until_ms}
         times = {name: time_of(min(max(0, ms), _LAST_MS)) for name, ms in bounds.items() if ms is not None}

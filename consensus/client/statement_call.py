@@ -32,7 +32,8 @@ async def read_statement(client: Client, request: Request, read: Read) -> Statem
     _require_incarnation(client, cursor)
     async with replicas_of(client) as clusters:
         changes = AccountChanges(account, clusters)
-        period, initial = Period.of(request), client.topology.initial_balance
+        period, topology = Period.of(request), client.topology
+        initial = topology.initial_balance if account <= topology.accounts else 0
         if request.cursor is None:
             start = await period.first_page(changes, cursor, initial)
         else:

@@ -114,6 +114,23 @@ class SyncBankClient:
         """Wait until another process could resolve ``tx_id``; see :meth:`BankClient.wait_open`."""
         return self._call(lambda client: client.wait_open(tx_id, payers, timeout_s=timeout_s))
 
+    def count_accounts(self, *, deadline_s: float | None = None) -> int:
+        """How many accounts the bank has; see :meth:`BankClient.count_accounts`."""
+        return self._call(lambda client: client.count_accounts(deadline_s=deadline_s))
+
+    def open_accounts(
+        self,
+        count: int = 1,
+        *,
+        deadline_s: float | None = None,
+        tx_id: TxId | str | None = None,
+        keep: bool = False,
+    ) -> TxResult:
+        """Open ``count`` empty accounts; see :meth:`BankClient.open_accounts`."""
+        return self._call(
+            lambda client: client.open_accounts(count, deadline_s=deadline_s, tx_id=tx_id, keep=keep)
+        )
+
     def transfer(
         self,
         sender: AccountId,

@@ -61,7 +61,7 @@ ACCOUNTS_MAX: Final = 64
 _PHASE_NAMES: Final = {Phase.MIGRATING: "frozen", Phase.FLIPPED: "flipped", Phase.ROLLED_BACK: "rolled back"}
 _BATCH_ENTRIES: Final = (entries.MoveReserve, entries.MoveInstall, entries.MoveFlip, entries.MoveActivate)
 _MOVE_ENTRIES: Final = frozenset(
-    (*_BATCH_ENTRIES, entries.MovePrepare, entries.MoveRollback, entries.MoveDrop)
+    (*_BATCH_ENTRIES, entries.MoveInstallBirths, entries.MovePrepare, entries.MoveRollback, entries.MoveDrop)
 )
 
 
@@ -214,7 +214,7 @@ class Tracer:
             elif isinstance(entry, (entries.PartPrepare, entries.Decide, entries.PartDecide)):
                 if self.included_rows(entry.rows):
                     return True
-            elif isinstance(entry, (entries.Abort, AnyBulk)):
+            elif isinstance(entry, (entries.Abort, entries.OpenAccounts, AnyBulk)):
                 if self.includes(entry.session, entry.number):
                     return True
             elif self.level > 0 and _is_traced_move(entry):

@@ -34,6 +34,7 @@ from consensus.net.wire import (
     Wire,
 )
 from consensus.protocol import codec
+from consensus.protocol.messages.births import BirthsMessage
 from consensus.protocol.messages.client import ClientRequest
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Command, Hello, Place, Role, Welcome
 from consensus.protocol.messages.migration import MigrationMessage
@@ -57,7 +58,7 @@ TLS_TIMEOUT_S: Final = 4.0
 _MALFORMED_CODES: Final = frozenset((MALFORMED, UNKNOWN_VERSION, TOO_LARGE, 1002, 1007))
 """Close codes that count as malformed frames. In RFC 6455, 1002 is a protocol error, 1007 invalid data."""
 # The message types that each kind of sender may send. A member is a node of this node's cluster.
-_ALLOWED_FROM_OTHER_CLUSTER: Final = frozenset((*get_args(TxnMessage), *get_args(MigrationMessage)))
+_ALLOWED_FROM_OTHER_CLUSTER: Final = frozenset(get_args(TxnMessage | MigrationMessage | BirthsMessage))
 _ALLOWED_FROM_MEMBER: Final = frozenset(get_args(PaxosMessage)) | _ALLOWED_FROM_OTHER_CLUSTER
 _ALLOWED_BY_ROLE: Final = {
     Role.CLIENT: frozenset(get_args(ClientRequest)),

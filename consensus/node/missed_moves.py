@@ -83,10 +83,12 @@ class MissedMoves:
         if replica.frozen or not (members := self._connected_in(cluster)):
             return
         node = members[(turn + replica.ctx.me) % len(members)]
-        epoch = await informant.epoch([node])
-        if epoch is None or epoch <= self._known_epochs[cluster.id]:
+        if (moves := await informant.moves([node])) is None:
             return
-        all_accounts = range(1, replica.topology.accounts + 1)
+        replica.shards.learn_births(moves.births)
+        if moves.epoch <= self._known_epochs[cluster.id]:
+            return
+        all_accounts = range(1, replica.shards.last_account + 1)
         for start in range(0, len(all_accounts), ACCOUNTS_PER_QUESTION):
             page, own = (
                 list(all_accounts[start : start + ACCOUNTS_PER_QUESTION]),
@@ -98,4 +100,4 @@ class MissedMoves:
                     return
                 replica.shards.update_all(claims)
             await asyncio.sleep(PAUSE_S)
-        self._known_epochs[cluster.id] = epoch
+        self._known_epochs[cluster.id] = moves.epoch

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 import msgspec
 
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.births import BirthsMessage
 from consensus.protocol.messages.client import ClientReply, ClientRequest
 from consensus.protocol.messages.control import ControlMessage
 from consensus.protocol.messages.entries import Batch
@@ -27,7 +28,15 @@ LAMPORT_MAX = 1 << 53
 """Upper limit of Lamport clocks. Larger integers are inexact in JavaScript. No node gets this far."""
 MESSAGES_MAX = 16_384
 
-type AnyMessage = PaxosMessage | TxnMessage | MigrationMessage | ClientRequest | ClientReply | ControlMessage
+type AnyMessage = (
+    PaxosMessage
+    | TxnMessage
+    | MigrationMessage
+    | BirthsMessage
+    | ClientRequest
+    | ClientReply
+    | ControlMessage
+)
 
 _encoder = msgspec.msgpack.Encoder()
 

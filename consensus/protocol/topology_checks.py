@@ -8,8 +8,8 @@ from urllib.parse import urlsplit
 
 from consensus.protocol import topology_keys
 from consensus.protocol.topology import Cluster, Limits, Timings, Topology
-from consensus.protocol.topology_keys import ACCOUNTS_MAX, PORT_MAX, SITES_MAX, Key, TopologyError
-from consensus.protocol.types import BALANCE_MAX, majority
+from consensus.protocol.topology_keys import PORT_MAX, SITES_MAX, Key, TopologyError
+from consensus.protocol.types import ACCOUNTS_MAX, BALANCE_MAX, majority
 
 
 def validate(topology: Topology) -> None:

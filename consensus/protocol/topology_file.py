@@ -18,7 +18,6 @@ from consensus.protocol import topology_keys
 from consensus.protocol.topology import Cluster, Limits, Node, Timings, Topology
 from consensus.protocol.topology_checks import abbreviated, check_heirs, check_host, validate, warnings
 from consensus.protocol.topology_keys import (
-    ACCOUNTS_MAX,
     BASE_PORT,
     FILE_BYTES_MAX,
     ID_MAX,
@@ -27,6 +26,7 @@ from consensus.protocol.topology_keys import (
     Key,
     TopologyError,
 )
+from consensus.protocol.types import ACCOUNTS_MAX
 
 __all__ = ["BASE_PORT", "PORT_MAX", "TopologyError", "validate", "warnings"]
 

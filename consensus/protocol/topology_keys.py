@@ -5,8 +5,6 @@ from typing import Final, NamedTuple
 from consensus.protocol.codec import FRAME_BYTES_MAX
 from consensus.protocol.types import BALANCE_MAX
 
-ACCOUNTS_MAX: Final = 10_000_000
-"""The limit exists because each node keeps its cluster's accounts in memory, at about 200 bytes each."""
 FILE_BYTES_MAX: Final = 1 << 20
 ID_MAX: Final = 65_535
 PORT_MAX: Final = 65_535

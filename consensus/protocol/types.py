@@ -20,6 +20,8 @@ AMOUNT_MAX: Final = 10**15
 """Largest amount by which one leg may raise or lower a balance."""
 BALANCE_MAX: Final = 2**62
 """Largest balance. Even with ``AMOUNT_MAX`` added, it fits SQLite's signed 64-bit integers."""
+ACCOUNTS_MAX: Final = 10_000_000
+"""Each node keeps its cluster's accounts in memory, at about 200 bytes each. Stored entries apply by it."""
 LEGS_MIN: Final = 2
 LEGS_MAX: Final = 16
 SESSION_BYTES: Final = 16

@@ -9,7 +9,7 @@ message reads "can commit?", and its entry is the "prepare record", so neither l
 
 from typing import Final, NamedTuple
 
-from consensus.protocol.messages import entries, migration, paxos, txn
+from consensus.protocol.messages import births, entries, migration, paxos, txn
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.bulk import Bulk, PackedBulk
 
@@ -88,11 +88,16 @@ ENTRIES: Final[dict[type[Message], EntryWords]] = {
     entries.Finish: _FINISH,
     entries.Audit: EntryWords("audit", "audit", "the sum of all balances is taken", is_housekeeping=True),
     entries.Enrol: EntryWords("enrol", "enrol", "a cluster joins the bank", is_housekeeping=True),
+    entries.BeginOpenings: EntryWords(
+        "openings", "open", "another cluster may open accounts from now on", is_housekeeping=True
+    ),
+    entries.OpenAccounts: EntryWords("open", "open", "the next ids become empty accounts of this cluster"),
     entries.MovePrepare: EntryWords("freeze", "move", "the accounts that are to move take no more transfers"),
     entries.MoveReserve: EntryWords(
         "reserve", "move", "the destination expects a batch", is_housekeeping=True, is_incidental=True
     ),
     entries.MoveInstall: _COPY,
+    entries.MoveInstallBirths: _COPY,
     entries.MoveInstallUsed: _COPY,
     entries.MoveInstallOpen: _COPY,
     entries.MoveFlip: EntryWords(
@@ -256,6 +261,12 @@ MESSAGES: Final[dict[type[Message], MessageWords]] = {
     migration.MapNews: MessageWords(
         "map.news", "new owner", "news of the new owner",
         "Migration: a cluster says who owns these accounts now."),
+    births.BirthsQuery: MessageWords(
+        "map.news", "new accounts?", "question about opened accounts",
+        "Opening: a cluster asks which accounts have been opened, and where.", finer="births.query"),
+    births.BirthsReply: MessageWords(
+        "map.news", "new accounts", "list of opened accounts",
+        "Opening: the accounts that this cluster knows to have been opened.", finer="births.reply"),
 }
 READ_MESSAGES: Final[dict[type[Message], MessageWords]] = {
     paxos.Heartbeat: MessageWords(

@@ -86,7 +86,7 @@ class HistoryFiles:
         self.trouble = ""
         self.is_closed = False
         self.file_bytes = min(FILE_BYTES_MAX, topology.limits.history_bytes // FILES_MIN)
-        self._files, self._accounts = files, topology.accounts
+        self._files = files
         self._folder, self._marks_path = incarnation / "history", incarnation / "history.marks"
         self._written_marks: Marks | None = None
         self._lock = threading.RLock()
@@ -262,7 +262,7 @@ class HistoryFiles:
             yield group
 
     def _encoded(self, blocks: list[Sealed]) -> tuple[File, bytes]:
-        data = history_file.encode(blocks, self._accounts)
+        data = history_file.encode(blocks)
         span = Span(blocks[0].span.first, blocks[-1].span.last)
         return File(self._folder / f"{span.first:012}-{span.last:012}.blocks", span, len(data)), data
 

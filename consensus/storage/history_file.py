@@ -13,7 +13,7 @@ import numpy as np
 
 from consensus.history.blocks import Block, Column, Damaged, Sealed, checked, seal
 from consensus.history.holdings import Span
-from consensus.protocol.types import AccountId, Slot
+from consensus.protocol.types import ACCOUNTS_MAX, AccountId, Slot
 
 ACCOUNTS_REMEMBERED: Final = 16
 _ABSENT: Final = math.inf
@@ -36,24 +36,23 @@ class _Place(NamedTuple):
     size: int
 
 
-def encode(blocks: Sequence[Sealed], accounts: int) -> bytes:
-    """``accounts`` is the highest account id."""
-    head = seal(_head_of(blocks, accounts))
+def encode(blocks: Sequence[Sealed]) -> bytes:
+    head = seal(_head_of(blocks))
     return b"".join([len(head).to_bytes(_LENGTH_BYTES), head, *(block.data for block in blocks)])
 
 
-def _head_of(blocks: Sequence[Sealed], highest_account: int) -> _Head:
+def _head_of(blocks: Sequence[Sealed]) -> _Head:
     """An account's versions rise along the log, so the first block that has it has the lowest."""
-    is_new = np.ones(highest_account + 1, np.bool_)
+    is_seen = np.zeros(ACCOUNTS_MAX + 1, np.bool_)  # only the pages that are written take memory
     all_accounts, all_versions = [np.zeros(0, np.int64)], [np.zeros(0, np.int64)]
     for block in blocks:
         accounts, versions = block.open().versions()
-        if len(legs := is_new[accounts].nonzero()[0]):
+        if len(legs := (~is_seen[accounts]).nonzero()[0]):
             legs = legs[versions[legs].argsort()]
             new_accounts, firsts = np.unique(accounts[legs], return_index=True)
             all_accounts.append(new_accounts)
             all_versions.append(versions[legs[firsts]])
-            is_new[new_accounts] = False
+            is_seen[new_accounts] = True
     columns = (Column.of(np.concatenate(each)) for each in (all_accounts, all_versions))
     return _Head([(block.span, len(block.data)) for block in blocks], *columns)
 

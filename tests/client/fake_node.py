@@ -24,12 +24,13 @@ from consensus.protocol.messages.client import (
     Refused,
     Replies,
     Settled,
+    Status,
     Submit,
     WhoLeads,
 )
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Welcome
 from consensus.protocol.topology import Cluster, Node, Timings, Topology
-from consensus.protocol.types import Ballot
+from consensus.protocol.types import ACCOUNTS_MAX, Ballot
 
 FIRST_BALLOT = Ballot(1, 1)
 SECRET = "test-secret"
@@ -128,6 +129,8 @@ class FakeNode:
             return [self.commit(message, [item.number for item in message.items])]
         if isinstance(message, SubmitBulk) and not message.size:
             return [Settled(message.session, self.cluster, message.settled_below)]
+        if isinstance(message, Read) and message.items[0].accounts == (ACCOUNTS_MAX + 1,):
+            return [ReadRefused([item.request for item in message.items], -Status.UNKNOWN_ACCOUNT)]
         if isinstance(message, Read):
             return [self.values(message)]
         raise AssertionError(f"no answer scripted for {message}")

@@ -41,8 +41,8 @@ def a_file_claims_too_high_a_version(patch):
     """Queries skip a file that has the version which they seek."""
     head_of = history_file._head_of
 
-    def with_higher_versions(blocks, highest_account):
-        head = head_of(blocks, highest_account)
+    def with_higher_versions(blocks):
+        head = head_of(blocks)
         head.versions = history_file.Column.of(head.versions.values + 1)
         return head
 

@@ -21,7 +21,7 @@ def test_the_search_finds_each_version_however_they_are_spread(tmp_path, share):
             notes.on_single(bytes(16), version, (1, -1, 2, 1), (version, 0, version, 0))
         blocks += map(Sealed.of, notes.take())
     path = tmp_path / "file"
-    file = File(path, Span(1, 60), path.write_bytes(encode(blocks, 2)))
+    file = File(path, Span(1, 60), path.write_bytes(encode(blocks)))
     all_blocks = [block.open() for block in reversed(blocks)]
     for high in random.sample(range(version + 3), version + 3):
         found, wanted = (

@@ -9,7 +9,7 @@ import numpy as np
 from consensus.benchmark.generator import LoadError
 from consensus.benchmark.replay.trace import ParseOptions, Progress, Trace, prepare
 from consensus.benchmark.replay.transfers import RECORD
-from consensus.protocol.topology_keys import ACCOUNTS_MAX
+from consensus.protocol.types import ACCOUNTS_MAX
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 SPARE: Final = 3

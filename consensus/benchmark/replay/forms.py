@@ -25,8 +25,7 @@ from consensus.benchmark.replay.times import TIME_OF_DAY, Times, is_date, is_tim
 from consensus.benchmark.replay.transfers import RECORD
 from consensus.files.numbers import NOISE_DIGITS, Numbers
 from consensus.files.rows import RowError, quote_cell
-from consensus.protocol.topology_keys import ACCOUNTS_MAX
-from consensus.protocol.types import AMOUNT_MAX, TransferError, transfer_legs
+from consensus.protocol.types import ACCOUNTS_MAX, AMOUNT_MAX, TransferError, transfer_legs
 
 VALID: Final = 0
 BLANK_OR_COMMENT: Final = 1

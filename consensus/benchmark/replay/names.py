@@ -24,7 +24,7 @@ from consensus.benchmark.replay.cells import (
     undecoded_error,
 )
 from consensus.files.rows import DIVIDER, RowError, quote_cell
-from consensus.protocol.topology_keys import ACCOUNTS_MAX
+from consensus.protocol.types import ACCOUNTS_MAX
 
 MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", "nil", "inf"))
 _SPREADSHEET_ERROR: Final = re.compile(r"#[A-Z/0]+[!?]?")

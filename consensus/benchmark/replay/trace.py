@@ -60,8 +60,7 @@ from consensus.files.tables import CELL_CHARS_MAX, HEADER_LINES, QuoteError, rea
 from consensus.files.text import SAVE_AS_UTF8, is_guess, whole_line, whole_lines
 from consensus.files.typed_lists import IN_BRACKETS, first_in_brackets
 from consensus.files.where import Where
-from consensus.protocol.topology_keys import ACCOUNTS_MAX
-from consensus.protocol.types import BALANCE_MAX
+from consensus.protocol.types import ACCOUNTS_MAX, BALANCE_MAX
 
 PROGRESS_S: Final = 1.0
 PREVIEW_TRANSFERS: Final = 3

@@ -64,7 +64,7 @@ def run(
     homes, places = np.frombuffer(bulk.homes, np.uint8), _places(state.accounts, ids)
     is_own = homes == bulk.clusters.index(own)
     can_pay = is_own & _is_free(state, places)
-    can_receive = ~is_own & (places == ELSEWHERE) & (ids >= 1) & (ids <= state.accounts_total)
+    can_receive = ~is_own & (places == ELSEWHERE) & (ids >= 1) & (ids <= state.last_possible)
     if pays_here:
         can_receive |= can_pay
     before = _view(state.accounts.balances)[places] * can_pay
@@ -73,7 +73,7 @@ def run(
         statuses, deltas = bytes(len(amounts)), received - paid
     else:
         lists = can_pay.tolist(), can_receive.tolist(), before.tolist()
-        statuses = bulk_loops.run_transfers(bulk, state.accounts_total, *lists)
+        statuses = bulk_loops.run_transfers(bulk, state.last_possible, *lists)
         paid, received = _sums(indexes, amounts * (np.frombuffer(statuses, np.uint8) == 0), len(ids))
         (changed,) = ((paid | received) != 0).nonzero()
         ids, homes, deltas = ids[changed], homes[changed], (received - paid)[changed]

@@ -57,15 +57,15 @@ def run(
     Without ``pays_here``, transfers to accounts of this cluster are not run.
     """
     places, column, ids = state.accounts.places, state.accounts.balances, bulk.accounts
-    homes = [bulk.clusters[index] for index in bulk.homes]
+    homes, last_possible = [bulk.clusters[index] for index in bulk.homes], state.last_possible
     can_pay = [home == own and _is_free(state, id) for id, home in zip(ids, homes, strict=True)]
     can_receive = [
-        (is_free and pays_here) if home == own else (id not in places and 1 <= id <= state.accounts_total)
+        (is_free and pays_here) if home == own else (id not in places and 1 <= id <= last_possible)
         for id, home, is_free in zip(ids, homes, can_pay, strict=True)
     ]
     before = [column[places[id]] if is_free else 0 for id, is_free in zip(ids, can_pay, strict=True)]
     balances = before.copy()
-    statuses = run_transfers(bulk, state.accounts_total, can_pay, can_receive, balances)
+    statuses = run_transfers(bulk, last_possible, can_pay, can_receive, balances)
     indexes = bulk.indexes()
     legs: dict[ClusterId, list[int]] = {}
     for i in changed_accounts(indexes[::2], indexes[1::2], statuses):
@@ -74,7 +74,7 @@ def run(
 
 
 def run_transfers(
-    bulk: PackedBulk, accounts_total: int, can_pay: list[bool], can_receive: list[bool], balances: list[int]
+    bulk: PackedBulk, last_possible: int, can_pay: list[bool], can_receive: list[bool], balances: list[int]
 ) -> bytes:
     """Move the money within ``balances``, in order, and return the statuses.
 
@@ -91,7 +91,7 @@ def run_transfers(
         row = -1 - length_hint(amounts)  # counting all rows would add a fifth to the loop
         if can_pay[sender] and can_receive[receiver]:
             statuses[row] = insufficient_funds
-        elif 1 <= ids[sender] <= accounts_total and 1 <= ids[receiver] <= accounts_total:
+        elif 1 <= ids[sender] <= last_possible and 1 <= ids[receiver] <= last_possible:
             statuses[row] = NOT_RUN
             _hold_back(can_pay, can_receive, sender, receiver)
         else:

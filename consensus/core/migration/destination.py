@@ -11,7 +11,7 @@ from consensus.core.bank.migration_rules import BatchProgress
 from consensus.core.bank.migration_state import BatchId
 from consensus.core.bank.state import BankState
 from consensus.core.context import Context, Groups
-from consensus.protocol.messages.entries import Entry, MoveDrop
+from consensus.protocol.messages.entries import Entry, MoveDrop, MoveInstallBirths
 from consensus.protocol.messages.entries import MoveActivate as ActivateEntry
 from consensus.protocol.messages.entries import MoveInstall as InstallEntry
 from consensus.protocol.messages.entries import MoveReserve as ReserveEntry
@@ -77,6 +77,8 @@ class Destination:
         batch = (message.source, message.number)
         step = self._state().moves.step(batch)
         entry = InstallEntry(*batch, message.accounts, message.sessions)
+        if message.births:
+            entry = MoveInstallBirths(*batch, message.accounts, message.sessions, message.births)
         if step == Step.RESERVED:
             self._propose_entry(batch, entry, message.chunk)
         elif step == Step.UNKNOWN and batch in self._proposed_chunks:

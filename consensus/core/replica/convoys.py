@@ -210,5 +210,5 @@ def _can_run(state: BankState, trial: Trial, request: Transaction) -> bool:
 
 
 def _is_doomed(state: BankState, trial: Trial, item: CrossItem) -> bool:
-    is_unknown = not all(1 <= account <= state.accounts_total for account in accounts_in(item.legs))
+    is_unknown = not all(1 <= account <= state.last_possible for account in accounts_in(item.legs))
     return is_unknown or trial.run_alone(item) in FOR_ITS_VALUES

@@ -84,10 +84,15 @@ def status(replica: Replica) -> dict[str, Any]:
         "timeout_ms": replica.paxos.timer.timeout_us // 1000,
         "sessions": len(state.sessions),
         "epoch": state.epoch,
+        **_births(state),
         "counters": dict(replica.ctx.counters),
         "hash": {"slot": newest_hash_slot, "hash": replica.machine.hashes.get(newest_hash_slot, b"").hex()},
         "note": replica.learner.reason or replica.damage,
     }
+
+
+def _births(state: BankState) -> dict[str, Any]:
+    return {"births": _to_json_value(state.births)} if state.births else {}
 
 
 def accounts(
@@ -336,7 +341,8 @@ def batches(replica: Replica) -> dict[str, Any]:
         }
         for (source, number), batch in sorted(moves.incoming.items())
     ]
-    return {"leaving": leaving, "arriving": arriving, "epoch": replica.machine.state.epoch}
+    state = replica.machine.state
+    return {"leaving": leaving, "arriving": arriving, "epoch": state.epoch, **_births(state)}
 
 
 def shard_map(replica: Replica, after: int, limit: int) -> dict[str, Any]:
@@ -346,7 +352,8 @@ def shard_map(replica: Replica, after: int, limit: int) -> dict[str, Any]:
     """
     rows = replica.shards.rows(after, limit)
     next_after = rows[-1][0] if len(rows) == limit else None  # the last account on a full page
-    return {"moved": len(replica.shards), "rows": [list(row) for row in rows], "next": next_after}
+    page = {"moved": len(replica.shards), "rows": [list(row) for row in rows], "next": next_after}
+    return page | _births(replica.machine.state)
 
 
 # --- log entries, as the REST API and the shell show them -----------------------------------
@@ -370,9 +377,12 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
     entries.Finish: ("Finish", ("rows",)),
     entries.Audit: ("Audit", ("number",)),
     entries.Enrol: ("Enrol", ("cluster",)),
+    entries.BeginOpenings: ("BeginOpenings", ()),
+    entries.OpenAccounts: ("OpenAccounts", ("session", "settled_below", "number", "count")),
     entries.MovePrepare: ("MovePrepare", ("plan", "part", "destination", "accounts")),
     entries.MoveReserve: ("MoveReserve", ("source", "number", "below")),
     entries.MoveInstall: ("MoveInstall", ("source", "number", "accounts", "sessions")),
+    entries.MoveInstallBirths: ("MoveInstallBirths", ("source", "number", "accounts", "sessions", "births")),
     entries.MoveInstallUsed: ("MoveInstallUsed", ("source", "number", "accounts", "sessions")),
     entries.MoveInstallOpen: ("MoveInstallOpen", ("source", "number", "accounts", "sessions")),
     entries.MoveFlip: ("MoveFlip", ("number",)),

@@ -17,8 +17,8 @@ FEATURE_LEVEL = 10
 """Which stored data this release can read. A higher level needs a higher ``PROTOCOL_VERSION`` too.
 
 Level 3 has bulks, level 4 packed bulks, level 5 the bank's identity, level 6 convoys, level 7 zero
-transfers and convoys of any shape, level 8 convoys with mixed participants, and level 10 the list of
-clusters.
+transfers and convoys of any shape, level 8 convoys with mixed participants, level 9 opened accounts, and
+level 10 the list of clusters.
 """
 RESTORES_FROM = 10**9
 """A restore that left no origin has at least this incarnation, because it took the Unix time for it."""

@@ -7,6 +7,7 @@ Several messages share these fields:
 * ``audit``: as in the messages of two-phase commit (``txn.py``).
 """
 
+from consensus.protocol.births import Births
 from consensus.protocol.messages.base import Message
 from consensus.protocol.types import AccountId, ClusterId, SessionId
 
@@ -57,6 +58,7 @@ class MoveInstall(Message, tag=61):
     sessions: list[MovedSession]
     audit: int = 0
     chunk: int = 0
+    births: Births = ()
 
 
 class MoveFlip(Message, tag=62):

@@ -147,7 +147,7 @@ class AbstractLeader(Replica):
         self._parts: list[object] = [
             self.queue, self.shards, self.scheduler, self.coordinator, self.participant, self.source,
             self.destination, admission, admission.bulks, admission.convoys, scheduler._lines,
-            scheduler._notices, scheduler._ages,
+            scheduler._notices, scheduler._ages, admission.openings,
         ]  # fmt: skip
         self._part_numbers = {id(part): number for number, part in enumerate(self._parts)}
         fixed = {*self._part_numbers, *map(id, (self.ctx, self.groups, topology.limits))}
@@ -201,7 +201,9 @@ class AbstractLeader(Replica):
             self._applied = None
         batch = Batch(self._log.ballot, 0, proposal.entries)
         self.machine.state.slot = proposal.slot - 1
-        self._on_results(batch, self.machine.apply(proposal.slot, batch))
+        results = self.machine.apply(proposal.slot, batch)
+        self.shards.learn_births(self.machine.state.births)
+        self._on_results(batch, results)
 
     # --- states ----------------------------------------------------------------------------
 

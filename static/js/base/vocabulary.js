@@ -11,6 +11,8 @@ export const ENTRIES = {
   "finish": {"label": "end", "meaning": "the end record: a finished two-phase commit or migration is forgotten"},
   "audit": {"label": "audit", "meaning": "the sum of all balances is taken"},
   "enrol": {"label": "enrol", "meaning": "a cluster joins the bank"},
+  "openings": {"label": "openings", "meaning": "another cluster may open accounts from now on"},
+  "open": {"label": "open", "meaning": "the next ids become empty accounts of this cluster"},
   "freeze": {"label": "freeze", "meaning": "the accounts that are to move take no more transfers"},
   "reserve": {"label": "reserve", "meaning": "the destination expects a batch"},
   "copy": {"label": "copy", "meaning": "the destination stores the accounts, but does not serve them yet"},
@@ -22,7 +24,7 @@ export const ENTRIES = {
   "no-op": {"label": "no-op", "meaning": "it fills a gap, so that the later slots can be applied"},
 };
 /** The entries that recede. */
-export const HOUSEKEEPING = new Set(["audit", "enrol", "finish", "no-op", "reserve", "session"]);
+export const HOUSEKEEPING = new Set(["audit", "enrol", "finish", "no-op", "openings", "reserve", "session"]);
 /** By type. An answer that has the type of its request is "<type> answer". */
 export const MESSAGES = {
   "prevote": {"label": "Pre-vote", "meaning": "Pre-vote: would you promise? It keeps a node that is only cut off from deposing the leader."},
@@ -60,6 +62,8 @@ export const MESSAGES = {
   "move.rollback": {"label": "rolled back!", "meaning": "Migration: the source keeps the accounts, and that is chosen in its log."},
   "move.resolve": {"label": "decided?", "meaning": "Migration: the destination asks whether the batch was flipped or rolled back."},
   "map.news": {"label": "new owner", "meaning": "Migration: a cluster says who owns these accounts now."},
+  "births.query": {"label": "new accounts?", "meaning": "Opening: a cluster asks which accounts have been opened, and where."},
+  "births.reply": {"label": "new accounts", "meaning": "Opening: the accounts that this cluster knows to have been opened."},
   "read.confirm": {"label": "Still leader?", "meaning": "A heartbeat that a read waits for. A majority of answers proves that no newer leader had chosen anything when the read arrived."},
   "read.ack": {"label": "Yes", "meaning": "This node has promised no higher ballot.", "isReply": true},
 };

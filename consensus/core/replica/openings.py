@@ -1,0 +1,81 @@
+"""Openings at a leader: it proposes them, and exchanges births with the other clusters.
+
+A cluster calls every id above the initial accounts unknown until it has logged that openings have begun. So
+the first opening waits until all other clusters have confirmed that (docs/protocol/openings.md).
+
+Nothing here is repeated by a timer. A refused client tries again, and that repeats the question.
+"""
+
+from collections.abc import Callable
+
+from consensus.core.bank.openings import refusal_unless_opener
+from consensus.core.bank.state import BankState
+from consensus.core.context import Context, Groups
+from consensus.protocol.messages.births import BirthsQuery, BirthsReply
+from consensus.protocol.messages.client import Refusal
+from consensus.protocol.messages.entries import BeginOpenings, Entry, OpenAccounts
+from consensus.protocol.shard_map import ShardMap
+from consensus.protocol.types import ClusterId
+
+
+def is_newcomer(ctx: Context, state: BankState) -> bool:
+    """Whether the cluster may have been added after openings began, and so cannot say that an id is free."""
+    return ctx.cluster.begins_empty and not state.epoch and not state.births
+
+
+class Openings:
+    """``propose`` queues a log entry, or returns False if it cannot."""
+
+    def __init__(
+        self,
+        ctx: Context,
+        groups: Groups,
+        state: Callable[[], BankState],
+        shards: ShardMap,
+        propose: Callable[[Entry], bool],
+    ) -> None:
+        self._ctx, self._groups, self._state = ctx, groups, state
+        self._shards, self._propose = shards, propose
+        self.clear()
+
+    def clear(self) -> None:
+        self._confirmed: dict[ClusterId, tuple[ClusterId, ...]] = {}
+        """The clusters that have said in this term that openings have begun, and the clusters they know."""
+        self._ask_at_us = 0
+
+    def request(self, entry: OpenAccounts) -> Refusal | None:
+        state = self._state()
+        if refusal := refusal_unless_opener(state):
+            return refusal
+        if state.accounts_total == state.last_initial and self._unconfirmed():
+            self.ask()
+            return Refusal.UNAVAILABLE
+        return None if self._propose(entry) else Refusal.OVERLOADED
+
+    def _unconfirmed(self) -> set[ClusterId]:
+        """Another cluster may already have moved accounts to one that this node has yet to hear of."""
+        topology = self._ctx.topology
+        clusters = set(topology.cluster_by_id).union(*self._confirmed.values())
+        return clusters - {self._ctx.cluster.id, *self._confirmed, *(each.id for each in topology.retired)}
+
+    def ask(self) -> None:
+        """Ask all other clusters for their births, unless that was done a moment ago."""
+        ctx = self._ctx
+        if ctx.now_us >= self._ask_at_us:
+            self._ask_at_us = ctx.now_us + ctx.resend_us
+            for cluster in ctx.topology.clusters:
+                if cluster.id != ctx.cluster.id:
+                    query = BirthsQuery(ctx.cluster.id, self._state().audit)
+                    self._groups.send(cluster.id, query, everyone=True)
+
+    def on_query(self, message: BirthsQuery) -> None:
+        state, ctx = self._state(), self._ctx
+        if state.births:
+            reply = BirthsReply(ctx.cluster.id, state.births, tuple(ctx.topology.cluster_by_id), state.audit)
+            self._groups.send(message.cluster, reply)
+        else:
+            self._propose(BeginOpenings())
+
+    def on_reply(self, message: BirthsReply) -> None:
+        self._confirmed[message.cluster] = message.clusters
+        self._shards.learn_births(message.births)

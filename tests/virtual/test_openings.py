@@ -1,0 +1,174 @@
+"""Opened accounts with the real client: old maps, moves, lost answers and clusters that are down."""
+
+import asyncio
+from itertools import count
+
+import pytest
+
+from consensus.client.errors import ReadError, UnknownAccountError
+from consensus.core.step_io import Move
+from consensus.protocol.births import Birth
+from consensus.protocol.types import ACCOUNTS_MAX
+from tests.virtual.bank import Setup, on_virtual_bank, until
+
+N = 30
+SINGLES = Setup(clusters=3, nodes=1, accounts=N)
+TRIPLES = Setup(clusters=3, nodes=3, accounts=N)
+_PARTS = count()
+
+
+def state_of(bank, cluster):
+    return bank.leader(cluster).replica.machine.state
+
+
+async def move(bank, accounts, source, destination):
+    node, order = bank.leader(source), Move(b"p" * 16, next(_PARTS), destination, tuple(accounts))
+    bank.loop.call_soon(node.engine.step, order, context=bank.processes[node.me].context)
+    await until(lambda: accounts[0] in state_of(bank, destination).accounts)
+
+
+async def opened(bank, count=1):
+    async with bank.client(raises=True) as client:
+        return (await client.open_accounts(count)).opened
+
+
+@on_virtual_bank(SINGLES)
+async def test_ids_continue_from_the_last_one_and_begin_empty(bank):
+    async with bank.client(raises=True) as client:
+        first, second = await client.open_accounts(), await client.open_accounts(4_096)
+        assert (first.opened, second.opened) == (range(31, 32), range(32, 4_128))
+        assert first.to_json()["opened"] == {"first": 31, "last": 31} and first.accounts == {}
+        assert client.last_account == await client.count_accounts() == 4_127
+        assert await client.balances([31, 4_127]) == {31: 0, 4_127: 0}
+        assert not (await client.transfer(1, 31, 5)).opened
+        with pytest.raises(UnknownAccountError, match=r"4128.* 1 to 4127"):
+            await client.transfer(1, 4_128, 5)
+        with pytest.raises(UnknownAccountError, match="account 1000000000;"):
+            await client.balances([31, 10**9])
+        for wrong in (0, 4_097, True, 1.0):
+            with pytest.raises(ValueError, match="count"):
+                await client.open_accounts(wrong)
+
+
+@pytest.mark.parametrize("raises", [False, True])
+@on_virtual_bank(SINGLES)
+async def test_a_new_client_pays_accounts_wherever_they_were_born_or_have_moved(bank, raises):
+    await opened(bank, 2)
+    await move(bank, [N], 3, 2)
+    await opened(bank, 2)
+    await move(bank, [32], 3, 1)
+    assert state_of(bank, 2).births == (Birth(30, 0), Birth(32, 3), Birth(34, 2))
+    for sender, receiver in ((1, 31), (31, 32), (32, 33), (33, 34), (34, 11)):
+        async with bank.client(raises=raises) as client:
+            assert (await client.transfer(sender, receiver, 7)).outcome == "committed"
+    async with bank.client(raises=raises) as client:
+        assert (await client.read([31], "eventual")).values == {31: (2, 0)}
+        lines = await client.statement(33)
+        assert (lines.opening_balance, [line.amount for line in lines.results]) == (0, [-7, 7])
+
+
+@on_virtual_bank(SINGLES)
+async def test_an_id_that_is_not_opened_yet_is_unknown_through_every_cluster(bank):
+    await opened(bank)
+    await move(bank, [N], 3, 2)
+    for sender, receiver in ((1, 32), (32, 1), (21, 32), (32, 33), (31, 32), (1, 10**9), (10**9, 1), (0, 1)):
+        async with bank.client() as client:
+            await client.transfer(1, 31, 1)
+            assert (await client.transfer(sender, receiver, 1)).reason == "unknown_account"
+    async with bank.client() as client:
+        assert (await client.read([32])).reason == "unknown_account"
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_bulk_of_a_new_client_pays_opened_accounts_and_aborts_the_others(bank):
+    await opened(bank, 100)
+    async with bank.client() as client:
+        receivers = [*range(31, 132), ACCOUNTS_MAX + 1]
+        result = await client.transfer_many([1] * 102, receivers, [1] * 102)
+    assert result.statuses == ["committed"] * 100 + ["unknown_account"] * 2
+
+
+@on_virtual_bank(SINGLES)
+async def test_without_the_opener_no_id_is_called_unknown_but_moved_accounts_are_served(bank):
+    await opened(bank, 2)
+    await move(bank, [32], 3, 2)
+    bank.kill(3)
+    async with bank.client() as client:
+        assert (await client.transfer(1, 33, 1)).reason == "participant_unavailable"
+        assert (await client.transfer_many([1], [33], [1])).statuses == ["not_run"]
+        with pytest.raises(ReadError):
+            await client.balance(33)
+    async with bank.client(raises=True) as client:
+        await client.transfer(1, 32, 1)
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_bank_without_openings_knows_unknown_ids_while_a_cluster_is_down(bank):
+    bank.kill(3)
+    async with bank.client() as client:
+        assert (await client.transfer(1, 31, 1)).reason == "unknown_account"
+        assert (await client.transfer_many([1], [31], [1])).statuses == ["unknown_account"]
+        with pytest.raises(UnknownAccountError):
+            await client.balance(31)
+    assert not state_of(bank, 1).births and state_of(bank, 1).level < 9
+
+
+@on_virtual_bank(SINGLES)
+async def test_only_the_first_opening_needs_every_cluster(bank):
+    async with bank.client() as client:
+        bank.kill(1)
+        refused = await client.open_accounts()
+        assert (refused.outcome, refused.reason) == ("refused", "unavailable")
+        bank.start(1)
+        assert (await client.open_accounts(deadline_s=10)).opened == range(31, 32)
+        bank.kill(1)
+        bank.kill(3)
+        bank.start(3)
+        assert (await client.open_accounts(deadline_s=10)).opened == range(32, 33)
+
+
+@pytest.mark.long
+@on_virtual_bank(TRIPLES)
+async def test_an_opening_whose_answer_is_lost_is_found_after_its_opener_has_changed(bank):
+    await opened(bank)
+    ids = []
+
+    async def open_unheard():
+        async with bank.client() as client:
+            ids.append(client.new_tx_id())
+            await client.wait_open(ids[0], [N])
+            bank.network.cut(bank.topology.nodes, ["caller"], 60)
+            await client.open_accounts(3, tx_id=ids[0])
+
+    caller = bank.process("caller")
+    caller.spawn(open_unheard())
+    await until(lambda: state_of(bank, 3).accounts_total == 34)
+    await move(bank, [N], 3, 1)
+    caller.kill()
+    bank.kill(bank.leader(1).me)
+    async with bank.client(raises=True) as client:
+        assert (await client.resolve(ids[0], payer=N)).opened == range(32, 35)
+        assert (await client.open_accounts()).opened == range(35, 36)
+
+
+@on_virtual_bank(SINGLES)
+async def test_an_abort_from_before_the_first_opening_is_not_overtaken_by_a_commit(bank):
+    async def pay():
+        async with bank.client() as client:
+            await client.ready()
+            bank.network.cut([1], ["payer"], 2)
+            paying = asyncio.create_task(client.transfer(31, 1, 5, deadline_s=10))
+            await asyncio.sleep(0.1)
+            await client.open_accounts()
+            await client.transfer(21, 31, 5)
+            return await paying
+
+    assert (await bank.process("payer").spawn(pay())).reason == "unknown_account"
+    assert state_of(bank, 3).accounts[31].balance == 5
+
+
+@on_virtual_bank(Setup(1, 1, N, constants={"consensus.core.bank.openings:ACCOUNTS_MAX": 35}))
+async def test_an_opening_beyond_the_limit_opens_nothing(bank):
+    async with bank.client() as client:
+        assert (await client.open_accounts(6)).reason == "account_limit"
+        assert (await client.open_accounts(5)).opened == range(31, 36)
