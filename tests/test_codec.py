@@ -25,6 +25,7 @@ from consensus.protocol.codec import (
     frame,
 )
 from consensus.protocol.messages.base import Message
+from consensus.protocol.messages.births import BirthsMessage
 from consensus.protocol.messages.client import ClientReply, ClientRequest, WhoLeads
 from consensus.protocol.messages.control import ControlMessage, Hello, Role, Welcome
 from consensus.protocol.messages.entries import Batch, Entry
@@ -39,6 +40,7 @@ MESSAGE_UNION_BY_MODULE = {
     "paxos.py": PaxosMessage,
     "txn.py": TxnMessage,
     "migration.py": MigrationMessage,
+    "births.py": BirthsMessage,
     "client.py": ClientRequest | ClientReply,
     "control.py": ControlMessage,
 }
