@@ -15,6 +15,7 @@ from bankweb.orchestration.node_connections import Connection, connections
 from bankweb.sockets import BusySocket
 from consensus.net import releases
 from consensus.net.control import FURTHER_SITE
+from consensus.net.reconnect import HANDSHAKE_TIMEOUT_S
 from consensus.protocol import codec
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role, Telemetry, Welcome
 
@@ -24,7 +25,7 @@ CLOSE_MALFORMED: Final = 4400
 CLOSE_BAD_HELLO: Final = 4401
 CLOSE_TOO_LARGE: Final = 4413
 """Not the standard's 1009, since Daphne sends only 1000 and the codes from 3000 to 4999."""
-HELLO_WITHIN_S: Final = 5.0
+HELLO_WITHIN_S: Final = HANDSHAKE_TIMEOUT_S
 
 
 class WorkerConsumer(BusySocket):

@@ -1,6 +1,8 @@
 """Asks a cluster how far it has seen the sessions in which a site pays under keys. Internal."""
 
+import asyncio
 from collections.abc import Callable, Iterable
+from contextlib import AsyncExitStack
 from typing import Final, NamedTuple
 
 import msgspec
@@ -35,14 +37,27 @@ class _Page(msgspec.Struct):
 
 async def ask_leader(nodes: Iterable[NodeId], dial: Callable[[NodeId], Operator]) -> KeyedSessions | None:
     """None if none of ``nodes`` answers as the leader."""
-    for node in nodes:
-        try:
-            async with dial(node) as operator:
-                if await operator.answers(CONNECT_TIMEOUT_S) and (answer := await _all_pages(operator)):
+    async with AsyncExitStack() as stack:
+        has_reached_any, slow = False, []
+        for node in nodes:
+            operator = await stack.enter_async_context(dial(node))
+            if await operator.answers(CONNECT_TIMEOUT_S):
+                has_reached_any = True
+                if answer := await _ask(operator):
                     return answer
-        except TimeoutError, ConnectionError, OperatorError:
-            continue
-    return None
+            elif not operator.failure:
+                slow.append(operator)
+        if has_reached_any:
+            return None
+        # The machine may only be busy. The new connections of the next call would then be just as slow.
+        return next(filter(None, await asyncio.gather(*map(_ask, slow))), None)
+
+
+async def _ask(operator: Operator) -> KeyedSessions | None:
+    try:
+        return await _all_pages(operator)
+    except TimeoutError, ConnectionError, OperatorError:
+        return None
 
 
 async def _all_pages(operator: Operator) -> KeyedSessions | None:

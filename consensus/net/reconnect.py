@@ -23,6 +23,10 @@ from consensus.net.wire import (
 from consensus.protocol.messages.control import Role
 
 DIAL_TIMEOUT_S: Final = 1.0
+"""For the first attempt. It doubles with each attempt that times out, since the machine may only be busy."""
+DIAL_TIMEOUT_MAX_S: Final = 16.0
+HANDSHAKE_TIMEOUT_S: Final = DIAL_TIMEOUT_MAX_S + 2
+"""How long the accepting end waits. If it gave up first, the longer attempts would be of no use."""
 REFUSED_WAIT_S: Final = 1.0
 """Minimum back-off after a refused handshake or ``Hello``.
 
@@ -82,7 +86,9 @@ class Reconnecting:
         self._back_off_s = back_off_s
         self._queue_bytes_max = queue_bytes_max
         self._role = role
-        self._dial_timeout_s = dial_timeout_s
+        self._first_timeout_s = self._timeout_s = dial_timeout_s or DIAL_TIMEOUT_S
+        self._deadline: asyncio.Timeout | None = None
+        """That of the running attempt."""
         self._on_failure = on_failure
         self._log_level = log_level
         self._disconnected: asyncio.Event = asyncio.Event()
@@ -121,6 +127,9 @@ class Reconnecting:
             self._target = self._target._replace(host=host, port=port)
             if self.wire is not None:
                 self.wire.close(NORMAL, _MOVED)
+            elif self._deadline and not self._deadline.expired() and self._timeout_s > self._first_timeout_s:
+                self._timeout_s = self._first_timeout_s  # the old address is not worth a long wait
+                self._deadline.reschedule(asyncio.get_running_loop().time())
 
     def mark_hello_accepted(self) -> None:
         """Record that the other end accepted the hello, which resets the back-off to its minimum."""
@@ -160,18 +169,17 @@ class Reconnecting:
         """Make one attempt; if it succeeds, return once the connection has closed. Sets :attr:`failure`."""
         self._disconnected.clear()
         self._was_refused = self._met_other_bank = False
-        timeout_s = DIAL_TIMEOUT_S if self._dial_timeout_s is None else self._dial_timeout_s
         dialled = self._target
         try:
-            async with asyncio.timeout(timeout_s):
-                wire = await self._dial()
+            wire = await self._dial_in_time()
         except TimeoutError:
-            self.failure = f"no answer within {timeout_s:g} s"
+            self.failure = f"no answer within {self._timeout_s:g} s"
+            self._timeout_s = min(self._timeout_s * 2, DIAL_TIMEOUT_MAX_S)
         except (OSError, DialError) as error:
             self._was_refused = isinstance(error, DialError)
             self.failure = str(error)
         else:
-            self.wire = wire
+            self.wire, self._timeout_s = wire, self._first_timeout_s
             if dialled == self._target:
                 self._on_up(wire)
             else:
@@ -183,6 +191,13 @@ class Reconnecting:
             return
         if self._on_failure is not None:
             self._on_failure()
+
+    async def _dial_in_time(self) -> Wire:
+        try:
+            async with asyncio.timeout(self._timeout_s) as self._deadline:
+                return await self._dial()
+        finally:
+            self._deadline = None
 
     async def _dial(self) -> Wire:
         def on_lost(reason: str) -> None:

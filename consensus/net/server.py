@@ -20,6 +20,7 @@ from websockets.server import ServerProtocol
 from consensus.net import descriptors, releases
 from consensus.net.dial import ROLE_HEADER
 from consensus.net.doorkeeper import Doorkeeper
+from consensus.net.reconnect import HANDSHAKE_TIMEOUT_S
 from consensus.net.tls import CertificateError, ServerCertificate
 from consensus.net.wire import (
     GOING_AWAY,
@@ -52,8 +53,8 @@ PEER_DESCRIPTORS: Final = 8
 """Descriptors reserved per peer: a connection in each direction, and parallel attempts to connect."""
 OPERATORS_MAX: Final = 16
 """Connections reserved for operators, in addition to those of clients."""
-HELLO_TIMEOUT_S: Final = 5.0
-TLS_TIMEOUT_S: Final = 4.0
+HELLO_TIMEOUT_S: Final = HANDSHAKE_TIMEOUT_S + 1
+TLS_TIMEOUT_S: Final = HANDSHAKE_TIMEOUT_S
 """Timeout of a TLS handshake. It is shorter than ``HELLO_TIMEOUT_S``, so that it expires first."""
 _MALFORMED_CODES: Final = frozenset((MALFORMED, UNKNOWN_VERSION, TOO_LARGE, 1002, 1007))
 """Close codes that count as malformed frames. In RFC 6455, 1002 is a protocol error, 1007 invalid data."""

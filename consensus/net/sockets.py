@@ -7,6 +7,7 @@ stuck connections.
 """
 
 import asyncio
+import itertools
 import os
 import socket
 import struct
@@ -17,6 +18,8 @@ from typing import Any, Final
 
 CONNECT_EVERY_S: Final = 0.2
 """While no attempt to connect has finished, a further parallel attempt starts at this interval."""
+ATTEMPTS_MAX: Final = 5
+"""Each holds a descriptor. The first one goes on, for a slow network; of the others, the newest do."""
 LOOKUP_TIMEOUT_S: Final = 0.25
 """How long to wait for a DNS lookup before falling back to the cached result, if there is one."""
 UNANSWERED_MS: Final = 1_000
@@ -43,9 +46,12 @@ async def connect(host: str, port: int) -> socket.socket:
     loop = asyncio.get_running_loop()
     attempts: list[asyncio.Task[socket.socket]] = []
     first_finished: asyncio.Task[socket.socket] | None = None
+    numbers = itertools.count()
     try:
         while first_finished is None:
-            attempts.append(loop.create_task(_attempt(host, port, len(attempts))))
+            if len(attempts) == ATTEMPTS_MAX:
+                attempts.pop(1).cancel()
+            attempts.append(loop.create_task(_attempt(host, port, next(numbers))))
             finished_attempts, _ = await asyncio.wait(
                 attempts, timeout=CONNECT_EVERY_S, return_when=asyncio.FIRST_COMPLETED
             )

@@ -247,3 +247,23 @@ def test_connection_that_is_reset_at_once_closes_its_descriptor_only_once(
     assert connected[0].detach() == -1, "the socket would close the number again when it is collected"
     with pytest.raises(OSError, match="Bad file descriptor"):
         os.fstat(number)
+
+
+async def test_a_long_connect_holds_few_descriptors(monkeypatch: pytest.MonkeyPatch) -> None:
+    open_attempts: set[int] = set()
+    counts: list[int] = []
+
+    async def hang(host: str, port: int, number: int) -> None:
+        open_attempts.add(number)
+        counts.append(len(open_attempts))
+        try:
+            await asyncio.Event().wait()
+        finally:
+            open_attempts.remove(number)
+
+    monkeypatch.setattr(sockets, "_attempt", hang)
+    monkeypatch.setattr(sockets, "CONNECT_EVERY_S", 0.001)
+    connecting = asyncio.create_task(sockets.connect("127.0.0.1", 1))
+    await until(lambda: len(counts) > 20)
+    assert 0 in open_attempts and max(counts) <= sockets.ATTEMPTS_MAX + 1
+    connecting.cancel()

@@ -1,5 +1,6 @@
 """A cluster lists the highest number that it knows of each session in which a site pays under keys."""
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 from consensus.client.keyed_sessions import ask_leader
@@ -45,7 +46,7 @@ async def test_the_leaders_long_list_comes_in_pages_that_fit_a_frame():
     state = state_with(*reversed(ids), settled_below=10**18)
 
     class Node(SimpleNamespace):
-        bank, answered_in = "b", 1
+        bank, answered_in, failure = "b", 1, "refused"
 
         async def __aenter__(self):
             return self
@@ -64,3 +65,20 @@ async def test_the_leaders_long_list_comes_in_pages_that_fit_a_frame():
     assert await ask_leader((1, 2), lambda id: Node(id=id)) is None
     answer = await ask_leader((1, 2, 3), lambda id: Node(id=id))
     assert answer.numbers == {id.hex(): 10**18 - 1 for id in ids}
+
+
+async def test_the_leader_is_heard_although_every_connection_is_slow():
+    class SlowNode(nullcontext):
+        bank, answered_in, failure = "b", 1, ""
+
+        def __init__(self, id):
+            super().__init__(self)
+            self.id = id
+
+        async def answers(self, _):
+            return False
+
+        async def call(self, _, after):
+            return {"leads": self.id == 2, "numbers": {"aa": self.id}, "next": None, "epoch": 0}
+
+    assert (await ask_leader((1, 2, 3), SlowNode)).numbers == {"aa": 2}
