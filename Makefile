@@ -83,10 +83,11 @@ controls: $(DEV) $(NODE) ## Use every control of every page in a real browser
 	@scripts/setup.sh chromium
 	@scripts/test.sh controls
 
-deep: $(DEV) $(NODE) ## Slow tests: every crash point, rare mutations, banks in Java and Go, several hosts, nginx, PostgreSQL and etcd
+deep: $(DEV) $(NODE) ## Slow tests: every crash point, rare mutations, banks in Java and Go, several hosts, nginx, JupyterLab, PostgreSQL and etcd
 	@scripts/setup.sh jdk
 	@scripts/setup.sh go
 	@scripts/setup.sh servers
+	@scripts/setup.sh chromium
 	@scripts/test.sh deep
 
 test-kubernetes: $(DEV) ## The Kubernetes guide on a real cluster in namespaces, as root: ARGS="--steps leader,drain"

@@ -29,12 +29,12 @@ from channels.generic.websocket import AsyncWebsocketConsumer
 from channels.routing import ProtocolTypeRouter
 from django.urls import path, re_path
 
-from bankweb import store
+from bankweb import prefix, store
 from bankweb.benchmarks.models import records as benchmark_records
 from bankweb.benchmarks.service import benchmarks
 from bankweb.identity.roles import open_to_all, open_to_viewers
 from bankweb.identity.socket_gate import SocketGate
-from bankweb.internals import Handler
+from bankweb.internals import Handler, share_script_prefix
 from bankweb.lab.models import records as lab_records
 from bankweb.lab.service import lab
 from bankweb.ledger import bulks, gateway, lost_keys, resolver, scope, steps, undone, unstored
@@ -123,6 +123,7 @@ async def _tune_garbage_collector() -> None:
 # The store's writer thread needs the GIL while the event loop is busy. By default it would wait 5 ms for
 # the GIL, which is too long.
 sys.setswitchinterval(0.001)
+share_script_prefix()
 live_feed()
 steps.steps()
 owners.watch()
@@ -166,9 +167,13 @@ SOCKETS: Final = [
     re_path(r"", open_to_all(UnknownPathConsumer.as_asgi())),
 ]
 
-application = ProtocolTypeRouter(
-    {
-        "http": Visits(BodyLimit(Handler())),
-        "websocket": Visits(SocketGate(SOCKETS)),
-    }
+prefix.require_distinct(SOCKETS)
+
+application = prefix.UnderPrefix(
+    ProtocolTypeRouter(
+        {
+            "http": Visits(BodyLimit(Handler())),
+            "websocket": Visits(SocketGate(SOCKETS)),
+        }
+    )
 )

@@ -1,6 +1,7 @@
 """Ends the experiment that holds the live bank, whatever its kind: the button in every page's notice."""
 
 from pathlib import Path
+from urllib.parse import unquote
 
 from django.conf import settings
 from django.contrib import messages
@@ -22,6 +23,7 @@ from bankweb.orchestration.experiments import (
     Experiment,
     experiments,
 )
+from bankweb.prefix import without_prefix
 from bankweb.redistribution import records as redistribution_records
 from bankweb.redistribution.service import redistributions
 from bankweb.rest.problems import Problem
@@ -56,7 +58,7 @@ async def _end(experiment: Experiment, actor: str) -> None:
         ask_to_end(Path(settings.BANK_DATA), command_id)
         await action_log.record(actor, "command-end", {"title": experiment.title}, "ok")
         return
-    (key,) = resolve(experiment.path).kwargs.values()
+    (key,) = resolve(without_prefix(unquote(experiment.path))).kwargs.values()
     if experiment.what == BENCHMARK:
         await benchmarks().cancel(await benchmark_records.find(key), actor)
     elif experiment.what == SCENARIO:

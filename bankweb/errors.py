@@ -15,6 +15,7 @@ from django.core.exceptions import DisallowedHost
 from django.db import Error as DatabaseError
 from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
+from django.urls import reverse
 from django.views.decorators.csrf import requires_csrf_token
 
 from bankweb.database_errors import describe_database_error
@@ -57,7 +58,7 @@ def not_found(request: HttpRequest, exception: Any = None) -> HttpResponse:
     has_message = exception and exception.args and isinstance(exception.args[0], str)
     detail = str(exception.args[0]) if has_message else ""
     if not detail and is_api(request):
-        detail = "there is nothing at this address; /api/docs/ lists the routes"
+        detail = f"there is nothing at this address; {reverse('api-docs')} lists the routes"
     return _error_response(request, "not_found", detail)
 
 

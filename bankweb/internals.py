@@ -7,6 +7,7 @@ None of it has a public equivalent. ``pyproject.toml`` bounds the versions of th
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from functools import lru_cache
+from types import SimpleNamespace
 from typing import Any
 
 from django.conf import settings
@@ -19,6 +20,7 @@ from django.core.signals import request_finished, request_started
 from django.db import close_old_connections, reset_queries
 from django.http import HttpRequest, HttpResponse
 from django.urls import ResolverMatch, resolve, set_script_prefix
+from django.urls import base as urls_base
 from django.utils.module_loading import import_string
 
 from bankweb.authorization import from_header
@@ -97,6 +99,12 @@ def _is_api_call_with_token(scope: Scope) -> bool:
         return False
     header = b",".join([value for name, value in scope["headers"] if name == b"authorization"])
     return from_header(header.decode("latin-1")) is not None
+
+
+def share_script_prefix() -> None:
+    """Django keeps the prefix for each thread. In ``asyncio.to_thread``, ``reverse`` would leave it out."""
+    urls_base._prefixes = SimpleNamespace()
+    set_script_prefix(settings.FORCE_SCRIPT_NAME or "/")
 
 
 def skip_csrf_check(request: HttpRequest) -> None:

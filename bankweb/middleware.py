@@ -210,6 +210,8 @@ class ContentSecurityPolicy(Inline, ContentSecurityPolicyMiddleware):
 class SecureHeaders:
     """Adds security headers: pages cannot load content from other sites, or be embedded in them.
 
+    It also limits every cookie to the site's prefix. For that of the messages, Django has no setting.
+
     Static files and REST calls with a token need no nonce. They skip :class:`ContentSecurityPolicy`, which
     builds the policy for each response, and get it here.
     """
@@ -231,6 +233,8 @@ class SecureHeaders:
         response.headers["Cross-Origin-Opener-Policy"] = "same-origin"
         response.headers["X-Frame-Options"] = "DENY"
         response.headers.setdefault("Content-Security-Policy", self._policy)
+        for cookie in response.cookies.values():
+            cookie["path"] = settings.SESSION_COOKIE_PATH
         if self._hsts_seconds and request.is_secure():
             response.headers["Strict-Transport-Security"] = f"max-age={self._hsts_seconds}"
         return response

@@ -29,7 +29,7 @@ from bankweb.benchmarks.uploads import File, file_of_form, file_with_unknown_col
 from bankweb.benchmarks.wording import cause_of_failure, with_field_names
 from bankweb.identity.action_log import actor_of
 from bankweb.rest.problems import Problem
-from bankweb.rest.snippets import post_snippets
+from bankweb.rest.snippets import post_snippets, snippet_url
 from bankweb.runs.records import FINAL_STATUSES
 from consensus.benchmark.engines import PAXOS, TITLES
 from consensus.benchmark.epochs import payoff, report
@@ -343,7 +343,7 @@ async def benchmark(request: HttpRequest, benchmark: int) -> HttpResponse:
         ],
         "snippets": {
             **post_snippets(request, "api-benchmarks", {**parameters, "bank": row["bank"]}),
-            "shell": shell_command(parameters, row["bank"], request.build_absolute_uri("/").rstrip("/")),
+            "shell": shell_command(parameters, row["bank"], snippet_url(request, "cluster").rstrip("/")),
         },
     }
     template = "partials/benchmark_state.html" if request.headers.get("HX-Request") else "benchmark.html"

@@ -10,9 +10,9 @@ URL without the token.
 
 import re
 from functools import lru_cache
-from html import escape
+from html import escape, unescape
 from typing import Any, Final
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import unquote, urlencode, urlsplit
 
 from asgiref.sync import markcoroutinefunction
 from django.conf import settings
@@ -22,6 +22,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import redirect
 from django.urls import Resolver404, resolve, reverse
 
+from bankweb import prefix
 from bankweb.identity import origins, sign_in, tokens
 from bankweb.identity.roles import UNMARKED, Person, RequiredRoles, Role, refusal, required_roles_of
 from bankweb.internals import skip_csrf_check
@@ -112,8 +113,8 @@ def originating_page_url(request: HttpRequest) -> str:
     if request.method in ("GET", "HEAD") and not is_htmx:
         return request.get_full_path()
     url = request.headers.get("HX-Current-URL") or request.headers.get("Referer", "")
-    if not origins.is_own(url, request.get_host()):
-        return "/"
+    if not origins.is_own(url, request.get_host()) or not prefix.is_inside(urlsplit(url).path):
+        return reverse("cluster")
     page_url = urlsplit(url)
     # A path that begins with two slashes would name another host.
     path = "/" + page_url.path.lstrip("/")
@@ -164,7 +165,7 @@ def disable_forms(request: HttpRequest, response: HttpResponse, person: Person) 
     def disable_if_forbidden(form_match: re.Match[str]) -> str:
         start_tag, content, end_tag = form_match.groups()
         action = _ACTION_ATTRIBUTE.search(start_tag)
-        path = urlsplit(action[1]).path if action else ""
+        path = prefix.without_prefix(unquote(urlsplit(unescape(action[1])).path)) if action else ""
         required_role = _required_roles(path or request.path_info).changing  # the role for POST
         if person.role >= required_role:
             return form_match[0]

@@ -1,6 +1,7 @@
 """The pages for signing in and out, and for personal API tokens."""
 
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 from asgiref.sync import sync_to_async
 from django import forms
@@ -9,16 +10,21 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
+from django.urls import reverse
 from django.utils.http import url_has_allowed_host_and_scheme
 from django.views.decorators.http import require_http_methods, require_POST
 
+from bankweb import prefix
 from bankweb.identity import action_log, personal_tokens
 from bankweb.identity import sign_in as sessions
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.passwords import TooManyAttemptsError
 from bankweb.identity.roles import RIGHTS
 from bankweb.identity.tokens import from_header
+from bankweb.rest.snippets import snippet_url
 
+SIGN_IN_HEADER: Final = "Bank-Sign-In"
+"""A proxy that has identified the bank's owner sends the bank's token in it (see :mod:`bankweb.jupyter`)."""
 NAME_TAKEN: Final = (
     "You have a token of this name, which was shown only once. Revoke it, or choose another name."
 )
@@ -28,7 +34,11 @@ NAME_TAKEN: Final = (
 async def sign_in(request: HttpRequest) -> HttpResponse:
     """``/sign-in/``: show the sign-in form, or sign the user in."""
     form_data = request.POST
-    next_path = _local_path(request, form_data.get("next") or request.GET.get("next") or "/")
+    next_path = _local_path(request, form_data.get("next") or request.GET.get("next", ""))
+    # Signing out leads here without ``next``, and must not sign the user in again.
+    is_vouched_for = request.method == "GET" and "next" in request.GET and SIGN_IN_HEADER in request.headers
+    if is_vouched_for and await sessions.sign_in(request, request.headers[SIGN_IN_HEADER]):
+        return redirect(next_path)
     error, wait_s = "", 0
     token = form_data.get("token", "").strip()
     username = "" if token else form_data.get("username", "").strip()
@@ -57,7 +67,8 @@ async def sign_out(request: HttpRequest) -> HttpResponse:
 
 def _local_path(request: HttpRequest, path: str) -> str:
     hosts = {request.get_host()}
-    return path if url_has_allowed_host_and_scheme(path, hosts, require_https=request.is_secure()) else "/"
+    is_local = url_has_allowed_host_and_scheme(path, hosts, require_https=request.is_secure())
+    return path if is_local and prefix.is_inside(urlsplit(path).path) else reverse("cluster")
 
 
 class TokenForm(forms.Form):
@@ -96,7 +107,7 @@ async def tokens(request: HttpRequest) -> HttpResponse:
         "made": new_token,
         "rows": valid_tokens,
         "rights": RIGHTS,
-        "example": f'curl -H "Authorization: Token $TOKEN" {request.build_absolute_uri("/api/nodes/")}',
+        "example": f'curl -H "Authorization: Token $TOKEN" {snippet_url(request, "api-nodes")}',
     }
     response = render(request, "tokens.html", context)
     response["Cache-Control"] = "no-store"

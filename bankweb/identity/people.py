@@ -25,6 +25,7 @@ from bankweb.identity.action_words import deed_of, remark_on
 from bankweb.identity.models import Action
 from bankweb.identity.roles import GROUP_ROLES, RIGHTS, Role, role_of
 from bankweb.identity.sign_in import people
+from bankweb.rest.snippets import snippet_url
 from consensus.project import shell_word
 
 ACTIONS_SHOWN: Final = 20
@@ -143,7 +144,7 @@ def _request_with_the_banks_token(request: HttpRequest) -> str:
     """A shell line that reads the token where the site has it from, so that no page shows it."""
     file = shell_word(Path(settings.BANK_DATA) / "token")
     token = "$PAXOS_BANK_TOKEN" if os.environ.get("PAXOS_BANK_TOKEN") else f"$(cat {file})"
-    return f'curl -H "Authorization: Token {token}" {request.build_absolute_uri("/api/nodes/")}'
+    return f'curl -H "Authorization: Token {token}" {snippet_url(request, "api-nodes")}'
 
 
 def _rows() -> list[tuple[Any, str, bool]]:

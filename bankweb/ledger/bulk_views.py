@@ -7,6 +7,7 @@ from typing import Final
 
 from django.db.models import Q
 from django.http import HttpRequest
+from django.urls import reverse
 from drf_spectacular.utils import OpenApiParameter
 from msgspec.structs import replace
 
@@ -134,7 +135,7 @@ class BulkTransfers(BankView):
         body = await _with_remarks(row, sheet)
         if body.state == COMPLETE:
             return Answer(body)
-        location = f"/api/transactions/bulk/{row.id}/"
+        location = reverse("api-bulk", args=[row.id])
         if body.reason in (RESTORED, DROPPED) and not part:
             detail = f"{body.detail}; {location} has its statuses"
             raise Problem("conflict", detail, "Idempotency-Key", {"Location": location}, {"id": row.id})

@@ -3,7 +3,7 @@
 import secrets
 from collections.abc import Mapping
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import unquote, urlencode
 
 from django import forms
 from django.http import HttpRequest, QueryDict
@@ -108,7 +108,7 @@ class FilterForm(forms.Form):
 
 
 def is_transfer(request: HttpRequest) -> bool:
-    is_posted = request.method == "POST" and request.path == reverse("transactions")
+    is_posted = request.method == "POST" and request.path == unquote(reverse("transactions"))
     return is_posted and all(request.POST.get(name) for name in ("sender", "receiver", "amount"))
 
 

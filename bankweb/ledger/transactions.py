@@ -1,6 +1,7 @@
 """The REST views that run transactions, list them, look up their outcomes, and switch ambient traffic."""
 
 from django.http import HttpRequest
+from django.urls import reverse
 
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger import by_key, history, keys, outcomes, references, requests, schemas, sending
@@ -64,7 +65,8 @@ class Transactions(BankView):
         [told] = await sending.send([record], key, keys.owner_of(request))
         body = told.answer(has_key=bool(key))
         if body.outcome == UNKNOWN:
-            return Answer(body, 202, {"Location": f"/api/transactions/{body.id}/", "Retry-After": "1"})
+            location = reverse("api-transaction", args=[body.id])
+            return Answer(body, 202, {"Location": location, "Retry-After": "1"})
         position = ",".join(f"{account}={after.version}" for account, after in body.accounts.items())
         return Answer(body, headers={"Session-Position": position} if position else {})
 

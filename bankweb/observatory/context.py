@@ -104,7 +104,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
         "disks": [trouble.text for trouble in disks.troubles()],
         "history_warnings": disks.history_warnings(),
         "experiments": experiments().row(),
-        "live_path": "/ws/live/",
+        "live_path": f"{settings.BANK_PREFIX}/ws/live/",
         "actor": getattr(request, "actor", ""),
         "role": role.name.lower(),
         "may_pay": role >= Role.TELLER,

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from django.conf import settings
+from django.urls import reverse
 
 from bankweb.orchestration import schemas
 from bankweb.orchestration.node_connections import connections
@@ -173,7 +174,7 @@ class Experiments:
         """Announce the shell commands that have taken or released the bank since the last look."""
         before = self.commands
         self.commands = {
-            Experiment(about["what"], about["title"], f"/?command={about['id']}"): about["id"]
+            Experiment(about["what"], about["title"], _page_of_command(about["id"])): about["id"]
             for about in commands(Path(settings.BANK_DATA))
         }
         for experiment in before.keys() - self.commands.keys():
@@ -193,6 +194,10 @@ class Experiments:
             running=[schemas.Experiment(*experiment) for experiment in (*self.holders, *self.commands)],
             waiting=[schemas.Experiment(*experiment) for experiment in self.waiting],
         )
+
+
+def _page_of_command(command_id: str) -> str:
+    return reverse("cluster", query={"command": command_id})
 
 
 def _emit_event(phase: str, experiment: Experiment) -> None:

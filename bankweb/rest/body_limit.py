@@ -14,6 +14,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
 from bankweb.internals import Receive, Scope, SendMessage
+from bankweb.prefix import without_prefix
 from bankweb.rest.parsers import too_large
 from bankweb.rest.problems import to_response
 
@@ -31,7 +32,7 @@ class _TooLargeError(Exception):
 
 
 def is_upload(path: str) -> bool:
-    return f"{path.rstrip('/')}/" in settings.UPLOAD_PATHS
+    return f"{without_prefix(path).rstrip('/')}/" in settings.UPLOAD_PATHS
 
 
 def bytes_max(path: str) -> int:

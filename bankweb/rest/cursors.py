@@ -8,6 +8,7 @@ from typing import Final
 
 from django.db.models import Model
 from django.http import HttpRequest
+from django.utils.encoding import escape_uri_path
 
 from bankweb.rest.fields import Param, read_query
 
@@ -26,7 +27,7 @@ def next_url(request: HttpRequest, cursor: int | str | None) -> str | None:
         return None
     query = request.GET.copy()
     query["cursor"] = str(cursor)
-    return f"{request.path}?{query.urlencode()}"
+    return f"{escape_uri_path(request.path)}?{query.urlencode()}"
 
 
 async def newest_rows[Row: Model](

@@ -4,6 +4,7 @@ from functools import cache
 from http import HTTPStatus
 from typing import Any
 
+from django.conf import settings
 from django.urls import reverse
 from drf_spectacular.generators import SchemaGenerator
 from drf_spectacular.renderers import (
@@ -80,5 +81,6 @@ class Docs(APIView):
         if route_id is None:
             return Response({"chapters": reference.chapters()}, template_name="api_docs.html")
         if route_id not in reference.routes:
-            raise Problem("not_found", "there is no route of that id; /api/docs/ lists them")
-        return Response({"route": reference.describe(route_id)}, template_name="api_route.html")
+            raise Problem("not_found", f"there is no route of that id; {reverse('api-docs')} lists them")
+        context = {"route": reference.describe(route_id), "origin": settings.BANK_SNIPPET_ORIGIN}
+        return Response(context, template_name="api_route.html")

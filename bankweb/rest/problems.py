@@ -12,6 +12,7 @@ import msgspec
 from django.core.exceptions import BadRequest, PermissionDenied, SuspiciousOperation
 from django.db import Error as DatabaseError
 from django.http import Http404, HttpRequest, HttpResponse
+from django.urls import reverse
 from msgspec import UNSET, Meta, UnsetType
 from rest_framework import exceptions
 
@@ -142,7 +143,7 @@ class Problem(Exception):
 
     def document(self) -> ProblemDocument:
         return ProblemDocument(
-            type=f"/help/#problem-{self.code}",
+            type=f"{reverse('help')}#problem-{self.code}",
             code=self.code,
             title=KINDS[self.code].title,
             status=self.status,

@@ -5,8 +5,14 @@ import secrets
 from collections.abc import Sequence
 from typing import Any
 
+from django.conf import settings
 from django.http import HttpRequest
 from django.urls import reverse
+
+
+def snippet_url(request: HttpRequest, view: str, *view_args: object) -> str:
+    """The whole URL at which a program reaches ``view``."""
+    return request.build_absolute_uri(settings.BANK_SNIPPET_ORIGIN + reverse(view, args=view_args))
 
 
 def post_snippets(
@@ -14,11 +20,10 @@ def post_snippets(
 ) -> dict[str, str]:
     """Two snippets that POST ``body`` to the URL named ``view``, under the keys ``curl`` and ``python``.
 
-    The URL has the host of ``request``. The snippets do not contain the API token, because users paste them
-    elsewhere. They read it from an environment variable. With an Idempotency-Key, they take effect once,
-    however often they run.
+    The snippets do not contain the API token, because users paste them elsewhere. They read it from an
+    environment variable. With an Idempotency-Key, they take effect once, however often they run.
     """
-    url = request.build_absolute_uri(reverse(view, args=view_args))
+    url = snippet_url(request, view, *view_args)
     headers = {"Content-Type": "application/json"}
     if key:
         headers["Idempotency-Key"] = key
@@ -50,7 +55,7 @@ def payment_snippets(
     if len(legs) == 2 and legs[0][1] < 0:
         (sender, _), (receiver, amount) = legs
         body = {"sender": sender, "receiver": receiver, "amount": amount}
-        site = f'--site {request.build_absolute_uri("/")} --token "$TOKEN"'
+        site = f'--site {snippet_url(request, "cluster")} --token "$TOKEN"'
         shell = {"shell": f"echo send {sender} {receiver} {amount} {key} | paxos-bank bankshell {site}"}
     if reference:
         body["reference"], shell = reference, {}  # the shell sends no references

@@ -14,6 +14,11 @@
 ``PAXOS_BANK_ORIGINS``
     origins that forms and websockets may come from, such as ``https://bank.example:8443``, separated by
     commas; needed only behind a proxy that does not pass on the ``Host`` header unchanged.
+``PAXOS_BANK_PREFIX``
+    path under which a proxy serves the site, such as ``/bank``; default: none.
+``PAXOS_BANK_SNIPPET_ORIGIN``
+    origin in the commands that pages offer for copying, such as ``http://127.0.0.1:8000``; needed only
+    behind a proxy that has a sign-in of its own. Default: the origin of the page.
 ``PAXOS_BANK_TLS``
     folder of the certificates, if the site itself serves HTTPS. The command ``site`` sets it.
 ``PAXOS_BANK_SEPARATE_NODES``
@@ -30,10 +35,12 @@ import hashlib
 import os
 import re
 from pathlib import Path
+from urllib.parse import unquote
 
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.csp import CSP
 
+from bankweb.settings.prefix import parse_prefix
 from consensus import project
 from consensus.protocol.topology_hosts import SEPARATE_NODES_VARIABLE
 from consensus.supervisor.folder import DataFolder, FolderError
@@ -43,6 +50,16 @@ BASE_DIR = project.folder()
 
 def _secret(file_name: str, env_variable: str) -> str:
     return os.environ.get(env_variable, "") or DataFolder(BANK_DATA).secret(file_name)
+
+
+def _origin(env_variable: str, text: str) -> str:
+    origin = text.removesuffix("/")
+    if text and not re.fullmatch(r"https?://[^/]+", origin):
+        raise ImproperlyConfigured(
+            f"{env_variable}: {origin!r} must start with a scheme and have no path, "
+            "as in https://bank.example:8443"
+        )
+    return origin
 
 
 # --- the bank ------------------------------------------------------------------------------------
@@ -57,6 +74,11 @@ BANK_SECRET = _secret("secret", "PAXOS_BANK_SECRET")
 BANK_TOKEN = _secret("token", "PAXOS_BANK_TOKEN")
 BANK_TLS = os.environ.get("PAXOS_BANK_TLS", "")
 BANK_SEPARATE_NODES = bool(os.environ.get(SEPARATE_NODES_VARIABLE))
+try:
+    BANK_PREFIX = parse_prefix(os.environ.get("PAXOS_BANK_PREFIX", ""))
+except ValueError as error:
+    raise ImproperlyConfigured(f"PAXOS_BANK_PREFIX: {error}") from None
+BANK_SNIPPET_ORIGIN = _origin("PAXOS_BANK_SNIPPET_ORIGIN", os.environ.get("PAXOS_BANK_SNIPPET_ORIGIN", ""))
 BANK_ACTOR = "local"
 """The user name for anyone who signs in with the admin token, ``BANK_TOKEN``."""
 
@@ -87,6 +109,7 @@ DEBUG = False
 CHECK_DEPLOYMENT = False
 """Whether the site starts only if ``manage.py check --deploy`` reports no problem."""
 ALLOWED_HOSTS = os.environ.get("PAXOS_BANK_HOSTS", "localhost,127.0.0.1,[::1]").split(",")
+FORCE_SCRIPT_NAME = unquote(BANK_PREFIX) or None
 ROOT_URLCONF = "bankweb.urls"
 ASGI_APPLICATION = "bankweb.asgi.application"
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
@@ -168,7 +191,8 @@ TEMPLATES = [
     }
 ]
 
-STATIC_URL = "/static/"
+WHITENOISE_STATIC_PREFIX = "/static/"
+STATIC_URL = BANK_PREFIX + WHITENOISE_STATIC_PREFIX
 WHITENOISE_ALLOW_ALL_ORIGINS = False
 WHITENOISE_USE_FINDERS = True
 STATICFILES_DIRS = [BASE_DIR / "static"]
@@ -186,8 +210,10 @@ REST_KNOX = {"TOKEN_MODEL": KNOX_TOKEN_MODEL, "TOKEN_PREFIX": "person-"}
 LOGIN_REDIRECT_URL = "cluster"
 
 # Browsers share cookies between the ports of a host. If two local banks used the same cookie name,
-# signing in to one would sign the user out of the other.
-_COOKIE_SUFFIX = hashlib.sha256(os.fsencode(BANK_DATA)).hexdigest()[:8]
+# signing in to one would sign the user out of the other. A cookie that is left from a shorter prefix
+# would hide the new one in the same way.
+_COOKIE_SUFFIX = hashlib.sha256(os.fsencode(f"{BANK_DATA}{BANK_PREFIX}")).hexdigest()[:8]
+SESSION_COOKIE_PATH = CSRF_COOKIE_PATH = f"{BANK_PREFIX}/"
 SESSION_COOKIE_NAME = f"bank_session_{_COOKIE_SUFFIX}"
 SESSION_COOKIE_AGE = 14 * 24 * 3600
 SESSION_COOKIE_HTTPONLY = True
@@ -198,14 +224,9 @@ CSRF_COOKIE_HTTPONLY = True
 ANSWER_COOKIE_NAME = f"bank_answer_{_COOKIE_SUFFIX}"
 SESSION_COOKIE_SECURE = CSRF_COOKIE_SECURE = bool(BANK_TLS)
 CSRF_TRUSTED_ORIGINS = [
-    origin.removesuffix("/") for origin in os.environ.get("PAXOS_BANK_ORIGINS", "").replace(",", " ").split()
+    _origin("PAXOS_BANK_ORIGINS", text)
+    for text in os.environ.get("PAXOS_BANK_ORIGINS", "").replace(",", " ").split()
 ]
-for _origin in CSRF_TRUSTED_ORIGINS:
-    if not re.fullmatch(r"https?://[^/]+", _origin):
-        raise ImproperlyConfigured(
-            f"PAXOS_BANK_ORIGINS: {_origin!r} must start with a scheme and have no path, "
-            "as in https://bank.example:8443"
-        )
 CSRF_FAILURE_VIEW = "bankweb.errors.csrf_failure"
 MESSAGE_STORAGE = "django.contrib.messages.storage.cookie.CookieStorage"
 
@@ -234,6 +255,7 @@ SPECTACULAR_SETTINGS = {
         "Sign in with `Authorization: Bearer <token>`, or `Token <token>`."
     ),
     "VERSION": "1",
+    "SERVERS": [{"url": BANK_PREFIX}] if BANK_PREFIX else [],
     "SERVE_INCLUDE_SCHEMA": False,
     "POSTPROCESSING_HOOKS": ["bankweb.ledger.schemas.finish"],
     "SERVE_PERMISSIONS": ["rest_framework.permissions.IsAuthenticated"],

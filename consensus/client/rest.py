@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from typing import Any, Final, NamedTuple, TypeGuard
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qs, quote, urlsplit
 
 from consensus.client.errors import UnreachableError
 from consensus.client.results import KEYS_LOST, OTHER_SCOPE, OTHER_SITE
@@ -82,7 +82,7 @@ class RestApi:
     """The REST API of one site. Each request opens its own connection and runs in a thread.
 
     Args:
-        url: the site's URL, for example ``http://127.0.0.1:8000``; it may include ``?token=``.
+        url: the site's URL, for example ``http://127.0.0.1:8000``; it may include a prefix and ``?token=``.
         token: the site's access token, if the URL has none.
 
     Raises:
@@ -97,7 +97,8 @@ class RestApi:
             self._host = ""
         if url_parts.scheme not in ("http", "https") or not self._host:
             raise ValueError(f"expects http://host:port, not {url!r:.80}")
-        self.address = f"{url_parts.scheme}://{url_parts.netloc}"
+        self._prefix = quote(url_parts.path.rstrip("/"), safe="/%:@!$&'()*+,=")
+        self.address = f"{url_parts.scheme}://{url_parts.netloc}{self._prefix}"
         self._connection_class = (
             http.client.HTTPSConnection if url_parts.scheme == "https" else http.client.HTTPConnection
         )
@@ -210,7 +211,7 @@ class RestApi:
             with closing(self._connection_class(self._host, self._port, timeout=timeout_s)) as connection:
                 connection.connect()
                 was_connected = True
-                connection.request(method, f"/api/{path}", encoded_body, all_headers)
+                connection.request(method, f"{self._prefix}/api/{path}", encoded_body, all_headers)
                 response = connection.getresponse()
                 return Response(response.status, response.headers, response.read(BODY_BYTES_MAX))
         except (OSError, http.client.HTTPException) as error:

@@ -61,7 +61,7 @@ def cancelled_on_sigterm() -> Iterator[None]:
         loop.remove_signal_handler(signal.SIGTERM)
 
 
-def die_with_parent(parent: int) -> None:
+def die_with_parent(parent: int, by: signal.Signals = signal.SIGKILL) -> None:
     """On Linux, have the kernel kill this process when its parent exits.
 
     To be exact, the kernel watches the thread in the parent that started this process. ``parent`` is the
@@ -69,7 +69,7 @@ def die_with_parent(parent: int) -> None:
     """
     if _LIBC is None:
         return
-    _LIBC.prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0)
+    _LIBC.prctl(_PR_SET_PDEATHSIG, int(by), 0, 0, 0)
     if os.getppid() != parent:
         os._exit(1)
 

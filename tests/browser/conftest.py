@@ -1,7 +1,7 @@
 """Fixtures of the browser tests. All tests share one bank, its Django site and one browser.
 
 A test that uses ``visit`` also fails if its page has a script error, logs an error or a warning to the
-console, or sends a request to another origin.
+console, or sends a request to another origin or outside the site's prefix.
 """
 
 import os
@@ -11,7 +11,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from playwright.sync_api import Browser, BrowserContext, Error, Locator, Page, expect
+from playwright.sync_api import APIRequestContext, Browser, BrowserContext, Error, Locator, Page, expect
 
 from tests.browser.bank import ROOT, chromium, running_bank, write_long_timeout_config
 from tests.browser.controls import ControlTracker
@@ -74,6 +74,26 @@ def _deliberate_clicks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Locator, "click", click_deliberately)
 
 
+@pytest.fixture(autouse=True)
+def _paths_under_prefix(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Tests write paths from "/". If ``BROWSER_TEST_URL`` has a prefix, they get it here."""
+    prefix = urlsplit(os.environ.get("BROWSER_TEST_URL", "")).path.rstrip("/")
+
+    def add_prefix(owner: type, name: str) -> None:
+        method = getattr(owner, name)
+
+        def with_prefix(self: object, url: str, **options: object) -> object:
+            lacks_prefix = url.startswith("/") and not url.startswith(f"{prefix}/")
+            return method(self, prefix + url if lacks_prefix else url, **options)
+
+        monkeypatch.setattr(owner, name, with_prefix)
+
+    if prefix:
+        add_prefix(Page, "goto")
+        for name in ("get", "post", "put", "delete", "fetch"):
+            add_prefix(APIRequestContext, name)
+
+
 @pytest.fixture(scope="session")
 def data_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The data folder of the bank that all tests share."""
@@ -123,7 +143,8 @@ class Visitor:
         self.site = site
         url_parts = urlsplit(site)
         self.origin = f"{url_parts.scheme}://{url_parts.netloc}"
-        # Script errors, console errors and warnings, and requests to other origins.
+        self.prefix = url_parts.path.rstrip("/")
+        # Script errors, console errors and warnings, and requests that leave the site.
         self.page_problems: list[str] = []
         # Each tab gets these by itself, so that more visitors can share a context.
         viewport, theme = options.pop("viewport", None), options.pop("color_scheme", None)
@@ -142,7 +163,7 @@ class Visitor:
         context.set_default_timeout(WAIT_MS)
         CONTROL_TRACKER.watch(context)
         # This tab stays open, so that later tabs find a running renderer process with warm caches.
-        context.new_page().goto("/static/js/shell/savedtheme.js")
+        context.new_page().goto(f"{self.prefix}/static/js/shell/savedtheme.js")
         return context
 
     def _clear_cookies_and_storage(self) -> None:
@@ -165,10 +186,12 @@ class Visitor:
         # The content security policy makes any other request to another origin an error in the console.
         page.on("framenavigated", lambda frame: self._check_origin(frame.url))
         page.on("websocket", lambda socket: self._check_origin(socket.url.replace("ws", "http", 1)))
+        if self.prefix:
+            page.on("request", lambda request: self._check_origin(request.url))
 
     def _check_origin(self, url: str) -> None:
-        if not url.startswith((self.origin + "/", "about:", "data:", "blob:")):
-            self.page_problems.append(f"off-origin request: {url}")
+        if not url.startswith((f"{self.origin}{self.prefix}/", "about:", "data:", "blob:")):
+            self.page_problems.append(f"request outside the site: {url}")
 
     def sign_in(self) -> Page:
         """Sign in by opening the site's URL with the token, as a user would."""

@@ -14,6 +14,7 @@ from consensus.benchmark.engines.missing import postgres_bin_folder
 from tests.process.served import ROOT, until
 
 DEPLOY_GUIDE = ROOT / "docs" / "howto" / "deploy.md"
+AT_ROOT = "    location / {\n        proxy_pass http://127.0.0.1:8000;"
 PASSWORD = "p@ss:/?w+o#rd"
 
 
@@ -99,14 +100,17 @@ def postgres(port: int) -> Iterator[tuple[Postgres, str]]:
 class Nginx:
     """nginx with the configuration from the deployment guide, but with local ports and file paths."""
 
-    def __init__(self, folder: Path, port: int, site_port: int) -> None:
+    def __init__(
+        self, folder: Path, port: int, site_port: int, location: str = AT_ROOT, *, has_tls: bool = True
+    ) -> None:
         self.port = port
         self.access_log = folder / "access.log"
         self.certificate = create_certificate(folder)
         text = DEPLOY_GUIDE.read_text(encoding="utf-8")
         [server_block] = re.findall(r"```nginx\n(.*?)```", text, re.DOTALL)
         for guide_text, test_text in (
-            ("listen 443 ssl", f"listen 127.0.0.1:{port} ssl"),
+            (AT_ROOT, location),
+            ("listen 443 ssl", f"listen 127.0.0.1:{port} {'ssl' if has_tls else ''}"),
             ("bank.example", "localhost"),
             ("/etc/ssl/bank.pem", str(self.certificate)),
             ("/etc/ssl/bank.key", str(folder / "key.pem")),

@@ -19,11 +19,11 @@ function requestOf(form) {
   const file = find("[data-file]", form)?.files[0];
   const body = file ?? find("[data-body]", form)?.value;
   if (body) headers["Content-Type"] = file ? find("[data-type]", form).value : "application/json";
-  return { url: `${location.origin}${sitePath(path.slice(1))}${query.size ? `?${query}` : ""}`, method: form.dataset.method, headers, body };
+  return { url: `${sitePath(path.slice(1))}${query.size ? `?${query}` : ""}`, method: form.dataset.method, headers, body };
 }
 
-const curlOf = ({ url, method, headers, body }) => [
-  `curl -X ${method} ${quoted(url)} -H "Authorization: Token $TOKEN"`,
+const curlOf = ({ url, method, headers, body }, origin) => [
+  `curl -X ${method} ${quoted(origin + url)} -H "Authorization: Token $TOKEN"`,
   ...Object.entries(headers).map((header) => `-H ${quoted(header.join(": "))}`),
   ...(body ? [`--data-binary ${quoted(body.name ? `@${body.name}` : body)}`] : []),
 ].join(" ");
@@ -68,7 +68,7 @@ function showTransfer({ body }, words, { id, clusters = [] } = {}) {
   play.href = sitePath(`transactions/${id}/`);
 }
 
-const showCurl = (form) => text(find("[data-curl] code"), curlOf(requestOf(form)));
+const showCurl = (form) => text(find("[data-curl] code"), curlOf(requestOf(form), form.dataset.origin || location.origin));
 
 function showRequest(form) {
   showCurl(form);

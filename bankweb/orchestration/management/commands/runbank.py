@@ -39,6 +39,9 @@ class Command(LightCommand):
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("--host", default="127.0.0.1", help="address of the site (default: 127.0.0.1)")
         parser.add_argument("--port", type=int, default=8000, help="port of the site (default: 8000)")
+        parser.add_argument(
+            "--socket", type=Path, metavar="FILE", help="also serve the site at this Unix socket, for a proxy"
+        )
         parser.add_argument("--clusters", type=int, help="Paxos groups of a new bank (default: 3)")
         parser.add_argument("--nodes", type=int, help="nodes per cluster of a new bank (default: 3)")
         parser.add_argument("--accounts", type=int, help="accounts of a new bank (default: 9000)")
@@ -138,13 +141,16 @@ class Command(LightCommand):
         )
         for warning in capacity.warnings(len(bank.local_nodes()), capacity.this_machine()):
             self._report(f"warning: {warning}")
-        return self._create_supervisor(bank, options, connect_host), f"http://{host_and_port}"
+        site_url = f"http://{host_and_port}{settings.BANK_PREFIX}"
+        return self._create_supervisor(bank, options, connect_host), site_url
 
     def _create_supervisor(self, bank: LocalBank, options: dict[str, Any], connect_host: str) -> Supervisor:
         # The value for PAXOS_BANK_AMBIENT, which controls the background traffic. Without the option it is
         # "fresh": the traffic runs unless a user has switched it off earlier.
         ambient = {None: "fresh", True: "on", False: "off"}[options["ambient"]]
         site = _describe_site_process(bank.folder, options["host"], options["port"], connect_host, ambient)
+        if options.get("socket"):
+            site.command += ["--socket", str(options["socket"].absolute())]
         return Supervisor(bank, site, report=self._report, topology_file=options["config"])
 
     def _announce(self, topology: Topology, folder: DataFolder, url: str, *, open_browser: bool) -> None:

@@ -23,6 +23,7 @@ from bankweb.database_errors import describe_database_error
 from bankweb.light_command import LightCommand
 from bankweb.site_address import Address
 from consensus.net import descriptors
+from consensus.net.reconnect import HANDSHAKE_TIMEOUT_S
 from consensus.net.tls import CERTIFICATE_FILE, KEY_FILE
 
 _TLS_FOLDER: Final = os.environ.get("PAXOS_BANK_TLS", "")
@@ -63,6 +64,7 @@ class Command(LightCommand):
     def add_arguments(self, parser: CommandParser) -> None:
         parser.add_argument("--host", default="127.0.0.1", help="address to listen on (default: 127.0.0.1)")
         parser.add_argument("--port", type=int, default=8000, help="port to listen on (default: 8000)")
+        parser.add_argument("--socket", metavar="FILE", help="also listen at this Unix socket")
         parser.add_argument(
             "--later",
             type=_address,
@@ -99,10 +101,13 @@ class Command(LightCommand):
             else:
                 self.stderr.write(f"{missing}; until it does, the site listens only on {options['host']}")
                 command_line.listen_later(later, _endpoint)
-        endpoint = _endpoint(options["host"], options["port"])
+        endpoints = ["-e", _endpoint(options["host"], options["port"])]
+        if options.get("socket"):
+            endpoints += ["-e", _socket_endpoint(options["socket"])]
         command_line.stop_once_deleted(settings.BANK_DATA)
         # No access log, and no limit on the lifetime of a websocket.
-        command_line.run(["-e", endpoint, "-v", "0", "--websocket_timeout", "-1", "bankweb.asgi:application"])
+        timeouts = ["--websocket_timeout", "-1", "--websocket_connect_timeout", f"{HANDSHAKE_TIMEOUT_S:.0f}"]
+        command_line.run([*endpoints, "-v", "0", *timeouts, "bankweb.asgi:application"])
         if command_line.failure:
             raise CommandError(f"{command_line.failure}; the site has stopped")
 
@@ -117,6 +122,13 @@ def _endpoint(host: str, port: int) -> str:
         return _tls_endpoint(Path(_TLS_FOLDER), host, port)
     interface = (host or "127.0.0.1").strip("[]").replace(":", r"\:")
     return f"tcp:port={port}:interface={interface}"
+
+
+def _socket_endpoint(path: str) -> str:
+    """Only for this user. By the lock file, Twisted knows that it may replace the socket of a killed site."""
+    from twisted.internet.endpoints import quoteStringArgument
+
+    return f"unix:address={quoteStringArgument(path)}:mode=600:lockfile=1"
 
 
 def _check_deployment() -> None:

@@ -74,9 +74,10 @@ class Command(LightCommand):
         os.environ.setdefault("PAXOS_BANK_HOSTS", ",".join(_allowed_hosts(topology, host)))
         os.chdir(project.folder())
         scheme = "https" if topology.tls else "http"
+        prefix = os.environ.get("PAXOS_BANK_PREFIX", "").removesuffix("/")
         self.stderr.write(
-            f"{scheme}://{host}:{port}/ starts, listening on {listen_host}; the token for signing in is in "
-            f"{os.environ['PAXOS_BANK_DATA']}/token"
+            f"{scheme}://{host}:{port}{prefix}/ starts, listening on {listen_host}; "
+            f"the token for signing in is in {os.environ['PAXOS_BANK_DATA']}/token"
         )
         self.stderr.flush()
         command = site_command(listen_host, port)

@@ -1,0 +1,69 @@
+"""The entry in JupyterLab's launcher.
+
+``jupyter-server-proxy`` finds :func:`server` through an entry point of the package, and runs this module
+at the first click. Other users of the machine can read command lines, reach every port, and take a port that
+is free. So the token travels only in a header, through a Unix socket in a private folder.
+"""
+
+import os
+import signal
+import sys
+from pathlib import Path
+from typing import Any, Final
+
+from bankweb import program
+from consensus import project
+from consensus.supervisor import ports
+from consensus.supervisor.folder import DataFolder
+from consensus.supervisor.process_lifetime import die_with_parent
+
+NAME: Final = "paxos-bank"
+"""The name of the entry point, and so the last part of the prefix."""
+START_TIMEOUT_S: Final = 180.0
+"""A whole class may click at once."""
+
+
+def server() -> dict[str, Any]:
+    """The proxy fills in the names in braces."""
+    return {
+        "command": [sys.executable, "-P", "-m", __name__, "{unix_socket}"],
+        "environment": {"PAXOS_BANK_PREFIX": "{base_url}" + NAME},
+        "unix_socket": True,
+        "absolute_url": True,
+        "timeout": START_TIMEOUT_S,
+        "request_headers_override": _sign_in_header,
+        "launcher_entry": {
+            "title": "Paxos Bank",
+            "icon_path": str(project.folder() / "static" / "favicon.svg"),
+        },
+    }
+
+
+def _data_folder() -> DataFolder:
+    user_data = Path(os.environ.get("XDG_DATA_HOME") or Path.home() / ".local" / "share")
+    return DataFolder(Path(os.environ.get("PAXOS_BANK_DATA") or user_data / NAME))
+
+
+def _sign_in_header() -> dict[str, str]:
+    """Not ``Authorization``: that needs no CSRF token, so any site could send forms in the user's name."""
+    token = os.environ.get("PAXOS_BANK_TOKEN") or _data_folder().secret("token")
+    return {"Bank-Sign-In": token.replace("{", "{{").replace("}", "}}")}
+
+
+def _run_bank(socket_path: str) -> None:
+    die_with_parent(os.getppid(), signal.SIGTERM)  # Jupyter's "Shut Down" does not stop what it has started
+    folder = _data_folder()
+    folder.make()
+    # The bank prints its token, and others may read Jupyter's log. Errors still go there.
+    log_path = folder.log_path("runbank")
+    log_path.parent.mkdir(exist_ok=True)
+    os.dup2(os.open(log_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), sys.stdout.fileno())
+    [port] = ports.free_ports(1)
+    os.environ.setdefault("PAXOS_BANK_HOSTS", "*")  # Jupyter checks the name under which it was reached
+    os.environ.setdefault("PAXOS_BANK_SNIPPET_ORIGIN", f"http://127.0.0.1:{port}")
+    options = ["--no-open", "--port", str(port), "--socket", socket_path, "--data-dir", str(folder.path)]
+    program.execute([NAME, "runbank", *options])
+
+
+if __name__ == "__main__":
+    _run_bank(sys.argv[1])

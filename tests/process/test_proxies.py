@@ -1,0 +1,136 @@
+"""Carries out docs/howto/prefix.md, with a real nginx and a real JupyterLab."""
+
+import os
+import re
+import secrets
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+from urllib.error import HTTPError
+from urllib.request import ProxyHandler, build_opener
+
+import psutil
+import pytest
+from playwright.sync_api import expect
+
+from consensus.client.rest import RestApi
+from consensus.supervisor import ports
+from consensus.supervisor.served_bank import clean_environment
+from tests.browser.bank import chromium, write_long_timeout_config
+from tests.process import scaleout
+from tests.process.served import ROOT, runbank, until
+
+pytestmark = [pytest.mark.deep, pytest.mark.timeout(1_800)]
+
+GUIDE = ROOT / "docs" / "howto" / "prefix.md"
+WAIT_MS = 180_000
+MAIN_PAGES = (
+    "test_first_visit.py::test_first_visit_covers_transfer_failover_benchmark_and_replay",
+    "test_pages.py",
+    "test_transfer.py",
+    "test_links.py",
+    "test_links_at_sign_in.py",
+    "test_recordings.py",
+    "test_rest_of_pages.py",
+    "test_saved_page.py",
+    "test_uploads.py::test_file_of_transfers_shows_its_statuses",
+    "test_people.py::test_viewer_has_read_only_access_in_the_browser_and_by_token",
+    "test_testsets.py::test_file_runs_on_the_live_bank_which_is_then_released",
+    "test_sandbox.py::test_what_if_kills_the_coordinator_of_a_real_transfer_at_its_vote",
+    "test_sandbox.py::test_learn_has_its_chapters_and_leads_on_to_the_map_and_to_real_processes",
+    "test_redistribution.py::test_one_click_sorts_the_bank",
+)
+
+
+@pytest.mark.parametrize("ending", [";", "/;"], ids=["kept", "stripped"])
+def test_the_main_pages_work_behind_nginx(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ending: str
+) -> None:
+    [location] = re.findall(r"```nginx\n(.*?);\n```", GUIDE.read_text(encoding="utf-8"), re.DOTALL)
+    monkeypatch.setenv("PAXOS_BANK_PREFIX", "/bank")
+    with runbank(tmp_path / "bank", *write_long_timeout_config(tmp_path / "nodes.yaml")) as bank:
+        site_port = int(re.search(r":(\d+)", bank.base)[1])
+        proxy = scaleout.Nginx(tmp_path, *ports.free_ports(1), site_port, location + ending, has_tls=False)
+        proxy.start()
+        try:
+            url = f"http://localhost:{proxy.port}/bank/?token={bank.token}"
+            assert RestApi(url).send("GET", "nodes/", timeout_s=60).status == 200
+            tests = [f"tests/browser/{name}" for name in MAIN_PAGES]
+            command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-m", "not controls"]
+            environment = clean_environment() | {"BROWSER_TEST_URL": url}
+            subprocess.run([*command, *tests], cwd=ROOT, env=environment, check=True)
+        finally:
+            proxy.stop()
+    paths = re.findall(r'"[A-Z]+ (\S+)"', proxy.access_log.read_text(encoding="utf-8"))
+    assert len(paths) > 1_000
+    # A browser asks for the icon by itself when it shows a file that is not a page.
+    assert {path for path in paths if not path.startswith("/bank/")} <= {"/favicon.ico"}
+
+
+def install_jupyter(folder: Path) -> Path:
+    uv = [sys.executable, "-m", "uv", "--quiet"]
+    subprocess.run([*uv, "venv", "--python", sys.executable, folder], check=True)
+    install = ["pip", "install", "--python", folder, "--group", "launcher", ".[jupyter]"]
+    subprocess.run([*uv, *install], cwd=ROOT, env=os.environ | {"UV_SYSTEM_CERTS": "true"}, check=True)
+    return folder / "bin" / "jupyter-lab"
+
+
+def is_running(process: psutil.Process) -> bool:
+    with suppress(psutil.NoSuchProcess):
+        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
+    return False
+
+
+def test_one_click_in_jupyterlab_opens_a_bank_that_only_its_owner_reaches(tmp_path: Path) -> None:
+    [port], jupyter_token, home = ports.free_ports(1), secrets.token_hex(16), tmp_path / "home"
+    home.mkdir()
+    command = [install_jupyter(tmp_path / "venv"), "--no-browser", "--allow-root", f"--port={port}"]
+    command += ["--ip=127.0.0.1", "--ServerApp.base_url=/user/ada@uni/", "--LabApp.news_url=None"]
+    command += ["--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate"]
+    environment = {"HOME": str(home), "PATH": os.environ["PATH"], "JUPYTER_TOKEN": jupyter_token}
+    root, data = f"http://127.0.0.1:{port}/user/ada@uni", home / ".local" / "share" / "paxos-bank"
+    with (tmp_path / "jupyter.log").open("wb") as log:
+        jupyter = subprocess.Popen(command, cwd=home, env=environment, stdout=log, stderr=log)
+    try:
+        until(lambda: scaleout.is_port_open(port), "Jupyter listens")
+        with chromium() as browser:
+            context = browser.new_context(reduced_motion="reduce")
+            context.set_default_timeout(WAIT_MS)
+            lab = context.new_page()
+            lab.goto(f"{root}/lab?token={jupyter_token}")
+            with context.expect_page() as opened:
+                lab.locator(".jp-LauncherCard", has_text="Paxos Bank").click()
+            page = opened.value
+            page.locator("#live[data-link=live]").wait_for()
+            assert page.url.startswith(f"{root}/paxos-bank/")
+            page.goto(f"{root}/paxos-bank/?sender=1&receiver=2&amount=3")
+            page.locator("#transfer-form").get_by_role("button", name="Send").click()
+            expect(page.locator("#outcome")).to_contain_text("committed", timeout=WAIT_MS)
+            assert context.request.post(f"{root}/paxos-bank/api/reset/").status == 403, "CSRF is checked"
+
+            direct, _, token = (data / "url").read_text(encoding="ascii").strip().partition("/?token=")
+            page.goto(f"{root}/paxos-bank/api/docs/?route=get_nodes")
+            expect(page.locator("[data-curl]")).to_contain_text(f"{direct}/api/nodes/", timeout=WAIT_MS)
+
+            processes = psutil.Process(jupyter.pid).children(recursive=True)
+            assert len(processes) > 10
+            assert token not in str([process.cmdline() for process in processes])
+            assert data.stat().st_mode & 0o077 == 0
+            assert RestApi(direct).send("GET", "nodes/", timeout_s=60).status == 401
+            assert RestApi(direct, token).send("GET", "nodes/", timeout_s=60).status == 200
+            with suppress(HTTPError), build_opener(ProxyHandler({})).open(f"{root}/paxos-bank/") as stranger:
+                assert "/login" in stranger.url
+
+            [site] = [process for process in processes if "runsite" in " ".join(process.cmdline())]
+            site.kill()
+            until(lambda: not is_running(site), "the site is dead")
+            until(lambda: context.request.get(f"{root}/paxos-bank/api/nodes/").ok, "the site is back")
+
+            processes = psutil.Process(jupyter.pid).children(recursive=True)
+            context.request.post(f"{root}/api/shutdown", headers={"Authorization": f"token {jupyter_token}"})
+        until(lambda: not any(map(is_running, processes)), "the bank has stopped with Jupyter")
+    finally:
+        jupyter.kill()
+        jupyter.wait()
+    assert token not in (tmp_path / "jupyter.log").read_text(encoding="utf-8")
