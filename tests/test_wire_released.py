@@ -49,6 +49,9 @@ def test_every_kind_of_log_entry_that_the_first_release_lacks_has_a_level() -> N
         "BeginOpenings",
         "OpenAccounts",
         "MoveInstallBirths",
+        "LastPrepare",
+        "LastInstall",
+        "LastActivate",
     }, "a new kind needs a higher feature level and protocol version"
 
 

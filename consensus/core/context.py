@@ -119,6 +119,8 @@ class Groups:
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
         self._leader_by_cluster: dict[ClusterId, NodeId] = {}
+        self.to_retired: list[tuple[ClusterId, Message]] = []
+        """The messages to retired clusters, which this leader has yet to answer in their place."""
 
     def note_leader(self, sender: NodeId) -> None:
         """``sender`` has sent a message that only leaders send, unless it has forwarded it to this one."""
@@ -136,6 +138,8 @@ class Groups:
         if target_cluster is not None:
             leader = self._leader_by_cluster.get(cluster, target_cluster.first_leader)
             self._ctx.send(target_cluster.members if everyone else (leader,), message)
+        elif cluster in self._ctx.topology.listed_by_id:
+            self.to_retired.append((cluster, message))
 
 
 def _mix(x: int) -> int:

@@ -135,6 +135,12 @@ class Move(msgspec.Struct, frozen=True, gc=False):
     """Whether the batch may take a turn at an account that is in demand. In the sandbox it starts at once."""
 
 
+class Retire(msgspec.Struct, frozen=True, gc=False):
+    """Start this cluster's last batch, unless something is in its way. Only a leader acts on this input."""
+
+    heir: ClusterId
+
+
 class InputGroup(msgspec.Struct, frozen=True, gc=False):
     """All inputs of one event-loop iteration, in order, so that the replica handles them in a single step."""
 
@@ -153,6 +159,7 @@ type Input = (
     | Hold
     | Cut
     | Move
+    | Retire
     | Enrol
     | InputGroup
 )

@@ -107,6 +107,13 @@ ENTRIES: Final[dict[type[Message], EntryWords]] = {
     entries.MoveRollback: EntryWords("rollback", "move", "the source keeps the accounts"),
     entries.MoveDrop: EntryWords("drop", "move", "the destination forgets its copy"),
     entries.MoveFinish: _FINISH._replace(traced="move"),
+    entries.LastPrepare: EntryWords(
+        "close", "retire", "the cluster begins its last batch, and takes no more work"
+    ),
+    entries.LastInstall: _COPY,
+    entries.LastActivate: EntryWords(
+        "inherit", "retire", "the source is retired, and this cluster is its heir"
+    ),
 }
 ENTRIES_BY_WORD: Final = {words.word: words for words in (*ENTRIES.values(), COMMIT, NO_OP)}
 

@@ -573,7 +573,11 @@ def _check_replica(bank: Bank, node: NodeId, state: BankState) -> None:
         raise Violation("replicas identical at rest", f"n{node} is at {state.slot} of {bank.slot}")
     if state.accounts.keys() != bank.balances.keys():
         raise Violation("replicas identical at rest", f"n{node}: owned accounts")
-    if state.moves.batches or state.moves.migrating or bank.moves.outgoing_batches:
+    has_retired = bank.moves.is_closed and state.moves.last_batch is not None
+    if (
+        state.moves.migrating
+        or not len(state.moves.batches) == len(bank.moves.outgoing_batches) == has_retired
+    ):
         raise Violation("batches of accounts come to an end", f"n{node}: {state.moves.batches}")
     for account, balance in bank.balances.items():
         replica_account = state.accounts[account]

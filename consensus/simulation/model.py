@@ -56,6 +56,8 @@ from consensus.simulation.model_state import (
 )
 from consensus.simulation.whole_bank import Part, WholeBank, WholeBankError
 
+_NO_NEW_WORK = MoveEntry | NewView | Audit | OpenSession | EvictSessions | PartDecide
+
 
 class Bank(ModelState):
     """Model of one cluster's bank, after all chosen slots so far. See :class:`ModelState` for its fields."""
@@ -81,6 +83,8 @@ class Bank(ModelState):
         changed_accounts: set[AccountId] = set()
         held_before = dict(self.held)
         for entry in batch.entries:
+            if self.moves.is_closed and not isinstance(entry, _NO_NEW_WORK):
+                continue
             if isinstance(entry, Transact):
                 self._transact(entry, changed_accounts)
             elif isinstance(entry, (CrossPrepare, PartPrepare, Decide, PartDecide, Finish, Audit)):

@@ -10,6 +10,8 @@ from typing import NamedTuple
 
 from consensus.core.bank.sessions import unpack
 from consensus.protocol.messages.entries import (
+    LastInstall,
+    LastPrepare,
     MoveActivate,
     MoveDrop,
     MoveFinish,
@@ -60,6 +62,11 @@ class ModelMigration:
         self._finished_below: dict[ClusterId, int] = {}
         """For each source cluster, a batch number: all of its batches with lower numbers are finished."""
 
+    @property
+    def is_closed(self) -> bool:
+        """Whether the cluster has begun its last batch, the one without accounts, and not rolled it back."""
+        return any(not each.accounts and each.end != "rolled back" for each in self.outgoing_batches.values())
+
     def apply(self, entry: MoveEntry, changed: set[AccountId]) -> None:
         """Apply one log entry. Accounts that leave or arrive are added to the set ``changed``."""
         if isinstance(entry, MovePrepare):
@@ -70,7 +77,8 @@ class ModelMigration:
             self._end_outgoing(entry.number, "rolled back")
         elif isinstance(entry, MoveFinish):
             for number in entry.numbers:
-                if number in self.outgoing_batches and self.outgoing_batches[number].end:
+                batch = self.outgoing_batches.get(number)
+                if batch and (batch.end == "rolled back" or (batch.end and batch.accounts)):
                     del self.outgoing_batches[number]
         else:
             self._apply_incoming(entry, changed)
@@ -88,7 +96,12 @@ class ModelMigration:
             for account in sorted(set(entry.accounts))
             if account in bank.balances and not bank.busy({account: 0})  # ``busy`` ignores the delta
         ]
-        if movable_accounts and entry.destination != bank.cluster_id:
+        is_arriving = {"reserved", "installed"}.intersection(self.incoming_stages.values())
+        is_vacant = not (
+            bank.balances or bank.held or bank.unfinished or self.outgoing_batches or is_arriving
+        )
+        starts = is_vacant if isinstance(entry, LastPrepare) else bool(movable_accounts)
+        if starts and entry.destination != bank.cluster_id:
             self.outgoing_batches[number] = OutgoingBatch(entry.destination, tuple(movable_accounts), end="")
             self._bank.migrating.update(dict.fromkeys(movable_accounts, number))
 
@@ -129,7 +142,7 @@ class ModelMigration:
         stage = self.incoming_stages.get(batch_id, "")
         if isinstance(entry, MoveReserve):
             if not stage and not self._is_finished(batch_id):
-                self.incoming_stages[batch_id] = "reserved"
+                self.incoming_stages[batch_id] = "dropped" if self.is_closed else "reserved"
         elif isinstance(entry, MoveInstall):
             if stage == "reserved":
                 self._install(batch_id, entry)
@@ -154,7 +167,7 @@ class ModelMigration:
 
     def _install(self, batch_id: BatchId, entry: MoveInstall) -> None:
         """Install one chunk of a batch. Chunks carry client sessions; the last one also has the accounts."""
-        if entry.accounts:
+        if entry.accounts or (isinstance(entry, LastInstall) and not entry.sessions and not entry.forwards):
             self.incoming_stages[batch_id] = "installed"
             self._installed_accounts[batch_id] = entry.accounts
         bank = self._bank

@@ -144,7 +144,7 @@ class ModelState:
         """Number of sessions evicted to make room for a session that migrated here."""
         self.verdict_by_tx: dict[TxId, Verdict] = {}
         """The outcome of every transaction so far; nothing is ever removed."""
-        self.statuses_by_bulk: dict[TxId, bytes] = {}
+        self.statuses_by_bulk = whole.statuses_by_bulk
         whole.verdicts_by_cluster[own] = self.verdict_by_tx
         self.views = 0
         self.history: dict[AccountId, list[tuple[Slot, int]]] = {

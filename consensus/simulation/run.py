@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from consensus.core.bank.migration_state import Phase
 from consensus.protocol.codec import decode_batch
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import BALLOT_NONE, NodeId
@@ -199,7 +200,7 @@ def _unrest_in(world: World, cluster: Cluster) -> str:
         if cross.prepared or cross.unfinished:
             return f"n{member} has {len(cross.prepared)} prepared, {len(cross.unfinished)} unfinished"
         migrations = replica.machine.state.moves
-        if migrations.migrating or migrations.batches:
+        if any(batch.accounts or batch.phase != Phase.FLIPPED for batch in migrations.batches.values()):
             return f"n{member} has unfinished migrations: {sorted(migrations.batches)}"
         if replica.leads and replica.leader is not None and replica.leader.in_flight:
             return f"n{member} has slots in flight"

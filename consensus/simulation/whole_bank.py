@@ -70,6 +70,7 @@ class WholeBank:
         """The ``model.Verdict`` of each fence, by transaction and slot."""
         self.verdicts_by_cluster: dict[ClusterId, dict[TxId, Any]] = {}
         """For each cluster, the outcome (``model.Verdict``) of each transaction that finished there."""
+        self.statuses_by_bulk: dict[TxId, bytes] = {}
         self.moved = 0
         self._owner_and_epoch: dict[AccountId, tuple[ClusterId, int]] = {}
         """(owner, epoch) of each account that has migrated. The owner is 0 while the account is in flight."""

@@ -34,7 +34,7 @@ class Leaving(msgspec.Struct, array_like=True, gc=False):
     """A batch at its source, stored until its destination has activated or dropped it.
 
     ``slot`` is the log slot in which the batch was started. ``money`` is the sum of the balances at the flip,
-    or 0 before the flip.
+    or 0 before the flip. Only a last batch has no ``accounts``. Once flipped, it is stored for good.
     """
 
     part: Part
@@ -90,6 +90,8 @@ class MigrationState:
 
         Derived from ``parts``, which always includes the latest batch.
         """
+        self.last_batch: Leaving | None = None
+        """The batch by which this cluster retires, unless it is rolled back. Derived from ``batches``."""
         self.touched: set[tuple[str, int | bytes]] = set()
         """(table, key) of the rows that have changed since the state hash was last computed."""
 
@@ -99,6 +101,11 @@ class MigrationState:
         self.batches[number] = batch
         self.migrating.update(dict.fromkeys(batch.accounts, number))
         self.touched.add(("batches", number))
+        self._find_last_batch()
+
+    def _find_last_batch(self) -> None:
+        empty_batches = (batch for batch in self.batches.values() if not batch.accounts)
+        self.last_batch = next((batch for batch in empty_batches if batch.phase != Phase.ROLLED_BACK), None)
 
     def release(self, number: int, phase: int, money: int = 0) -> None:
         """End the migration of a batch: its accounts have left (``FLIPPED``) or stay (``ROLLED_BACK``)."""
@@ -109,6 +116,7 @@ class MigrationState:
             assert account_batch_number == number
         self.batches[number] = msgspec.structs.replace(batch, phase=phase, money=money)
         self.touched.add(("batches", number))
+        self._find_last_batch()
         answer = self.parts.get(batch.part)
         if answer is not None:
             self.parts[batch.part] = msgspec.structs.replace(answer, phase=phase)
@@ -116,7 +124,7 @@ class MigrationState:
 
     def finish(self, number: int) -> None:
         batch = self.batches.get(number)
-        if batch is not None and batch.phase != Phase.MIGRATING:
+        if batch is not None and batch.phase != Phase.MIGRATING and batch is not self.last_batch:
             del self.batches[number]
             self.touched.add(("batches", number))
 
@@ -174,6 +182,7 @@ class MigrationState:
     def rebuild_derived(self) -> None:
         self.parts = dict(sorted(self.parts.items(), key=lambda item: item[1].number))
         self.next_number = 1 + max([answer.number for answer in self.parts.values()], default=0)
+        self._find_last_batch()
         self.migrating = {
             account: number
             for number, batch in sorted(self.batches.items())

@@ -26,5 +26,8 @@ When something is lost::
     Source.adopt                   a new leader carries on from the applied state
     Destination.adopt
 
-docs/protocol/migration.md states the rules.
+A cluster retires by a last batch (``Source.retire``, ``bank/last_batch.py``). From then on, ``stand_in.py``
+answers in its place.
+
+docs/protocol/migration.md and docs/protocol/retiring.md state the rules.
 """

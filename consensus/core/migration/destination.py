@@ -11,11 +11,12 @@ from consensus.core.bank.migration_rules import BatchProgress
 from consensus.core.bank.migration_state import BatchId
 from consensus.core.bank.state import BankState
 from consensus.core.context import Context, Groups
-from consensus.protocol.messages.entries import Entry, MoveDrop, MoveInstallBirths
+from consensus.protocol.messages.entries import Entry, LastActivate, LastInstall, MoveDrop, MoveInstallBirths
 from consensus.protocol.messages.entries import MoveActivate as ActivateEntry
 from consensus.protocol.messages.entries import MoveInstall as InstallEntry
 from consensus.protocol.messages.entries import MoveReserve as ReserveEntry
 from consensus.protocol.messages.migration import (
+    OPEN_STEPS,
     MoveActivate,
     MoveFlip,
     MoveInstall,
@@ -29,8 +30,6 @@ from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import ClusterId
 
 NO_CHUNK: Final = -1
-OPEN_STEPS: Final = (Step.RESERVED, Step.INSTALLED)
-"""The steps in which a batch is *open*: it still waits for the source's decision."""
 
 
 class Destination:
@@ -79,6 +78,9 @@ class Destination:
         entry = InstallEntry(*batch, message.accounts, message.sessions)
         if message.births:
             entry = MoveInstallBirths(*batch, message.accounts, message.sessions, message.births)
+        if message.forwards is not None:
+            entry = LastInstall(*batch, [], message.sessions, message.births, message.forwards)
+            self._shards.update_all(message.forwards)
         if step == Step.RESERVED:
             self._propose_entry(batch, entry, message.chunk)
         elif step == Step.UNKNOWN and batch in self._proposed_chunks:
@@ -92,7 +94,9 @@ class Destination:
     def on_flip(self, message: MoveFlip) -> None:
         batch = (message.source, message.number)
         step = self._state().moves.step(batch)
-        if step == Step.INSTALLED:
+        if step == Step.INSTALLED and message.bequest is not None:
+            self._propose_entry(batch, LastActivate(*batch, message.below, message.bequest))
+        elif step == Step.INSTALLED:
             self._propose_entry(batch, ActivateEntry(*batch, message.below))
         elif step == Step.ACTIVE:
             self._report_activated(batch)

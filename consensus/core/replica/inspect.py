@@ -390,6 +390,9 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
     entries.MoveRollback: ("MoveRollback", ("number",)),
     entries.MoveDrop: ("MoveDrop", ("source", "number", "below")),
     entries.MoveFinish: ("MoveFinish", ("numbers",)),
+    entries.LastPrepare: ("LastPrepare", ("plan", "part", "destination", "accounts")),
+    entries.LastInstall: ("LastInstall", ("source", "number", "accounts", "sessions", "births", "forwards")),
+    entries.LastActivate: ("LastActivate", ("source", "number", "below", "bequest")),
     bulk.Bulk: (
         "Bulk",
         ("session", "settled_below", "number", "to", "age_us", "senders", "receivers", "amounts"),
@@ -422,6 +425,8 @@ KINDS: Final[dict[type[Struct], tuple[str, tuple[str, ...]]]] = {
     txn.PrepareRow: ("PrepareRow", ("session", "number", "at", "age_us", "legs", "conditions")),
     txn.DecisionRow: ("DecisionRow", ("session", "number", "at", "commit")),
     txn.TxRow: ("TxRow", ("session", "number", "at")),
+    migration.Bequest: ("Bequest", ("clusters", "retired")),
+    migration.Retired: ("Retired", ("cluster", "heir", "last_slot", "origin")),
     migration.MovedAccount: ("MovedAccount", ("id", "balance", "version", "epoch")),
     migration.MovedSession: ("MovedSession", ("id", "settled_below", "outcomes")),
 }

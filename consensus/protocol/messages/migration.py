@@ -9,7 +9,8 @@ Several messages share these fields:
 
 from consensus.protocol.births import Births
 from consensus.protocol.messages.base import Message
-from consensus.protocol.types import AccountId, ClusterId, SessionId
+from consensus.protocol.topology import Cluster
+from consensus.protocol.types import AccountId, ClusterId, SessionId, Slot
 
 
 class MovedAccount(Message):
@@ -33,6 +34,27 @@ class MovedSession(Message):
     id: SessionId
     settled_below: int
     outcomes: bytes
+
+
+class Retired(Message):
+    """What remains of the log of a retired cluster.
+
+    * ``heir``: the cluster that it retired into, which may have retired since.
+    * ``last_slot``: that of its LastPrepare. No later slot has an outcome.
+    * ``origin``: its encoded ``Origin``.
+    """
+
+    cluster: ClusterId
+    heir: ClusterId
+    last_slot: Slot
+    origin: bytes
+
+
+class Bequest(Message):
+    """What an heir gets when it activates a last batch: rows of the bank's list, and the retired logs."""
+
+    clusters: tuple[Cluster, ...]
+    retired: tuple[Retired, ...]
 
 
 class MoveReserve(Message, tag=60):
@@ -59,6 +81,8 @@ class MoveInstall(Message, tag=61):
     audit: int = 0
     chunk: int = 0
     births: Births = ()
+    forwards: tuple[int, ...] | None = None
+    """In a last batch, as in the entry LastInstall."""
 
 
 class MoveFlip(Message, tag=62):
@@ -71,6 +95,8 @@ class MoveFlip(Message, tag=62):
     number: int
     below: int
     audit: int = 0
+    bequest: Bequest | None = None
+    """If it is the source's last batch."""
 
 
 class MoveActivate(Message, tag=63):
@@ -136,6 +162,8 @@ class Step:
     DROPPED = 4
 
 
+OPEN_STEPS = (Step.RESERVED, Step.INSTALLED)
+"""The steps in which a batch is *open*: it still waits for the source's decision."""
 STEP_NAMES: dict[int, str] = {
     Step.RESERVED: "reserved",
     Step.INSTALLED: "copied",

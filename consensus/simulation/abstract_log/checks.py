@@ -1,14 +1,14 @@
 """What must hold in every state. The checks read balances, so they do not rely on the protocol's records."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import product
 from typing import NamedTuple
 
 from consensus.core.bank import audit
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
-from consensus.protocol.types import AccountId
+from consensus.protocol.types import AccountId, ClusterId
 from consensus.simulation.abstract_log.leader import Applied
 from consensus.simulation.abstract_log.scopes import ACCOUNTS, BALANCE, Transfer
 from consensus.simulation.abstract_log.world import Raised, Told
@@ -27,9 +27,16 @@ def check_bank(transfers: Sequence[Transfer], clusters: Sequence[Applied]) -> se
 
     Raises:
         ViolationError: money is made, lost or overdrawn, a transfer is torn or has run twice, or an audit
-            is wrong.
+            is wrong. What a retired cluster holds counts as lost.
     """
-    holdings = _holdings([each.machine.state for each in clusters])
+    banks = {id: each.machine.state for id, each in enumerate(clusters, 1)}
+    retired = {id for bank in banks.values() for id in bank.retired}
+    if orphans := retired.difference(*[bank.retired for id, bank in banks.items() if id not in retired]):
+        raise ViolationError(f"cluster {min(orphans)} has retired, and no cluster that serves is its heir")
+    for id in retired:
+        if banks[id].cross.prepared:
+            raise ViolationError(f"cluster {id} has retired, but has prepared a transaction")
+    holdings = _holdings(banks, retired)
     applied = {account: _applied_to(account, each.balance, transfers) for account, each in holdings.items()}
     committed = {transfer for each in applied.values() for transfer in each}
     for account, holding in holdings.items():
@@ -41,7 +48,7 @@ def check_bank(transfers: Sequence[Transfer], clusters: Sequence[Applied]) -> se
                 f"{_name(missing[0])} has committed, but its leg on account {account} is not even prepared"
             )
     # No cluster has seen a message from another's future, so each state is a cut that an audit could take.
-    money, _ = audit.total(each.report for each in clusters)
+    money, _ = audit.total(each.report for each in clusters if each.machine.own not in retired)
     if money != BALANCE * len(holdings):
         raise ViolationError(f"an audit counts {money:,}, but the bank holds {BALANCE * len(holdings):,}")
     return committed
@@ -49,10 +56,13 @@ def check_bank(transfers: Sequence[Transfer], clusters: Sequence[Applied]) -> se
 
 def check_replies(transfers: Sequence[Transfer], committed: set[Transfer], replies: Iterable[object]) -> None:
     """Raises :class:`ViolationError` if the client was told something false, or the core has failed."""
+    winners: dict[int, int] = {}
     for reply in replies:
         if isinstance(reply, Raised):
             raise ViolationError(f"the core raises {reply.error}")
         assert isinstance(reply, Told)
+        if winners.setdefault(reply.number, reply.bid) != reply.bid:
+            raise ViolationError("two resumes have both won the test-and-set")
         for transfer in transfers:
             status = reply.statuses[transfer.row] if reply.statuses else reply.status
             if transfer.number == reply.number and (not status) != (transfer in committed):
@@ -60,14 +70,14 @@ def check_replies(transfers: Sequence[Transfer], committed: set[Transfer], repli
                 raise ViolationError(f"the client is told that {_name(transfer)} {told}, but it {truth}")
 
 
-def _holdings(banks: Sequence[BankState]) -> dict[AccountId, Holding]:
+def _holdings(banks: Mapping[ClusterId, BankState], retired: set[ClusterId]) -> dict[AccountId, Holding]:
     """Every account, at its owner. Between flip and activation, the destination's copy counts."""
     found: list[tuple[AccountId, Holding]] = []
-    for cluster, bank in enumerate(banks, 1):
-        for id, account in bank.accounts.items():
+    for cluster, bank in banks.items():
+        for id, account in () if cluster in retired else bank.accounts.items():
             found.append((id, Holding(bank.committed_balance(account), bank.cross.undo.get(id, 0))))
         for number, batch in bank.moves.batches.items():
-            arriving = banks[batch.destination - 1].moves.incoming.get((cluster, number))
+            arriving = banks[batch.destination].moves.incoming.get((cluster, number))
             if batch.phase == Phase.FLIPPED and arriving is not None:
                 found += [(moved.id, Holding(moved.balance)) for moved in arriving.accounts]
     owners = Counter(id for id, _ in found)

@@ -7,7 +7,8 @@ read out again. The parts' fields are found by looking, so a new field needs no 
 import io
 import pickle
 from collections import deque
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Iterator
+from copy import copy
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import count
@@ -18,6 +19,7 @@ import msgspec
 
 from consensus.core.bank.audit import AuditReport
 from consensus.core.bank.machine import Machine
+from consensus.core.bank.sessions import FORGETFUL
 from consensus.core.bank.state import BankState
 from consensus.core.paxos.paxos import Leader, Paxos
 from consensus.core.replica.replica import Replica
@@ -30,13 +32,14 @@ from consensus.protocol.messages.entries import (
     Batch,
     CrossPrepare,
     Entry,
+    EvictSessions,
     Finish,
     MovePrepare,
     OpenSession,
 )
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import BALLOT_NONE, Ballot, ClusterId, Slot
-from consensus.simulation.abstract_log.scopes import SESSION
+from consensus.simulation.abstract_log.scopes import SESSION, Retirement
 
 CONNECTION: Final = 1
 CLOCK_START_US: Final = 10**15
@@ -135,7 +138,7 @@ class _ClientsAges(WoundWait):
 class AbstractLeader(Replica):
     """Call :meth:`enter`, then one of the steps, and then read ``ctx.out``, and :meth:`state` if needed."""
 
-    def __init__(self, topology: Topology, cluster: ClusterId) -> None:
+    def __init__(self, topology: Topology, cluster: ClusterId, forgets: bool = False) -> None:
         node = topology.cluster_by_id[cluster].first_leader
         super().__init__(
             node, topology, Recovered(1, bootstrap=True, learner=False), seed=0, policy=_ClientsAges
@@ -143,6 +146,11 @@ class AbstractLeader(Replica):
         self._log = _Log(Ballot(1, node))
         self.paxos = cast(Paxos, self._log)
         self.ctx.now_us = CLOCK_START_US
+        split = self.source._split_into_chunks  # a generator cannot be pickled
+        self.source._split_into_chunks = lambda *arguments: iter(list(split(*arguments)))  # type: ignore[method-assign]
+        self._topologies = {self._heirs(): topology}
+        if forgets:
+            self.machine.state.add_unused_session(FORGETFUL)
         admission, scheduler = self.admission, cast(WoundWait, self.scheduler)
         self._parts: list[object] = [
             self.queue, self.shards, self.scheduler, self.coordinator, self.participant, self.source,
@@ -168,10 +176,20 @@ class AbstractLeader(Replica):
 
     # --- steps -----------------------------------------------------------------------------
 
-    def handle(self, input: Input) -> None:
+    def handle(self, input: Input | Retirement | EvictSessions) -> None:
         self.ctx.now_us += WAIT_US if isinstance(input, Wake) else 0
-        self._input_handlers[type(input)](input)
+        if isinstance(input, Retirement):
+            if self.topology.heir_of(input.heir) != input.cluster:  # or it is the news of another path
+                self.follow(self.topology.with_retired(*input))
+            self._topologies[self._heirs()] = self.topology
+        elif not isinstance(input, EvictSessions):
+            self._input_handlers[type(input)](input)
+        elif SESSION in self.machine.state.sessions:
+            self.queue.add_control(input)
         self._propose_queued()
+
+    def _heirs(self) -> tuple[ClusterId, ...]:
+        return tuple(self.shards._heirs.values())
 
     def choose(self) -> None:
         """The oldest proposal is chosen and applied."""
@@ -214,6 +232,7 @@ class AbstractLeader(Replica):
         for (fields, name), value in zip(self._fields, values, strict=True):
             fields[name] = value
         self._applied, self.machine, self.established = state.applied, state.applied.machine, True
+        self.topology = self.ctx.topology = self._topologies[self._heirs()]
         log = self._log
         log.in_flight = list(state.in_flight)
         log.next_slot = (log.in_flight[-1].slot if log.in_flight else self.applied) + 1 + skipped_slots
@@ -275,6 +294,8 @@ def _essence(value: Any) -> Any:
         return frozenset([(key, _essence(item)) for key, item in value.items() if item not in _EMPTY])
     if kind is set or kind is frozenset:
         return frozenset(value)
+    if isinstance(value, Iterator):
+        return _essence(list(copy(value)))
     if kind is MethodType:
         return value.__name__
     names = value.__struct_fields__ if isinstance(value, msgspec.Struct) else value.__slots__

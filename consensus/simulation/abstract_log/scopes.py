@@ -17,6 +17,8 @@ SESSION: Final = b"s" * SESSION_BYTES
 ACCOUNTS: Final = 10
 """In each cluster: cluster 1 begins with the accounts 1 to 10, cluster 2 with 11 to 20, and so on."""
 BALANCE: Final = 1_000
+BID: Final = 2**52
+"""A resolve with a payer from here on is the test-and-set of a resumed ``transfer_many``."""
 
 Request = Submit | SubmitPackedBulk | ResolveRequest
 
@@ -37,12 +39,20 @@ class Relocation(NamedTuple):
     destination: ClusterId
 
 
+class Retirement(NamedTuple):
+    """An operator asks for this at any time. Each leader and the client hear of it at any later time."""
+
+    cluster: ClusterId
+    heir: ClusterId
+
+
 class Scope(msgspec.Struct, frozen=True):
     """The bounds of a search.
 
     Attributes:
         requests: each may arrive at any time and any number of times, once the client knows the outcomes
-            below its ``settled_below``. It goes to every cluster that ever owns its payer.
+            below its ``settled_below``. Unless it is a bulk, it goes to every cluster that ever owns its
+            payer.
         slots: no attempt or no-op gets a higher slot. ``leader.takes_a_number`` says which slots are counted.
         ahead: a deposed leader gives an attempt any of this many slots after those that it has applied.
         window: a leader takes no input while this many of its proposals are not chosen yet.
@@ -51,7 +61,8 @@ class Scope(msgspec.Struct, frozen=True):
         held_back_max: after this many slots or moves, each cluster is told separately what it may forget.
         revives: whether a new leader may choose any proposal of any earlier leader, even behind the entries
             of later ones. Plain Multi-Paxos allows that, and primary order forbids it.
-        failing: how many of the transfers cannot commit beside the others.
+        failing: how many of the transfers cannot commit beside the others, or of the retirements.
+        forgets: whether a cluster that retires may evict the client's session.
     """
 
     name: str
@@ -66,6 +77,8 @@ class Scope(msgspec.Struct, frozen=True):
     held_back_max: int = HELD_BACK_MAX
     revives: bool = False
     failing: int = 0
+    retirements: tuple[Retirement, ...] = ()
+    forgets: bool = False
 
     @property
     def transfers(self) -> list[Transfer]:
@@ -73,7 +86,10 @@ class Scope(msgspec.Struct, frozen=True):
 
     def targets_of(self, request: Request) -> list[ClusterId]:
         payer = request.payers[0] if isinstance(request, ResolveRequest) else transfers_of(request)[0].legs[0]
-        return [home_of(payer), *[move.destination for move in self.moves if payer in move.accounts]]
+        if not 0 < payer < BID:  # it follows no payer
+            return [self.retirements[0].cluster]
+        moves = () if isinstance(request, SubmitPackedBulk) else self.moves
+        return [home_of(payer), *[move.destination for move in moves if payer in move.accounts]]
 
 
 def home_of(account: AccountId) -> ClusterId:
@@ -113,6 +129,13 @@ _OVERDRAFT = _submit(
 )
 """Account 11 can pay either, but not both."""
 _RESOLVE = ResolveRequest(SESSION, numbers=[0], payers=(1,))
+_RESOLVE_BULK = ResolveRequest(SESSION, numbers=[0], payers=(0,), only_here=(0,))
+_RESUMES = tuple(ResolveRequest(SESSION, numbers=[1], payers=(BID + each,)) for each in range(2))
+
+
+def _drain(source: ClusterId, destination: ClusterId) -> Relocation:
+    return Relocation(tuple(range(ACCOUNTS * (source - 1) + 1, ACCOUNTS * source + 1)), source, destination)
+
 
 SCOPES: Final = {
     scope.name: scope
@@ -140,5 +163,21 @@ SCOPES: Final = {
         Scope(
             "bulk", 3, (_bulk(1, 2, 11, 21),), (Relocation((21,), 3, 2),), slots=3, elections=1, timeouts=1
         ),
+        Scope("receiver-retires", 3, (_FIRST,), (_drain(2, 3),), retirements=(Retirement(2, 1),)),
+        Scope("payer-retires", 3, (_FIRST,), (_drain(1, 3),), retirements=(Retirement(1, 3),), ahead=2),
+        Scope(
+            "two-resumes", 2, (_bulk(1, 2), _RESOLVE_BULK, *_RESUMES), (_drain(1, 2),),
+            retirements=(Retirement(1, 2),), timeouts=1,
+        ),
+        Scope(
+            "forgetful-retires", 2, (_bulk(1, 2), _RESOLVE_BULK), (_drain(1, 2),),
+            retirements=(Retirement(1, 2),), elections=1, forgets=True,
+        ),
+        Scope(
+            "both-retire", 3, (), (_drain(1, 3), _drain(2, 3)),
+            retirements=(Retirement(1, 2), Retirement(2, 1)), failing=1,
+        ),
+        Scope("late-batch", 2, (), (_drain(1, 2), Relocation((11,), 2, 1), Relocation((11,), 1, 2)),
+              retirements=(Retirement(1, 2),), timeouts=1),
     )
-}
+}  # fmt: skip

@@ -135,10 +135,10 @@ class LogSearch:
             check_replies(self._transfers, committed, contents)
         except ViolationError as error:
             return str(error)
-        has_moved = sum(each.machine.state.epoch for each in applied) == 2 * len(self.world.scope.moves)
-        self._has_got_through |= has_moved and len(committed) + self.world.scope.failing == len(
-            self._transfers
-        )
+        scope, batches = self.world.scope, sum(each.machine.state.epoch for each in applied) // 2
+        batches += len({id for each in applied for id in each.machine.state.retired})
+        wanted = len(self._transfers) + len(scope.moves) + len(scope.retirements)
+        self._has_got_through |= len(committed) + batches + scope.failing == wanted
         return ""
 
     def _shortened(self, path: list[Step]) -> list[Step]:

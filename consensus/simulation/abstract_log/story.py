@@ -6,13 +6,14 @@ Most messages are sent without a step, by deposed leaders. The story adds those 
 from collections.abc import Iterable, Iterator
 from typing import Any, NamedTuple, assert_never
 
-from consensus.core.step_io import Move, Wake
+from consensus.core.step_io import Move, Retire, Wake
 from consensus.protocol import vocabulary
 from consensus.protocol.messages import entries, migration, txn
 from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.client import ResolveRequest, Submit, reason_name
 from consensus.protocol.types import CONVOY_SUFFIX
 from consensus.simulation.abstract_log.leader import Proposal
+from consensus.simulation.abstract_log.scopes import Retirement
 from consensus.simulation.abstract_log.world import OUTSIDE, Raised, Revived, State, Step, Told, World
 from consensus.simulation.breadth_first import bits
 
@@ -127,6 +128,12 @@ def _content(content: Any) -> str:
     match content:
         case Move():
             return f"the order to move {_list('account', content.accounts)} to cluster {content.destination}"
+        case Retire():
+            return f"the order to retire into cluster {content.heir}"
+        case Retirement():
+            return f"the news that cluster {content.cluster} has retired"
+        case entries.EvictSessions():
+            return "so many sessions that it must evict one"
         case Submit():
             return f"the request for {_list('transaction', [item.number for item in content.items])}"
         case ResolveRequest():
@@ -164,7 +171,9 @@ def _details(content: Any) -> str:
         case txn.TxReserve():
             facts = [_list("account", [each.account for each in content.reservations]) or "nothing"]
         case entries.MovePrepare():
-            facts = [_list("account", content.accounts)]
+            facts = [_list("account", content.accounts) or "its last batch"]
+        case entries.EvictSessions():
+            facts = ["the client's is evicted"]
         case migration.MoveResolve() | entries.MoveFinish():
             facts = [_list("batch", content.numbers)]
         case entries.Convoy():

@@ -16,10 +16,11 @@ from typing import Any, Final, Literal, NamedTuple, assert_never
 
 import msgspec
 
-from consensus.core.step_io import Input, Move, Receive, Requests, Wake
+from consensus.core.migration.source import LAST_PLAN
+from consensus.core.step_io import Input, Move, Receive, Requests, Retire, Wake
 from consensus.protocol.messages.base import Message
 from consensus.protocol.messages.client import Replies, ResolveRequest
-from consensus.protocol.messages.entries import Convoy, Entry, MovePrepare
+from consensus.protocol.messages.entries import Convoy, Entry, EvictSessions, LastPrepare, MovePrepare
 from consensus.protocol.messages.migration import MapNews
 from consensus.protocol.topology import Limits
 from consensus.protocol.types import ClusterId
@@ -30,7 +31,15 @@ from consensus.simulation.abstract_log.leader import (
     Proposal,
     takes_a_number,
 )
-from consensus.simulation.abstract_log.scopes import ACCOUNTS, BALANCE, Request, Scope
+from consensus.simulation.abstract_log.scopes import (
+    ACCOUNTS,
+    BALANCE,
+    BID,
+    SESSION,
+    Request,
+    Retirement,
+    Scope,
+)
 from consensus.simulation.breadth_first import bits
 from consensus.simulation.config import topology_of
 
@@ -45,6 +54,8 @@ class Told(msgspec.Struct, frozen=True):
     number: int
     status: int
     statuses: bytes
+    bid: int = 0
+    """If the transaction is a test-and-set, the bid that has won."""
 
 
 class Raised(msgspec.Struct, frozen=True):
@@ -62,7 +73,7 @@ class Revived(msgspec.Struct, frozen=True):
 class Letter(NamedTuple):
     source: ClusterId
     target: ClusterId
-    content: Message | Move | Wake | Told | Raised | Revived
+    content: Message | Move | Retire | Retirement | Wake | Told | Raised | Revived
 
 
 class Step(NamedTuple):
@@ -105,7 +116,10 @@ class World:
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
         self.topology = topology_of(1, ACCOUNTS, BALANCE, Limits(), scope.clusters, batch_delay_ms=0)
-        self.replicas = {each.id: AbstractLeader(self.topology, each.id) for each in self.topology.clusters}
+        self._forgetful = [each.cluster for each in scope.retirements if scope.forgets]
+        self.replicas = {
+            id: AbstractLeader(self.topology, id, id in self._forgetful) for id in self.topology.cluster_by_id
+        }
         for replica in self.replicas.values():
             replica.ctx.held_back_max = scope.held_back_max
         self.letters: list[Letter] = []
@@ -122,6 +136,10 @@ class World:
     def first_state(self) -> State:
         leaders = tuple(replica.first_state for replica in self.replicas.values())
         timers = union(self._post(OUTSIDE, cluster, Wake()) for cluster in self.replicas)
+        timers |= union(self._post(OUTSIDE, each, EvictSessions([SESSION])) for each in self._forgetful)
+        timers |= union(
+            self._post(OUTSIDE, cluster, Retire(heir)) for cluster, heir in self.scope.retirements
+        )
         pasts = tuple(1 << self.depose(leader)[0] for leader in leaders)
         network = self._settled(leaders, pasts, timers)
         return State(leaders, pasts, network, self.scope.elections, self.scope.timeouts)
@@ -186,6 +204,9 @@ class World:
         return Step(cluster, "time out" if isinstance(content, Wake) else "receive", letter)
 
     def _exceeds_slots(self, before: LeaderState, after: LeaderState) -> bool:
+        if any(isinstance(entries[0], LastPrepare) for _, entries in after.in_flight if entries):
+            last_batches = [part for part in before.bank.moves.parts if part[0] == LAST_PLAN]
+            return len(last_batches) > self.scope.timeouts  # or a heir that drops them would get ever more
         return any(
             slot > self.scope.slots and takes_a_number(entries) and not isinstance(entries[0], MovePrepare)
             for slot, entries in after.in_flight[len(before.in_flight) :]
@@ -287,6 +308,17 @@ class World:
                 if not account or account.epoch != sum(account.id in each.accounts for each in moves[:part]):
                     continue
             sent |= self._post(OUTSIDE, source, Move(b"plan", part, destination, accounts, may_wait=False))
+        return sent | union(self._news(Retirement(id, each.heir)) for id, each in leader.bank.retired.items())
+
+    def _news(self, retirement: Retirement) -> int:
+        """The leaders hear of a retirement, and the client sends the heir its resolves without a payer."""
+        sent = union(
+            self._post(OUTSIDE, each, retirement) for each in self.replicas if each != retirement.cluster
+        )
+        for request in self.scope.requests:
+            if isinstance(request, ResolveRequest) and self.scope.targets_of(request) == [retirement.cluster]:
+                inherited = msgspec.structs.replace(request, inherited=tuple(request.numbers))
+                sent |= self._post(OUTSIDE, retirement.heir, inherited)
         return sent
 
     # --- messages --------------------------------------------------------------------------------
@@ -313,12 +345,13 @@ class World:
         for reply in out.replies:
             if isinstance(reply.message, Replies):
                 for number, outcome in zip(reply.message.numbers, reply.message.outcomes, strict=True):
-                    sent |= self._post(source, OUTSIDE, Told(number, outcome.status, outcome.statuses))
+                    bid = outcome.payer if outcome.payer >= BID else 0
+                    sent |= self._post(source, OUTSIDE, Told(number, outcome.status, outcome.statuses, bid))
         return sent
 
-    def _input(self, letter: int) -> Input:
+    def _input(self, letter: int) -> Input | Retirement | EvictSessions:
         source, _, content = self.letters[letter]
-        if isinstance(content, Move | Wake):
+        if isinstance(content, Move | Wake | Retire | Retirement | EvictSessions):
             return content
         if source == OUTSIDE:
             return Requests(CONNECTION, [content], EVERY_FEATURE)

@@ -20,6 +20,8 @@ export const ENTRIES = {
   "activate": {"label": "activate", "meaning": "the destination serves the accounts from now on"},
   "rollback": {"label": "rollback", "meaning": "the source keeps the accounts"},
   "drop": {"label": "drop", "meaning": "the destination forgets its copy"},
+  "close": {"label": "close", "meaning": "the cluster begins its last batch, and takes no more work"},
+  "inherit": {"label": "inherit", "meaning": "the source is retired, and this cluster is its heir"},
   "commit": {"label": "commit", "meaning": "the transaction takes effect, and any locks are released"},
   "no-op": {"label": "no-op", "meaning": "it fills a gap, so that the later slots can be applied"},
 };

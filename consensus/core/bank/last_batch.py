@@ -1,0 +1,85 @@
+"""The *last batch*, with which a cluster retires into its *heir* (docs/protocol/retiring.md).
+
+It migrates like any batch, but has no accounts. It carries what the others leave behind: the outcomes that
+follow no payer, and where each account has gone. The copy must stay current, so the source is *closed* from
+LastPrepare on: it stores no outcome, prepares nothing, and takes no batch. Only a rollback reopens it.
+"""
+
+from collections.abc import Iterator
+from itertools import batched
+
+from consensus.core.bank.migration_state import Forward
+from consensus.core.bank.state import BankState
+from consensus.core.bank.twophase import Applied, PartPrepared, moved_vote
+from consensus.protocol.messages import entries
+from consensus.protocol.messages.bulk import BulkEntry
+from consensus.protocol.messages.client import Refusal
+from consensus.protocol.messages.migration import OPEN_STEPS, Bequest, Retired
+from consensus.protocol.topology import Cluster
+from consensus.protocol.types import SessionId
+
+FORWARD_BYTES = 27
+"""Upper bound of the encoded size of an account, its cluster and its epoch."""
+
+APPLIED_WHILE_CLOSED = (
+    entries.NewView | entries.Audit | entries.OpenSession | entries.EvictSessions | entries.PartDecide
+)
+"""Besides those of migrations. A client must open its session before it is told where an account has gone."""
+
+
+def obstacle(state: BankState) -> str:
+    """Why the cluster cannot close now; "" if it can. Afterwards, nobody waits for anything in its log."""
+    if state.accounts:
+        return "it owns accounts"
+    if state.cross.prepared or state.cross.unfinished:
+        return "it takes part in transactions that have not ended"
+    if state.moves.batches or any(batch.step in OPEN_STEPS for batch in state.moves.incoming.values()):
+        return "a batch is on its way to it or from it"
+    return ""
+
+
+def turn_away(state: BankState, entry: entries.Entry) -> list[Applied | PartPrepared]:
+    """The answers of a closed cluster to an entry that it does not apply."""
+    if isinstance(entry, entries.PartPrepare):
+        return [PartPrepared(entry.coordinator, [moved_vote(state, row) for row in entry.rows], [])]
+    return [Applied(session, [], [], [(number, Refusal.MIGRATING)]) for session, number in _ids_in(entry)]
+
+
+def _ids_in(entry: entries.Entry) -> list[tuple[SessionId, int]]:
+    if isinstance(entry, entries.Convoy):
+        return [(member.session, member.number) for member in entry.members]
+    if isinstance(entry, entries.Transact | entries.CrossPrepare):
+        return [(entry.session, item.number) for item in entry.items]
+    if isinstance(entry, entries.Resolve):
+        return [(entry.session, number) for number in entry.numbers]
+    if isinstance(entry, entries.Abort | entries.OpenAccounts) or (
+        isinstance(entry, BulkEntry) and entry.size
+    ):
+        return [(entry.session, entry.number)]
+    return []
+
+
+def forward_chunks(state: BankState, bytes_max: int) -> Iterator[tuple[int, ...]]:
+    """All forwards, as flat (account, cluster, epoch) triples. Those of a closed cluster do not change."""
+    for chunk in batched(state.moves.forwards.items(), bytes_max // FORWARD_BYTES, strict=False):
+        yield tuple([value for account, to in chunk for value in (account, to.cluster, to.epoch)])
+
+
+def merge_forwards(state: BankState, claims: tuple[int, ...]) -> None:
+    """Whoever has an old shard map will ask the heir for these accounts."""
+    for account, cluster, epoch in batched(claims, 3, strict=True):
+        known = state.moves.forwards.get(account)
+        if account not in state.accounts and (known is None or known.epoch < epoch):
+            state.moves.forward(account, Forward(cluster, epoch))
+
+
+def bequest(state: BankState, retired: Cluster) -> Bequest:
+    """``retired`` is the closed cluster's own row of the list, as it will be."""
+    assert state.moves.last_batch is not None
+    own = Retired(retired.id, retired.retired_into, state.moves.last_batch.slot, state.origin.encode())
+    return Bequest((*state.clusters, retired), (*state.retired.values(), own))
+
+
+def inherit(state: BankState, bequest: Bequest) -> None:
+    state.list_clusters(bequest.clusters)
+    state.retired |= {each.cluster: each for each in bequest.retired}
