@@ -18,6 +18,10 @@ class Directory(ShardMap):
     nodes then abort the transaction with ``unknown_account``, or say where the account is.
     """
 
+    def __init__(self, topology: Topology) -> None:
+        super().__init__(topology)
+        self.follow(topology)
+
     def follow(self, topology: Topology) -> None:
         super().follow(topology)
         self._cluster_tuples = {cluster.id: (cluster.id,) for cluster in topology.listed}
