@@ -63,6 +63,8 @@ class Sealing:
         self.id = secrets.token_hex(8)
         self.nodes = list(topology.nodes)
         """Those that have answered every round so far."""
+        self.when_sealed: Callable[[], Awaitable[None]] | None = None
+        """A last check, while the bank stands still. If it raises OperatorError, the seal is withdrawn."""
         self._topology, self._call, self._title, self._ask_timeout_s = topology, call, title, ask_timeout_s
         self._lives = {node.id: node.life for node in topology.nodes.values() if node.life}
         self._reasons: dict[NodeId, str] = {}
@@ -140,6 +142,8 @@ class Sealing:
         tickets = {node: {"seal": document, "ticket": answers[node].ticket} for node in asked}
         self.nodes = list(await self._send("seal", WRITE_TIMEOUT_S, tickets))
         try:
+            if self.when_sealed is not None:
+                await self.when_sealed()
             holders = await self._confirm()
             self.require_quorums(
                 {n: holders[n] for n in holders if counted is None or n in counted}, clusters

@@ -50,7 +50,7 @@ HOLD_MS_MAX: Final = 60_000
 REPLY_BYTES_MAX: Final = codec.FRAME_BYTES_MAX - 1_024
 """Maximum size of an encoded reply, chosen so that it fits into one websocket frame."""
 CLAIMED_COMMANDS: Final = frozenset(
-    ("snapshot", "snapshot_rows", "restore", "restore_history", "seal", "stop")
+    ("snapshot", "snapshot_rows", "restore", "restore_history", "pause_openings", "seal", "stop")
 )
 """While the node is claimed, only the claim's connection may send these."""
 _log = logging.getLogger(__name__)
@@ -278,6 +278,7 @@ class CommandHandler:
             "begin": (_BeginArgs, self._begin),
             "claim": (_ClaimArgs, self._take_claim),
             "unclaim": (_UnclaimArgs, self._drop_claim),
+            "pause_openings": (_Args, self._pause_openings),
             "origin": (_Args, self._origin),
             "hold": (_HoldArgs, lambda args, wire: self._hold(args.span_ms)),
             "link": (_LinkArgs, lambda args, wire: self._set_link(args.to, args.fault)),
@@ -407,7 +408,14 @@ class CommandHandler:
         if self._claim is None or self._claim.owner == args.owner:  # a restart has ended the claim
             self._end_claim()
 
+    def _pause_openings(self, args: _Args, wire: Wire) -> dict[str, Any]:
+        """Until the claim ends."""
+        replica = self._node.replica
+        replica.admission.openings.is_paused = self._claim is not None
+        return {"incarnation": replica.incarnation, "last_account": inspect.last_given(replica)}
+
     def _end_claim(self) -> None:
+        self._node.replica.admission.openings.is_paused = False
         self._claim, self._upload, self._restored_history = None, None, RestoredHistory()
         self._node.folder.discard_uploads()
 

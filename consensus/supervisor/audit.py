@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from consensus.client.admin_client import AdminClient, Status
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import ClusterId, NodeId
+from consensus.protocol.types import ACCOUNTS_MAX, ClusterId, NodeId
 from consensus.supervisor.consistent_cut import CutError, take_cut
 
 SETTLE_TIMEOUT_S: Final = 10.0
@@ -85,7 +85,7 @@ async def _compare_replicas(
 async def _cluster_state(
     fleet: AdminClient, cluster: ClusterId, members: list[NodeId], hashes: dict[NodeId, Any]
 ) -> dict[str, Any]:
-    summaries = await fleet.ask(members, "summary", **{"from": 1, "to": fleet.topology.accounts})
+    summaries = await fleet.ask(members, "summary", **{"from": 1, "to": ACCOUNTS_MAX})
     totals = [summaries[node]["total"] if node in summaries else None for node in members]
     hash_replies = [hashes.get(node) for node in members]
     slots = {reply["slot"] if reply is not None else None for reply in hash_replies}

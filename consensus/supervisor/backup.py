@@ -26,7 +26,7 @@ from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, OutgoingTransfer
 from consensus.protocol import topology_hosts
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
-from consensus.supervisor import backup_archive, backup_file, backup_history
+from consensus.supervisor import backup_archive, backup_file, backup_history, given_ids
 from consensus.supervisor.backup_archive import Archive, Draft
 from consensus.supervisor.backup_file import Backup, BackupError, Contents, Cut
 from consensus.supervisor.consistent_cut import POLL_S, CutError, take_cut
@@ -249,6 +249,7 @@ async def _restore(
     async with fleet.exclusive("A restore"):
         command = sealing.Sealing(fleet.topology, fleet.call, f"`{project.command('restore')}`")
         await _require_this_bank(fleet.topology, command)
+        await given_ids.keep(fleet, command, contents, report)
         if before_upload is not None:
             await before_upload()
         clusters = fleet.topology.clusters
@@ -260,13 +261,13 @@ async def _restore(
                 await backup_history.upload(fleet, archive, cluster.id, inventory, command.id, nodes, report)
         report("The bank is reset to the restored state.")
         try:
-            timeout_s = RESET_TIMEOUT_S + contents.metadata.accounts / 10_000
+            timeout_s = RESET_TIMEOUT_S + contents.last_account / 10_000
             above = contents.cut.incarnation if contents.cut else 1
             await fleet.begin_anew(command, timeout_s, above=above, has_upload=True)
             cut = await take_cut(
                 fleet.topology, fleet.ask_one, nodes=lambda cluster: cluster.members, timeout_s=CUT_TIMEOUT_S
             )
-        except sealing.NoQuorumError as error:
+        except (sealing.NoQuorumError, given_ids.OpenedMeanwhileError) as error:
             raise BackupError(str(error)) from error
         except (TimeoutError, ConnectionError, OperatorError, CutError) as error:
             raise UnconfirmedError(

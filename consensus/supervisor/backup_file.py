@@ -51,6 +51,10 @@ class Contents(NamedTuple):
     cut: Cut | None
     states: dict[ClusterId, BankState]
 
+    @property
+    def last_account(self) -> AccountId:
+        return max([self.metadata.accounts, *(state.accounts_total for state in self.states.values())])
+
     def accounts(self) -> list[tuple[AccountId, int, int]]:
         """(account, balance, version) of every account, counted as an audit counts them."""
         reports = {own: audit.report(state, own, 0) for own, state in self.states.items()}
@@ -77,7 +81,7 @@ class Contents(NamedTuple):
         counts = Counter(account for account, _, _ in accounts)
         if twice := sorted(account for account, count in counts.items() if count > 1):
             faults.append(f"{len(twice):,} accounts are there twice, account {twice[0]} first")
-        if (missing := self.metadata.accounts - len(counts)) > 0:
+        if (missing := self.last_account - len(counts)) > 0:
             first = next(account for account in range(1, len(counts) + 2) if account not in counts)
             faults.append(f"{missing:,} accounts are missing, account {first} first")
         return faults

@@ -21,6 +21,7 @@ from typing import Any, Final, NamedTuple
 from consensus.client.admin_client import Ask, Status
 from consensus.core.bank import audit
 from consensus.core.bank.audit import AuditReport
+from consensus.protocol.births import births_in
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId, majority
 from consensus.wording import numbered
@@ -76,6 +77,8 @@ class _NodeReport(NamedTuple):
 class _LastCut(NamedTuple):
     incarnation: int
     number: int
+    opened: int
+    """How many accounts the cluster knows to have been opened."""
 
 
 async def take_cut(
@@ -110,8 +113,10 @@ async def take_cut(
     timeout_s += topology.accounts // ACCOUNTS_PER_SECOND
     for _ in range(ATTEMPTS_MAX):
         try:
-            async with asyncio.timeout(timeout_s):
-                node_reports = await _attempt_cut(clusters, ask, nodes, before, pending_clusters, ahead)
+            async with asyncio.timeout(timeout_s) as limit:
+                node_reports = await _attempt_cut(
+                    clusters, ask, nodes, before, pending_clusters, ahead, limit
+                )
             pages = _read_accounts(node_reports, ask, timeout_s)
             rows = [row async for page in pages for row in page] if accounts else None
             if receive is not None:
@@ -138,6 +143,7 @@ async def _attempt_cut(
     before_cut: Callable[[int], Awaitable[None]] | None,
     pending_clusters: list[ClusterId],
     ahead: int,
+    limit: asyncio.Timeout,
 ) -> list[_NodeReport]:
     """Try once to take a cut.
 
@@ -148,6 +154,7 @@ async def _attempt_cut(
     last_cuts = await asyncio.gather(
         *(_last_cut(cluster, ask, nodes_of, pending_clusters) for cluster in clusters)
     )
+    limit.reschedule((limit.when() or 0) + max(last.opened for last in last_cuts) // ACCOUNTS_PER_SECOND)
     cut_number = 1 + ahead + max(last.number for last in last_cuts)
     if before_cut is not None:
         await before_cut(cut_number)
@@ -188,7 +195,9 @@ async def _last_cut(
             afterwards = await ask(leader["node"], "status")  # a restart would have set its state back
             if body and afterwards and afterwards["established"] and _term(afterwards) == _term(leader):
                 pending_clusters.remove(cluster.id)
-                return _LastCut(leader["incarnation"], int(body["last"]))
+                births = births_in(leader)
+                opened = births[-1].last - births[0].last if births else 0
+                return _LastCut(leader["incarnation"], int(body["last"]), opened)
         await asyncio.sleep(POLL_S)
 
 

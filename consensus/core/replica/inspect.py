@@ -11,6 +11,7 @@ from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
 from consensus.core.replica.replica import Replica
 from consensus.core.scheduler.requests import TurnRequest
+from consensus.protocol import types
 from consensus.protocol.codec import CHUNK_BYTES, CodecError, decode_batch
 from consensus.protocol.messages import bulk, entries, migration, txn
 from consensus.protocol.messages.migration import Step
@@ -93,6 +94,15 @@ def status(replica: Replica) -> dict[str, Any]:
 
 def _births(state: BankState) -> dict[str, Any]:
     return {"births": _to_json_value(state.births)} if state.births else {}
+
+
+def last_given(replica: Replica) -> AccountId:
+    """The last id, if every opening in this node's log commits. Its leader may have acknowledged them all."""
+    log, state = replica.acceptor.log, replica.machine.state
+    slots = filter(None, map(log.get, range(state.slot + 1, log.last + 1)))
+    ahead = (entry for slot in slots for entry in decode_batch(slot.value).entries)
+    counts = {(e.session, e.number): e.count for e in ahead if isinstance(e, entries.OpenAccounts)}
+    return min(state.accounts_total + sum(counts.values()), types.ACCOUNTS_MAX)
 
 
 def accounts(

@@ -36,6 +36,8 @@ class Openings:
     ) -> None:
         self._ctx, self._groups, self._state = ctx, groups, state
         self._shards, self._propose = shards, propose
+        self.is_paused = False
+        """Set by a restore, which must know every id that has been given."""
         self.clear()
 
     def clear(self) -> None:
@@ -47,6 +49,8 @@ class Openings:
         state = self._state()
         if refusal := refusal_unless_opener(state):
             return refusal
+        if self.is_paused:
+            return Refusal.UNAVAILABLE
         if state.accounts_total == state.last_initial and self._unconfirmed():
             self.ask()
             return Refusal.UNAVAILABLE

@@ -1,0 +1,83 @@
+"""Keeps a restore from giving an id twice: accounts that were opened after the backup stay, without money.
+
+A program may have stored such an id for a customer. If the restored bank gave it to another, the first would
+pay from that one's account. So the restore stops all openings, asks the nodes which ids they have given out,
+and adds these to the backup's states.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection
+
+from consensus.client.admin_client import AdminClient
+from consensus.client.errors import OperatorError
+from consensus.client.sealing import Sealing
+from consensus.core.bank import openings
+from consensus.core.bank.state import BankState
+from consensus.protocol.types import AccountId, ClusterId
+from consensus.supervisor.backup_file import BackupError, Contents
+
+
+class OpenedMeanwhileError(OperatorError):
+    """The bank is unchanged."""
+
+
+async def keep(
+    fleet: AdminClient, command: Sealing, contents: Contents, report: Callable[[str], None]
+) -> None:
+    """Add the ids to ``contents``, and make ``command`` give up if the bank opens further ones."""
+    saved = contents.last_account
+    await _last_given(fleet, command)  # what a leader had accepted by then is in its log at the next round
+    last = max(saved, await _last_given(fleet, command))
+    if last > saved:
+        _add(contents.states, last)
+        report(f"The accounts {saved + 1} to {last} were opened after the backup. They stay, and are empty.")
+    if not await _has_seen_all(fleet, command, contents):
+        report(
+            f"These nodes cannot tell whether accounts after {last} were opened since the backup. "
+            f"The ids from {last + 1} on will be given anew."
+        )
+
+    async def require_no_further() -> None:  # a node that has restarted, or was cut off, may have opened some
+        if await _last_given(fleet, command) > last:
+            raise OpenedMeanwhileError(
+                "nothing was changed, since accounts were just opened; repeat the command"
+            )
+
+    command.when_sealed = require_no_further
+
+
+async def _last_given(fleet: AdminClient, command: Sealing) -> AccountId:
+    """A node that has missed a reset knows only of ids that are free again."""
+    replies = await asyncio.gather(*(fleet.ask_one(node, "pause_openings") for node in command.nodes))
+    known = [(reply["incarnation"], reply["last_account"]) for reply in replies if reply is not None]
+    return int(max(known, default=(0, 0))[1])
+
+
+async def _has_seen_all(fleet: AdminClient, command: Sealing, contents: Contents) -> bool:
+    """Whether each cluster has a voter that has run in the backup's incarnation ever since."""
+    if (cut := contents.cut) is None:
+        return False
+    witnesses = {
+        status["cluster"]
+        for status in (await fleet.statuses(command.nodes)).values()
+        if (status["bank"], status["incarnation"]) == (cut.bank, cut.incarnation)
+        and status["role"] != "learner"
+    }
+    return witnesses >= fleet.topology.cluster_by_id.keys()
+
+
+def _add(states: dict[ClusterId, BankState], last: AccountId) -> None:
+    """The ids go to the opener, or to any cluster with accounts if the opener was changing."""
+    own = max(states, key=lambda each: (states[each].is_opener, len(states[each].accounts)))
+    home = states[own]
+    openings.begin(home)
+    _share_births(states.values())
+    if not openings.add_accounts(home, own, last - home.accounts_total):
+        raise BackupError(f"the backup's bank has no room for the accounts up to {last}; nothing was changed")
+    _share_births(states.values())
+
+
+def _share_births(states: Collection[BankState]) -> None:
+    longest = max((state.births for state in states), key=lambda births: births[-1:])
+    for state in states:
+        state.learn_births(longest)

@@ -1,0 +1,124 @@
+"""An id is given once, whatever a restore undoes. Only a reset returns to the initial accounts."""
+
+import asyncio
+from functools import partial
+
+import pytest
+
+from consensus.client.errors import UnknownAccountError
+from consensus.supervisor import backup, backup_file, backup_history
+from consensus.supervisor.audit import audit
+from consensus.supervisor.backup_file import BackupError
+from tests.virtual.bank import Setup, on_virtual_bank, until
+from tests.virtual.test_openings import SINGLES, N, move, opened
+
+
+async def save(bank):
+    async with bank.admin() as admin:
+        await backup.save(admin, bank.folder / "backup", lambda line: None)
+
+
+async def restore(bank, **options):
+    lines = []
+    async with bank.admin() as admin:
+        await backup.restore(admin, bank.folder / "backup", lines.append, **options)
+    return " ".join(lines)
+
+
+@pytest.mark.parametrize("saved", [0, 2])
+@on_virtual_bank(SINGLES)
+async def test_a_restore_keeps_the_ids_that_were_opened_after_its_backup(bank, saved):
+    async with bank.client(raises=True) as client:
+        if saved:
+            await client.open_accounts(saved)
+            await client.transfer(1, 31, 5)
+        await save(bank)
+        await move(bank, [N], 3, 2)
+        await client.open_accounts(4 - saved)
+        await client.transfer(1, 34, 7)
+        said = await restore(bank)
+        assert f"accounts {31 + saved} to 34" in said and "anew" not in said
+        assert await client.balances([31, 34]) == {31: 5 if saved else 0, 34: 0}
+        assert len((await client.statement(31)).results) == bool(saved)
+        assert (await client.open_accounts()).opened == range(35, 36)
+    async with bank.client() as client, bank.admin() as admin:
+        assert (await client.transfer(11, 34, 1)).outcome == "committed"
+        found = await audit(admin)
+        assert found["conserved"] and sum(each["totals"][0] for each in found["audit"]["clusters"]) == 100 * N
+    await save(bank)
+
+
+@on_virtual_bank(SINGLES)
+async def test_after_a_reset_the_ids_begin_anew_and_a_restore_says_so(bank):
+    async with bank.client(raises=True) as client, bank.admin() as admin:
+        await client.open_accounts(2)
+        await save(bank)
+        await client.open_accounts(5)
+        await client.wait_for_incarnation(await admin.reset())
+        with pytest.raises(UnknownAccountError):
+            await client.balance(31)
+        assert (await client.open_accounts()).opened == range(31, 32)
+    assert "The ids from 33 on will be given anew" in await restore(bank)
+    assert await opened(bank) == range(33, 34)
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_program_that_opens_accounts_all_through_a_restore_gets_no_id_twice(bank):
+    ids = []
+
+    async def sign_up(client):
+        while True:
+            ids.extend((await client.open_accounts()).opened)
+
+    await save(bank)
+    async with bank.client() as client, asyncio.TaskGroup() as tasks:
+        signing_up = tasks.create_task(sign_up(client))
+        await until(lambda: ids)
+        await restore(bank, before_upload=partial(asyncio.sleep, 0.1))
+        count = len(ids)
+        await until(lambda: len(ids) > count + 3, every_s=0.01)
+        signing_up.cancel()
+    assert ids == sorted(set(ids))
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_restore_gives_up_if_a_restarted_node_has_opened_accounts_meanwhile(bank, monkeypatch):
+    upload = backup_history.upload
+
+    async def open_before_the_last_upload(fleet, archive, cluster, *arguments):
+        await upload(fleet, archive, cluster, *arguments)
+        if cluster == 1:
+            bank.kill(3)
+            bank.start(3)
+            await bank.healthy()
+            assert await opened(bank) == range(32, 33)
+
+    await opened(bank)
+    await save(bank)
+    monkeypatch.setattr(backup_history, "upload", open_before_the_last_upload)
+    with pytest.raises(BackupError, match="nothing was changed"):
+        await restore(bank)
+    assert await opened(bank) == range(33, 34)
+
+
+@pytest.mark.long
+@on_virtual_bank(Setup(clusters=1, nodes=3, accounts=N))
+async def test_an_opening_that_only_a_dead_leader_has_applied_is_kept(bank):
+    await save(bank)
+    async with bank.client() as client:
+        await client.open_accounts()
+        bank.kill(1)
+    bank.network.cut([2, 3], [2, 3], 0.5)
+    assert {node.replica.machine.state.accounts_total for node in bank.nodes.values()} == {N}
+    await restore(bank)
+    assert await opened(bank) == range(32, 33)
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_backup_that_lacks_an_opened_account_is_torn(bank):
+    await opened(bank, 2)
+    await save(bank)
+    contents = backup_file.read(bank.folder / "backup")
+    assert not contents.faults()
+    contents.states[3].accounts.remove(32)
+    assert contents.faults() == ["1 accounts are missing, account 32 first"]
