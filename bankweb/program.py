@@ -24,7 +24,7 @@ HELP_GROUPS: Final = {
     "Teach and mark": ("report", "mark", "judge", "maelstrom"),
     "Check for faults": ("verify", "simulate", "check-history"),
     "Place accounts": ("redistribute", "partition"),
-    "Keep the data": ("backup", "restore", "history"),
+    "Keep the data": ("backup", "restore", "unseal", "history"),
     "Set up several hosts": ("topology", "certificates", "secret", "units", "node", "init", "site"),
     "Operate several hosts": ("rollout", "replace", "grow"),
 }

@@ -5,7 +5,7 @@ from typing import Final
 
 from bankweb.ledger.schemas import AccountReplica, AccountReplicas
 from bankweb.observatory.live import live_feed
-from bankweb.orchestration import processes
+from bankweb.orchestration import hosts, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import best_node, cluster_row, node_row
@@ -161,6 +161,11 @@ def _explain_unavailability(cluster: Cluster) -> str:
             "New transfers of this account are refused until a majority is back."
         )
     voter_count = sum(node.role != "learner" for node in cluster_status.nodes)
+    if voter_count < needed_count and not hosts.sealed_nodes().keys().isdisjoint(cluster.members):
+        return (
+            f"Cluster {cluster.id} has no majority, because a reset or a restore has sealed nodes. They keep "
+            "their data. If that command has ended, the site frees them once every node is up."
+        )
     if voter_count < needed_count:
         return (
             f"Cluster {cluster.id} has no majority, because too many of its nodes have lost their data. "

@@ -258,10 +258,13 @@ class AdminClient:
                 for node, status in statuses.items()
                 if status["incarnation"] >= incarnation and status["role"] != "learner"
             }
-            return (
-                len(voters) == len(statuses)
-                and leaders_in(voters).keys() == self.topology.cluster_by_id.keys()
-            )
+            # A node that has missed the seal is not asked, but can win an election.
+            led = set(leaders_in(voters)) | {
+                status["cluster"]
+                for status in voters.values()
+                if status["ballot"][0] > 1 and status["leader"] not in (0, *sealing.nodes)
+            }
+            return len(voters) == len(statuses) and led == self.topology.cluster_by_id.keys()
 
         try:
             await self.wait(sealing.nodes, is_ready, timeout_s)

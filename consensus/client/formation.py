@@ -77,7 +77,9 @@ async def _form(topology: Topology, sealing: Sealing) -> bool:
     sealing.require_quorums(answers, witnesses or topology.first_clusters)
     number = seals.number_to_join(answers.values())
     if number is None:
-        raise FormationError("a reset or a restore has sealed the bank; repeat that command first")
+        raise FormationError(
+            f"a reset or a restore has sealed nodes; if it has ended, run `{project.command('unseal')}` first"
+        )
     await sealing.begin(answers, number, joining=clusters)
     return True
 

@@ -3,6 +3,8 @@
 1. *Ask* the nodes where they stand. Each answer has a ticket, which ends if anything else happens there.
 2. *Seal* them with these tickets, and ask again. If too few still hold the seal, take it back.
 3. *Begin*. A node that misses this follows the first peer that has begun.
+
+If a command ends before a node has begun, another one can withdraw its seal.
 """
 
 import asyncio
@@ -12,6 +14,7 @@ from typing import Any, Final
 
 import msgspec
 
+from consensus import project
 from consensus.client.errors import ClientError, OperatorError
 from consensus.protocol import seals
 from consensus.protocol.seals import Seal, Standing
@@ -36,7 +39,7 @@ class NoQuorumError(OperatorError):
 
 
 class UnconfirmedError(OperatorError):
-    """The new incarnation has begun, or nodes stay sealed, with their data, until the command is repeated."""
+    """The new incarnation has begun, or nodes stay sealed, with their data, until the seal is withdrawn."""
 
 
 class Answer(Standing, frozen=True, kw_only=True):
@@ -151,8 +154,8 @@ class Sealing:
         except OperatorError as error:
             if missing := await self._withdraw(self.id, asked):
                 raise UnconfirmedError(
-                    f"no node has begun anew, but some may stay sealed: {self._describe(missing)}. "
-                    "Start what is missing and repeat the command"
+                    f"no node has begun anew, but some may stay sealed: {self._describe(missing)}. Start "
+                    f"what is missing. `{project.command('unseal')}` then frees them, and keeps their data"
                 ) from error
             raise
         if len(holders) < sum(len(cluster.members) for cluster in clusters):  # a leader may have a lease
@@ -181,28 +184,55 @@ class Sealing:
         return [node for node in nodes if node not in replies]
 
     async def settle(self) -> Callable[[], Awaitable[None]] | None:
-        """Withdraw the seals of commands that cannot have begun a node. The caller has claimed the bank.
+        """Like :meth:`unseal`, but returns what finishes an earlier run of this reset, if any is due.
 
-        Returns what finishes an earlier run of this reset, if that has stopped every cluster. A seal on fewer
-        nodes is no reason to reset, since the bank may have been serving ever since.
+        It is due if it has stopped every cluster. Otherwise the bank may have been serving ever since.
         """
+        seen, answers = await self._find_seals()
+        if seen and seen[-1].title == self._title:
+            holders = {node: answer for node, answer in answers.items() if answer.seal(seen[-1].id)}
+            if all(seals.is_quorum(cluster.members, holders) for cluster in self._topology.clusters):
+                return lambda: self.begin(answers, seals.next_number(answers.values()), counted=holders)
+        await self._withdraw_all(seen, answers)
+        return None
+
+    async def unseal(self) -> dict[Seal, str]:
+        """Withdraw the seals of commands that no node has begun. The caller has claimed the bank.
+
+        Returns each seal that was found, with the reason why it stays; that is empty if it was withdrawn.
+        """
+        return await self._withdraw_all(*await self._find_seals())
+
+    async def _find_seals(self) -> tuple[list[Seal], Answers]:
+        """The second round ends the tickets with which further nodes could take these seals."""
         seen = {seal for answer in (await self.ask()).values() for seal in answer.seals}
-        answers, clusters = await self.ask(), self._topology.clusters
-        void = [
-            seal
-            for seal in seen
-            if any(
-                each.id in seal.clusters and seals.is_void(seal, each.members, answers) for each in clusters
-            )
-        ]
-        for seal in void:
-            await self._withdraw(seal.id, answers)
-        if void or not seen or (last := max(seen)).title != self._title:
-            return None
-        holders = {node: answer for node, answer in answers.items() if answer.seal(last.id)}
-        if not all(seals.is_quorum(cluster.members, holders) for cluster in clusters):
-            return None
-        return lambda: self.begin(answers, seals.next_number(answers.values()), counted=holders)
+        return sorted(seen), await self.ask()
+
+    async def _withdraw_all(self, seen: list[Seal], answers: Answers) -> dict[Seal, str]:
+        obstacles = {seal: await self._rule_out(seal, answers) for seal in seen}
+        for seal in [seal for seal in seen if not obstacles[seal]]:
+            if missing := await self._withdraw(seal.id, answers):
+                obstacles[seal] = self._describe(missing)
+        return obstacles
+
+    async def _rule_out(self, seal: Seal, answers: Answers) -> str:
+        """Make sure that no node ever begins the seal's incarnation. Returns what prevents that."""
+        clusters = [cluster for cluster in self._topology.clusters if cluster.id in seal.clusters]
+        if any(seals.is_void(seal, cluster.members, answers) for cluster in clusters):
+            return ""
+        if seal.joins:
+            return "it adds a cluster, and has stopped no other; run that command again"
+        if not clusters or len(clusters) < len(seal.clusters):
+            return "it names a cluster that this command's topology lacks"
+        members = [node for cluster in clusters for node in cluster.members]
+        if not seals.is_revocable(seal, members, answers):
+            if missing := [node for node in members if node not in answers]:
+                return f"every node must show that it has not begun anew, but {self._describe(missing)}"
+            return "a node has begun anew, and the others follow once they are connected to it"
+        tickets = {node: {"ticket": answers[node].ticket} for node in members}
+        revoked = await self._send("revoke", self._ask_timeout_s, tickets)
+        missing = [node for node in members if node not in revoked]
+        return self._describe(missing) if missing else ""
 
     async def _send(
         self, name: str, timeout_s: float, arguments: Mapping[NodeId, Mapping[str, Any]]

@@ -126,6 +126,13 @@ class Peers:
             if objection := self._owner.membership.objection(welcome):
                 self.wires[node].turn_away(objection)
 
+    def redial(self) -> None:
+        """Make sure that no Welcome counts which was sent before now."""
+        self._welcomes.clear()
+        for wire in list(self.wires.values()):
+            wire.on_frame = lambda incarnation, messages: None
+            wire.close(reason="dialling anew")
+
     def repeat_welcomes(self) -> None:
         """Hand the latest Welcomes to the owner again, which may have had to ignore them."""
         for welcome in list(self._welcomes.values()):

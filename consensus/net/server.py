@@ -84,6 +84,9 @@ class ServerOwner(Protocol):
     @property
     def begun_by(self) -> str: ...
 
+    @property
+    def lives(self) -> dict[NodeId, int] | None: ...
+
     def learn_places(self, places: Iterable[Place]) -> None: ...
 
     def life_of(self, node: NodeId) -> int:
@@ -410,6 +413,7 @@ class Server:
                 added=self._added_clusters,
                 affiliation=self._owner.membership.affiliation,
                 begun_by=self._owner.begun_by,
+                lives=self._owner.lives,
             )
         )
 

@@ -50,7 +50,7 @@ HOLD_MS_MAX: Final = 60_000
 REPLY_BYTES_MAX: Final = codec.FRAME_BYTES_MAX - 1_024
 """Maximum size of an encoded reply, chosen so that it fits into one websocket frame."""
 CLAIMED_COMMANDS: Final = frozenset(
-    ("snapshot", "snapshot_rows", "restore", "restore_history", "pause_openings", "seal", "stop")
+    ("snapshot", "snapshot_rows", "restore", "restore_history", "pause_openings", "seal", "revoke", "stop")
 )
 """While the node is claimed, only the claim's connection may send these."""
 _log = logging.getLogger(__name__)
@@ -86,16 +86,21 @@ class Operated(Protocol):
     def skew_clock(self, offset_ms: float) -> None: ...
     def stop(self) -> None: ...
     def set_seals(self, seals: tuple[Seal, ...]) -> None: ...
-    def hear_of(self, incarnation: int, id: str, is_from_member: bool) -> None: ...
+    def hear_of(self, incarnation: int, id: str) -> None: ...
+    def redial_peers(self) -> None: ...
+    def has_placeholder_state(self) -> bool: ...
 
 
 class _Args(msgspec.Struct, forbid_unknown_fields=True):
     """The base of the argument structs. Commands without arguments use it directly."""
 
 
-class _SealArgs(_Args):
-    seal: Seal
+class _TicketArgs(_Args):
     ticket: str
+
+
+class _SealArgs(_TicketArgs):
+    seal: Seal
 
 
 class _UnsealArgs(_Args):
@@ -263,6 +268,8 @@ class CommandHandler:
         self._upload: tuple[str, StateReader] | None = None
         self._restored_history = RestoredHistory()
         self._claim: _Claim | None = None
+        self._may_begin: set[str] = set()
+        """The commands whose ``begin`` counts. A restart empties it, so it cannot undo a ``revoke``."""
         self._answering: set[asyncio.Task[None]] = set()
         self._commands: dict[str, tuple[type[msgspec.Struct], Callable[[Any, Wire], Any]]] = {
             "status": (_Args, lambda args, wire: node.status()),
@@ -274,6 +281,7 @@ class CommandHandler:
             "stop": (_Args, lambda args, wire: node.stop()),
             "formation": (_Args, self._formation),
             "seal": (_SealArgs, self._seal),
+            "revoke": (_TicketArgs, self._revoke),
             "unseal": (_UnsealArgs, self._unseal),
             "begin": (_BeginArgs, self._begin),
             "claim": (_ClaimArgs, self._take_claim),
@@ -439,13 +447,23 @@ class CommandHandler:
     def _seal(self, args: _SealArgs, wire: Wire) -> None:
         node, seal = self._node, args.seal
         msgspec.convert(seal.id, CommandId)
-        if not args.ticket or args.ticket != node.ticket:
-            raise CommandError("this node has restarted since it was asked, or another command came between")
+        self._require_ticket(args.ticket)
         if not node.incarnation < seal.number < 2**53:
             raise CommandError(f"incarnation {seal.number} cannot follow {node.incarnation}")
         if seal.has_upload and not node.folder.has_upload(seal.id):
             raise CommandError("this node lacks the uploaded state")
         node.set_seals((*node.folder.seals, seal))
+        self._may_begin = {seal.id, *filter(node.standing.seal, self._may_begin)}
+
+    def _require_ticket(self, ticket: str) -> None:
+        if not ticket or ticket != self._node.ticket:
+            raise CommandError("this node has restarted since it was asked, or another command came between")
+
+    def _revoke(self, args: _TicketArgs, wire: Wire) -> None:
+        """From now on, only a new Welcome of a peer that has begun lets this node use its seals."""
+        self._require_ticket(args.ticket)
+        self._may_begin.clear()
+        self._node.redial_peers()
 
     def _unseal(self, args: _UnsealArgs, wire: Wire) -> None:
         node = self._node
@@ -455,17 +473,19 @@ class CommandHandler:
 
     def _begin(self, args: _BeginArgs, wire: Wire) -> None:
         node = self._node
-        if seal := node.standing.seal(args.id):
-            node.hear_of(seal.number, seal.id, is_from_member=False)
+        seal = node.standing.seal(args.id)
+        if seal and (seal.joins or seal.id in self._may_begin):
+            node.hear_of(seal.number, seal.id)
         if node.folder.begun_by != args.id:
-            raise CommandError("this node has lost that command's seal, or holds a later one")
+            raise CommandError("this node has lost that command's seal, holds a later one, or has restarted")
         if args.hold_ms:
             self._hold(args.hold_ms)
 
     def _origin(self, args: _Args, wire: Wire) -> dict[str, Any]:
-        """``origin`` is null at a learner, whose state may be a placeholder."""
+        """``origin`` is null at a node whose state may be a placeholder."""
         replica = self._node.replica
-        origin = None if replica.acceptor.learner else msgspec.to_builtins(replica.machine.state.origin)
+        is_unsure = replica.acceptor.learner or self._node.has_placeholder_state()
+        origin = None if is_unsure else msgspec.to_builtins(replica.machine.state.origin)
         return {"incarnation": replica.incarnation, "origin": origin}
 
     def _snapshot_rows(self, args: _SnapshotRowsArgs, wire: Wire) -> dict[str, Any]:

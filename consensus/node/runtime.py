@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
+from consensus import project
 from consensus.client.history import Replicas, Source
 from consensus.client.operator import Operator
 from consensus.core.replica import inspect
@@ -49,7 +50,7 @@ from consensus.protocol.messages.client import (
 )
 from consensus.protocol.messages.control import FEATURE_LEVEL, Place, Welcome
 from consensus.protocol.messages.paxos import PreVote
-from consensus.protocol.seals import Seal, Standing, role_in
+from consensus.protocol.seals import Role, Seal, Standing, role_in
 from consensus.protocol.shape import shape_of
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
@@ -160,6 +161,7 @@ class Node:
     def _start_engine(self, stored_state: OpenedIncarnation) -> Engine:
         engine = Engine(self.me, self.topology, self.folder.files, stored_state, self)
         self.incarnation = stored_state.recovered.incarnation
+        self._has_first_state = stored_state.recovered.bootstrap
         self._filling = Filling(engine.history, engine.replica.ctx.others, self._history_peers)
         self._missed_moves = MissedMoves(engine.replica, self._peer_wires, self._dial, self._is_of_this_bank)
         self.telemetry.set_incarnation(self.incarnation)
@@ -173,6 +175,10 @@ class Node:
     @property
     def replica(self) -> Replica:
         return self.engine.replica
+
+    def has_placeholder_state(self) -> bool:
+        """A node that missed the seal begins with the initial balances, which a restored bank never had."""
+        return not (self.replica.applied or self._has_first_state)
 
     @property
     def waits_for_formation(self) -> bool:
@@ -365,7 +371,15 @@ class Node:
 
     def follow(self, welcome: Welcome) -> None:
         if not self.faults.failed and not self._seeks_its_bank():
-            self.hear_of(welcome.incarnation, welcome.begun_by, welcome.node in self.replica.ctx.others)
+            is_from_member = welcome.node in self.replica.ctx.others
+            self.hear_of(welcome.incarnation, welcome.begun_by, welcome.lives if is_from_member else None)
+
+    def redial_peers(self) -> None:
+        self._peers.redial()
+
+    @property
+    def lives(self) -> dict[NodeId, int] | None:
+        return None if self.replica.acceptor.learner else self.replica.lives.known
 
     @property
     def places(self) -> tuple[Place, ...]:
@@ -441,7 +455,7 @@ class Node:
             self._server.send_incarnation(connection)
             return
         now_us = read_us()
-        if not is_leader and self.replica.acceptor.learner and not self.replica.applied:
+        if not is_leader and self.has_placeholder_state():
             messages = self._refuse_reads(connection, messages, now_us)
         for message in messages:
             if type(message) is Submit:
@@ -458,10 +472,7 @@ class Node:
         self.engine.enqueue(Requests(connection, messages, FEATURE_LEVEL))
 
     def _refuse_reads(self, connection: int, messages: list[Any], now_us: int) -> list[Any]:
-        """Until a learner gets a state, it has the initial balances, which a restored bank never had.
-
-        Returns the other messages.
-        """
+        """Returns the other messages."""
         requests = [item.request for each in messages if type(each) is Read for item in each.items]
         if requests:
             refusal = ReadRefused(requests, Refusal.NOT_LEADER, self.replica.acceptor.leader)
@@ -487,6 +498,7 @@ class Node:
         """The reply to the ``status`` command; docs/protocol/operator-commands.md lists its fields."""
         self.engine.apply_deferred()
         trouble = self.membership.trouble
+        lacks_state = self.replica.acceptor.learner or self.has_placeholder_state()
         return {
             **inspect.status(self.replica),
             **({"note": NOT_FORMED} if self.waits_for_formation else {}),
@@ -495,7 +507,7 @@ class Node:
             "bank": self.label.bank,
             "shut_out": bool(trouble),
             **describe_journal(self.engine),
-            "history": self._filling.status(self.replica.acceptor.learner or self.replica.is_receiving_state),
+            "history": self._filling.status(lacks_state or self.replica.is_receiving_state),
             "counters": self.counters(reset=False),
             "uptime_s": round(time.monotonic() - self._started_s, 3),
             "exposed": self._exposed,
@@ -513,11 +525,11 @@ class Node:
         if not self.folder.seals:
             return {"sealed": ""}
         title = max(self.folder.seals).title
-        note = f"{title} has sealed this node, which keeps its data. If the bank stays stopped, repeat it"
+        remedy = f"If that command has ended, `{project.command('unseal')}` frees the node"
         state = "failed" if self.faults.failed else "up"
         return {
             "sealed": title,
-            "note": note,
+            "note": f"{title} has sealed this node, which keeps its data. {remedy}",
             "state": state,
             "role": "learner",
             "established": False,
@@ -596,13 +608,16 @@ class Node:
             raise
         self._halt_or_resume()
 
-    def hear_of(self, incarnation: int, id: str, is_from_member: bool) -> None:
-        """The command ``id`` has begun ``incarnation``. A node that was not sealed for it copies a state."""
-        role = role_in(self.standing, incarnation, id, is_from_member)
-        if role is not None:
-            seal = self.standing.seal(id) or Seal(incarnation, id)
-            lacks_state = seal.has_upload and not self.folder.has_upload(id)
-            self._switch_incarnation(seal, learner=role == "learner" or lacks_state)
+    def hear_of(self, incarnation: int, id: str, lives: Mapping[NodeId, int] | None = None) -> None:
+        """The command ``id`` has begun ``incarnation``. ``lives`` come only from a voter of this cluster."""
+        role = role_in(self.standing, incarnation, id, is_from_own_voter=lives is not None)
+        if role is None:
+            return
+        seal = self.standing.seal(id) or Seal(incarnation, id, lives=tuple((lives or {}).items()))
+        if role == "latecomer":
+            self.folder.discard_uploads()  # without the seal, an upload may be incomplete
+        lacks_state = seal.has_upload and not self.folder.has_upload(id)
+        self._switch_incarnation(seal, "learner" if lacks_state else role)
 
     def _dial(self, node: NodeId) -> Operator:
         address = self._places.get(node) or self.topology.nodes[node]
@@ -616,7 +631,7 @@ class Node:
         source = Source(self.label.bank, self.incarnation, self.replica.ctx.cluster.id)
         return None if self.faults.failed else Replicas(source, self.replica.ctx.others, self._dial)
 
-    def _switch_incarnation(self, seal: Seal, learner: bool) -> None:
+    def _switch_incarnation(self, seal: Seal, role: Role) -> None:
         """Discard the state, record the new incarnation on disk and announce it on every connection.
 
         This blocks the event loop for about 20 ms, but the node can do no other work during a switch anyway.
@@ -633,9 +648,9 @@ class Node:
             if node in self.replica.ctx.others and life > lives.get(node, 0)
         }
         try:
-            opened = self.folder.begin(incarnation, learner, lives, seal.id)
-            # An interrupted ``init`` may have begun this number before, so the first ballot may be used up.
-            opened.recovered.bootstrap &= not seal.joins
+            opened = self.folder.begin(incarnation, role == "learner", lives, seal.id)
+            # A latecomer lacks the state to lead with. An earlier ``init`` may have used the first ballot.
+            opened.recovered.bootstrap = role == "voter" and not seal.joins
             self.engine = self._start_engine(opened)
         except StorageError as error:
             self.disk_failed(error)

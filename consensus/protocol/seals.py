@@ -63,16 +63,24 @@ def number_to_join(standings: Collection[Standing]) -> int | None:
     return max(standing.incarnation for standing in standings) if is_settled else None
 
 
-def role_in(own: Standing, number: int, id: str, is_from_member: bool) -> Literal["voter", "learner"] | None:
+type Role = Literal["voter", "latecomer", "learner"]
+"""A latecomer votes too. But it has missed the seal, so it must copy a state, and has no head start."""
+
+
+def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Role | None:
     """How a node begins the incarnation of which it hears; None if it stays where it is.
 
-    Only its own cluster can tell it that it has missed a seal, since an added cluster has one of its own.
+    Only its own cluster can tell it that it has missed a seal, since an added cluster has one of its own. And
+    only a voter there is sure to know which members were replaced. A node that still votes has forgotten
+    nothing, so it has never voted in a later incarnation.
     """
     if number <= own.incarnation or number < own.highest:
         return None
     if own.seal(id):
         return "voter"
-    return "learner" if is_from_member else None
+    if not is_from_own_voter:
+        return None
+    return "latecomer" if own.votes else "learner"
 
 
 def is_void(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
@@ -84,3 +92,14 @@ def is_void(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, 
     answers = (standings[node] for node in members if node in standings)
     unsealed = [each.votes and each.incarnation < seal.number and not each.seal(seal.id) for each in answers]
     return not seal.joins and sum(unsealed) >= majority(len(members))
+
+
+def is_revocable(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
+    """Whether no node has begun the seal's incarnation, unless it has lost its disk since.
+
+    ``members`` are those of all the seal's clusters, and were asked as for :func:`is_void`. The command's
+    ``begin``, or a Welcome from that lost disk, may still be on its way. So every node must *revoke* them,
+    with the ticket of this answer, before any drops the seal.
+    """
+    are_behind = (node in standings and standings[node].incarnation < seal.number for node in members)
+    return not seal.joins and all(are_behind)

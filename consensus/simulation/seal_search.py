@@ -6,18 +6,20 @@ Whatever was sent may arrive at any later time, and again. One node may lose its
 
 Invariants of every state:
 
-* once a command may have begun a node, no cluster serves an earlier incarnation;
+* no node begins, or is in, the incarnation of a command if an earlier one has served since its last round;
 * two commands do not begin one number, unless both form the same added cluster;
 * a node that has lost its disk does not begin an incarnation again in which its votes may count;
+* latecomers, who lack the first state, are a minority of their cluster;
 * ``init`` erases no bank that has served;
-* a command that may have begun a node is not withdrawn.
+* the bank recovers without a further reset, once every node is up and the seals are settled.
 
 The order of a command's steps and a learner's return are models. Replacements and uploads are left out.
 """
 
 from collections.abc import Callable, Hashable, Iterator
 from enum import IntEnum, auto
-from itertools import combinations
+from functools import cache
+from itertools import combinations, permutations
 from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
@@ -29,7 +31,7 @@ from consensus.protocol.types import NodeId, majority
 from consensus.simulation.breadth_first import BreadthFirstSearch, Event, Found, Step
 from consensus.simulation.small_world import ViolationError
 
-STEPS: Final = ("ask", "seal", "confirm", "begin")
+STEPS: Final = ("ask", "seal", "confirm", "begin", "revoke", "redial")
 """What a search can leave out, to show that it is needed."""
 _NO_ANSWER: Final = Standing(-1, votes=False)
 _NOBODY: Final = -1
@@ -47,6 +49,7 @@ SCOPES: Final = {
     "reset-of-two-clusters": Scope(((3, 1), (3, 1)), ("reset",)),
     "reset-of-five": Scope(((5, 1),), ("reset",)),
     "reset-withdrawn": Scope(((3, 1),), ("reset", "withdraw")),
+    "two-clusters-withdrawn": Scope(((3, 1), (1, 1)), ("reset", "withdraw")),
     "two-inits": Scope(((3, 0),), ("init", "init")),
     "two-adds": Scope(((1, 1), (3, 0)), ("add", "add")),
     "add-and-reset": Scope(((1, 1), (3, 0)), ("add", "reset")),
@@ -58,14 +61,25 @@ class Phase(IntEnum):
     SEALING = auto()
     CONFIRMING = auto()
     BEGINNING = auto()
+    REVOKING = auto()
     WITHDRAWING = auto()
+
+
+class News(IntEnum):
+    """The best Welcome with a command's id that may yet reach a node."""
+
+    NONE = auto()
+    FROM_ANY_PEER = auto()
+    FROM_OWN_VOTER = auto()
 
 
 class Command(Struct, frozen=True):
     phase: Phase = Phase.ASKING
     seal: Seal = Seal(0, "")
     begun_in: frozenset[int] = frozenset()
-    """The clusters from which a Welcome with its id may arrive."""
+    """The clusters in which it has begun a node."""
+    is_outlived: bool = False
+    """Whether an earlier incarnation has served since it sent ``begin``."""
 
 
 class Node(Struct, frozen=True, order=True):
@@ -76,7 +90,15 @@ class Node(Struct, frozen=True, order=True):
     answers: tuple[Standing, ...]
     """Its answer in the present round of each command."""
     has_acknowledged: tuple[bool, ...]
-    """For each command that is confirming: whether it had this node's seal before that round."""
+    """For each command that is confirming: whether it had this node's seal before that round.
+
+    For one that is revoking: whether this node has revoked.
+    """
+    news: tuple[News, ...]
+    may_begin: tuple[bool, ...]
+    """For each command: whether its ``begin`` counts here."""
+    begun_by: int = _NOBODY
+    is_latecomer: bool = False
     ticket: int = _NOBODY
     """The command that has asked last, if nothing has happened since."""
     is_wiped: bool = False
@@ -110,10 +132,12 @@ class SealSearch(BreadthFirstSearch[State]):
         ]
         self._actions: list[tuple[Callable[[State, NodeId, int], State | None], int]] = []
         self._steps: list[Step] = []
+        self._is_recoverable = cache(self._recovers)
         nodes, commands = range(1, len(self._cluster_of) + 1), range(len(self._scope.commands))
         for actions, actors, indexes in (
             ((self._goes_on, self._withdraws), [0], commands),
-            ((self._answers, self._takes_seal, self._drops_seal, self._hears_of_beginning), nodes, commands),
+            ((self._answers, self._takes_seal, self._hears_of_beginning), nodes, commands),
+            ((self._revokes, self._drops_seal), nodes, commands),
             ((self._loses_its_disk, self._answers_the_wiped_node, self._regains_its_vote), nodes, [_NOBODY]),
         ):
             for action in actions:
@@ -124,7 +148,8 @@ class SealSearch(BreadthFirstSearch[State]):
     def _first_state(self) -> State:
         count = len(self._scope.commands)
         standings = [Standing(first, votes=first > 0) for _, first in self._scope.clusters]
-        nodes = (Node(c, standings[c], (_NO_ANSWER,) * count, (False,) * count) for c in self._cluster_of)
+        answers, news, no = (_NO_ANSWER,) * count, (News.NONE,) * count, (False,) * count
+        nodes = (Node(c, standings[c], answers, no, news, no) for c in self._cluster_of)
         return self._with_served(State(tuple(nodes), (Command(),) * count, frozenset()))
 
     def _key(self, state: State) -> Hashable:
@@ -146,7 +171,7 @@ class SealSearch(BreadthFirstSearch[State]):
 
     def _goes_on(self, state: State, _: NodeId, index: int) -> State | None:
         command, kind = state.commands[index], self._scope.commands[index]
-        if command.phase >= Phase.BEGINNING:
+        if command.phase in (Phase.BEGINNING, Phase.WITHDRAWING):
             return None
         answers = {me: n.answers[index] for me, n in enumerate(state.nodes) if n.answers[index] != _NO_ANSWER}
         clusters = self._members[-1:] if kind == "add" else self._members
@@ -162,7 +187,7 @@ class SealSearch(BreadthFirstSearch[State]):
             return None
         if kind == "init" and any(number < command.seal.number for _, number in state.served):
             raise ViolationError("init erases a bank that has served")
-        return self._next_round(state, index, Command(Phase.BEGINNING, command.seal))
+        return self._with_served(self._next_round(state, index, Command(Phase.BEGINNING, command.seal)))
 
     def _draw_seal(self, index: int, answers: dict[NodeId, Standing]) -> Seal | None:
         kind, id = self._scope.commands[index], str(index)
@@ -186,9 +211,15 @@ class SealSearch(BreadthFirstSearch[State]):
         if command.phase == Phase.ASKING:
             seen = [seal for answer in answers.values() for seal in answer.seals]
             return self._next_round(state, index, Command(Phase.CONFIRMING, seen[0])) if seen else None
-        if not any(seals.is_void(command.seal, members, answers) for members in self._members):
-            return None
-        return self._next_round(state, index, Command(Phase.WITHDRAWING, command.seal))
+        if command.phase == Phase.REVOKING:
+            is_ruled_out = all(node.has_acknowledged[index] for node in state.nodes)
+        else:
+            is_ruled_out = any(seals.is_void(command.seal, members, answers) for members in self._members)
+        if is_ruled_out:
+            return self._next_round(state, index, Command(Phase.WITHDRAWING, command.seal))
+        if seals.is_revocable(command.seal, range(len(state.nodes)), answers):
+            return self._next_round(state, index, Command(Phase.REVOKING, command.seal))
+        return None
 
     def _next_round(self, state: State, index: int, command: Command) -> State:
         def renewed(node: Node) -> Node:
@@ -207,10 +238,9 @@ class SealSearch(BreadthFirstSearch[State]):
         node, phase = state.nodes[me], state.commands[index].phase
         if phase not in (Phase.ASKING, Phase.CONFIRMING) or node.answers[index] != _NO_ANSWER:
             return None
-        if phase == Phase.ASKING:
+        if phase == Phase.ASKING or self._scope.commands[index] == "withdraw":
             return self._with(state, me, answers=_put(node.answers, index, node.own), ticket=index)
-        counts = node.has_acknowledged[index] and node.own.seal(str(index))
-        if not counts and self._scope.commands[index] != "withdraw":
+        if not (node.has_acknowledged[index] and node.own.seal(str(index))):
             return None
         return self._with(state, me, answers=_put(node.answers, index, node.own), ticket=_NOBODY)
 
@@ -222,30 +252,61 @@ class SealSearch(BreadthFirstSearch[State]):
             return None
         own = replace(node.own, seals=(*node.own.seals, command.seal))
         answers = _put(node.answers, index, own) if self._without == "confirm" else node.answers
-        return self._with(state, me, own=own, ticket=_NOBODY, answers=answers)
+        may_begin = _put(node.may_begin, index, True)
+        return self._with(state, me, own=own, ticket=_NOBODY, answers=answers, may_begin=may_begin)
+
+    def _revokes(self, state: State, me: NodeId, index: int) -> State | None:
+        node = state.nodes[me]
+        if state.commands[index].phase != Phase.REVOKING or node.ticket != index:
+            return None
+        news = tuple(
+            max(_news(node, peer, command) for peer in state.nodes) for command in range(len(node.news))
+        )
+        return self._with(
+            state,
+            me,
+            has_acknowledged=_put(node.has_acknowledged, index, True),
+            news=node.news if self._without == "redial" else news,
+            may_begin=node.may_begin if self._without == "revoke" else (False,) * len(news),
+        )
 
     def _drops_seal(self, state: State, me: NodeId, index: int) -> State | None:
-        own, command = state.nodes[me].own, state.commands[index]
+        node, command = state.nodes[me], state.commands[index]
+        own = node.own
         if command.phase != Phase.WITHDRAWING or command.seal not in own.seals:
             return None
         others = tuple(seal for seal in own.seals if seal != command.seal)
-        return self._with(state, me, own=replace(own, seals=others), ticket=_NOBODY)
+        may_begin = _put(node.may_begin, int(command.seal.id), False)
+        return self._with(state, me, own=replace(own, seals=others), ticket=_NOBODY, may_begin=may_begin)
 
     def _hears_of_beginning(self, state: State, me: NodeId, index: int) -> State | None:
         """From the command, or from the Welcome of a node that has begun."""
         node, command = state.nodes[me], state.commands[index]
-        if command.phase != Phase.BEGINNING:
+        if command.phase != Phase.BEGINNING or not (node.may_begin[index] or node.news[index] > News.NONE):
             return None
         seal = command.seal
-        role = seals.role_in(node.own, seal.number, seal.id, node.cluster in command.begun_in)
+        role = seals.role_in(node.own, seal.number, seal.id, node.news[index] == News.FROM_OWN_VOTER)
         if role is None:
             return None
-        votes = role == "voter" or self._without == "begin"
+        votes = role != "learner" or self._without == "begin"
         if votes and node.forgotten == seal.number:
             raise ViolationError(f"node {me + 1} begins incarnation {seal.number} again, without its votes")
         begun = replace(command, begun_in=command.begun_in | {node.cluster})
         state = state._replace(commands=_put(state.commands, index, begun))
-        return self._with(state, me, own=Standing(seal.number, votes), ticket=_NOBODY)
+        return self._anew(state, me, Standing(seal.number, votes), index, is_latecomer=role == "latecomer")
+
+    def _anew(self, state: State, me: NodeId, own: Standing, begun_by: int, **changes: object) -> State:
+        """The node has other data now, and sends Welcomes."""
+        no = (False,) * len(state.commands)
+        state = self._with(state, me, own=own, begun_by=begun_by, ticket=_NOBODY, may_begin=no, **changes)
+        if begun_by == _NOBODY:
+            return state
+
+        def told(node: Node) -> Node:
+            news = max(node.news[begun_by], _news(node, state.nodes[me], begun_by))
+            return replace(node, news=_put(node.news, begun_by, news))
+
+        return state._replace(nodes=tuple(map(told, state.nodes)))
 
     def _loses_its_disk(self, state: State, me: NodeId, _: int) -> State | None:
         node = state.nodes[me]
@@ -258,7 +319,7 @@ class SealSearch(BreadthFirstSearch[State]):
         forgotten = number if may_have_voted else 0
         # It may rejoin the first incarnation at any time, and loses nothing by doing that at once.
         own = Standing(self._scope.clusters[node.cluster][1], votes=False)
-        return self._with(state, me, own=own, ticket=_NOBODY, is_wiped=True, forgotten=forgotten)
+        return self._anew(state, me, own, _NOBODY, is_wiped=True, forgotten=forgotten, is_latecomer=False)
 
     def _answers_the_wiped_node(self, state: State, me: NodeId, _: int) -> State | None:
         node = state.nodes[me]
@@ -302,23 +363,58 @@ class SealSearch(BreadthFirstSearch[State]):
                     yield cluster, number
 
     def _with_served(self, state: State) -> State:
-        return State(state.nodes, state.commands, state.served.union(self._serving(state)))
+        serving = set(self._serving(state))
+
+        def updated(command: Command) -> Command:
+            is_outlived = command.phase == Phase.BEGINNING and any(
+                n < command.seal.number for _, n in serving
+            )
+            return replace(command, is_outlived=True) if is_outlived else command
+
+        return State(state.nodes, tuple(map(updated, state.commands)), state.served | serving)
 
     def _check(self, state: State, node: NodeId) -> None:
-        begun = [command.seal for command in state.commands if command.phase == Phase.BEGINNING]
-        if not begun:
-            return
-        for cluster, number in self._serving(state):
-            if number < max(begun).number:
-                raise ViolationError(
-                    f"cluster {cluster + 1} serves incarnation {number}, which will be erased"
-                )
+        for each in state.nodes:
+            if each.begun_by != _NOBODY and state.commands[each.begun_by].is_outlived:
+                raise ViolationError("a cluster has served an incarnation which will be erased")
         for first, second in combinations(state.commands, 2):
             is_same_log = first.seal.number == second.seal.number and first.begun_in & second.begun_in
             if is_same_log and not (first.seal.joins and second.seal.joins):
                 raise ViolationError(f"two commands begin incarnation {first.seal.number}")
-        if any(command.phase == Phase.WITHDRAWING and command.seal in begun for command in state.commands):
-            raise ViolationError("a command that may have begun a node is withdrawn")
+        late = [(each.cluster, each.own.incarnation) for each in state.nodes if each.is_latecomer]
+        if any(late.count(each) >= majority(len(self._members[each[0]])) for each in late):
+            raise ViolationError("a majority lacks the first state")
+        must_recover = not self._without and all(first for _, first in self._scope.clusters)
+        if must_recover and not self._is_recoverable(
+            tuple((each.own, each.begun_by) for each in state.nodes)
+        ):
+            raise ViolationError("the bank stays stopped, although only one node has lost its data")
+
+    def _recovers(self, nodes: tuple[tuple[Standing, int], ...]) -> bool:
+        """With all commands gone, the nodes follow each other and drop seals, until nothing changes."""
+        standings = {me: own for me, (own, _) in enumerate(nodes)}
+        for me, peer in permutations(standings, 2):
+            (theirs, begun_by), is_member = nodes[peer], self._cluster_of[me] == self._cluster_of[peer]
+            role = seals.role_in(standings[me], theirs.incarnation, str(begun_by), is_member and theirs.votes)
+            if role:
+                follower = Standing(theirs.incarnation, votes=role != "learner")
+                return self._recovers(_put(nodes, me, (follower, begun_by)))
+        for seal in {seal for own in standings.values() for seal in own.seals}:
+            is_void = any(seals.is_void(seal, members, standings) for members in self._members)
+            if is_void or seals.is_revocable(seal, standings, standings):
+                others = ((own, tuple(each for each in own.seals if each != seal), by) for own, by in nodes)
+                return self._recovers(tuple((replace(own, seals=kept), by) for own, kept, by in others))
+        is_settled = len({(own.incarnation, own.seals) for own in standings.values()}) == 1
+        has_voters = (
+            sum(standings[me].votes for me in each) >= majority(len(each)) for each in self._members
+        )
+        return is_settled and not standings[0].seals and all(has_voters)
+
+
+def _news(listener: Node, peer: Node, command: int) -> News:
+    if peer.begun_by != command:
+        return News.NONE
+    return News.FROM_OWN_VOTER if peer.cluster == listener.cluster and peer.own.votes else News.FROM_ANY_PEER
 
 
 def _put[Item](items: tuple[Item, ...], index: int, item: Item) -> tuple[Item, ...]:

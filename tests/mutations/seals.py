@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from consensus.client import admin_client, sealing
 from consensus.client.sealing import Sealing
+from consensus.net.peers import Peers
 from consensus.node import runtime
 from consensus.node.operator import CommandHandler
 from consensus.protocol import seals
@@ -22,7 +23,12 @@ def a_sealed_node_goes_on(patch):
 
 def a_late_seal_needs_no_ticket(patch):
     """Defect 57."""
-    patch.setattr(CommandHandler, "_seal", lambda handler, args, wire: handler._node.set_seals((args.seal,)))
+
+    def seal(handler, args, wire):
+        handler._node.set_seals((args.seal,))
+        handler._may_begin.add(args.seal.id)
+
+    patch.setattr(CommandHandler, "_seal", seal)
 
 
 def a_number_overlooks_seals(patch):
@@ -36,7 +42,43 @@ def a_number_overlooks_seals(patch):
 
 def a_node_votes_without_the_seal(patch):
     """Defect 59."""
-    patch.setattr(runtime, "role_in", lambda *arguments: seals.role_in(*arguments) and "voter")
+    patch.setattr(runtime, "role_in", lambda *given, **named: seals.role_in(*given, **named) and "voter")
+
+
+def a_latecomer_is_a_learner(patch):
+    """Defect 70."""
+
+    def role_in(*given, **named):
+        role = seals.role_in(*given, **named)
+        return "learner" if role == "latecomer" else role
+
+    patch.setattr(runtime, "role_in", role_in)
+
+
+def only_voters_withdraw_a_seal(patch):
+    """Defect 71."""
+    patch.setattr(seals, "is_revocable", lambda seal, members, standings: False)
+
+
+def a_latecomer_has_a_head_start(patch):
+    switch = runtime.Node._switch_incarnation
+    patch.setattr(
+        runtime.Node,
+        "_switch_incarnation",
+        lambda node, seal, role: switch(node, seal, "voter" if role == "latecomer" else role),
+    )
+
+
+def a_welcome_tells_no_lives(patch):
+    patch.setattr(runtime.Node, "lives", {})
+
+
+def a_revoke_spares_the_begin(patch):
+    patch.setattr(CommandHandler, "_revoke", lambda handler, args, wire: handler._node.redial_peers())
+
+
+def a_revoke_spares_old_welcomes(patch):
+    patch.setattr(Peers, "redial", lambda peers: None)
 
 
 def seals_are_only_in_memory(patch):

@@ -100,7 +100,7 @@ async def test_a_failed_leader_is_replaced_and_follows_when_it_recovers(bank: Ba
 
 async def test_failed_node_ignores_clients_until_it_recovers(bank: Bank) -> None:
     address = bank.topology.nodes[2]
-    welcome = Welcome(PROTOCOL_VERSION, node=2, cluster=1, incarnation=1, **greeting_of(bank, 2))
+    welcome = Welcome(PROTOCOL_VERSION, node=2, cluster=1, incarnation=1, lives={}, **greeting_of(bank, 2))
     received: list[Any] = []
     wire = await dial(
         address.host, address.port, SECRET, lambda _, messages: received.extend(messages), lambda _: None
@@ -263,6 +263,7 @@ async def test_frames_of_an_earlier_incarnation_have_no_effect(bank: Bank) -> No
         cluster=1,
         incarnation=2,
         begun_by=bank.nodes[1].node.begun_by,
+        lives={},
         **greeting_of(bank, 1),
     )
     assert received == [(2, welcome)] * 3, (

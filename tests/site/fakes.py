@@ -444,6 +444,9 @@ class FakeSeals:
         self.seals[seal["id"]] = seal
         return {}
 
+    def revoke(self, ticket: str) -> dict[str, Any]:
+        return {}
+
     def unseal(self, id: str) -> dict[str, Any]:
         self.seals.pop(id, None)
         return {}
@@ -453,7 +456,7 @@ class FakeSeals:
         return {}
 
 
-SEAL_COMMANDS = ("formation", "seal", "unseal", "begin")
+SEAL_COMMANDS = ("formation", "seal", "revoke", "unseal", "begin")
 
 
 class FakeWorker:

@@ -104,16 +104,14 @@ class Faults:
             await self._start_later(node, span_s)
 
     def _can_lose_data(self, node):
-        """A member that has missed a reset is a learner, and so counts as the cluster's one loss."""
+        """A learner counts as the cluster's one loss. A member that has missed a reset does not."""
         bank, members = self._bank, self._bank.topology.cluster_by_node[node].members
         if node in self._down or len(members) == 1 or not self._wiped.isdisjoint(members):
             return False
         if not self.has_resets:
             return True
         standings = [bank.nodes[member].standing for member in members if member in bank.nodes]
-        return sum(
-            each.votes and each.incarnation == max(standings).incarnation for each in standings
-        ) == len(members)
+        return sum(each.votes for each in standings) == len(members)
 
     async def wipe(self, node, span_s):
         """A cluster loses one disk at most, and never its only one."""

@@ -219,7 +219,7 @@ async def test_a_node_from_before_a_reset_tells_nobody_of_its_moves(bank):
     await move(bank, {1: 2}, source=1)
     bank.network.cut([1, 2, 3, 7, 8, 9], [4, 5, 6], 60)
     for node in (1, 2, 3, 7, 8, 9):
-        bank.nodes[node]._switch_incarnation(Seal(2, ""), learner=False)
+        bank.nodes[node]._switch_incarnation(Seal(2, ""), "voter")
     await asyncio.sleep(0.1)
     kill(bank)
     async with bank.client() as client:

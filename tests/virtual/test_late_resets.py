@@ -146,10 +146,15 @@ async def test_a_reset_fails_in_time_if_no_leader_is_elected(bank):
             await admin.reset(timeout_s=2, hold_s=60)
 
 
+@pytest.mark.parametrize("is_learner", [True, False])
 @pytest.mark.parametrize("hold_s", [0, 60])
 @on_virtual_bank(THREE)
-async def test_a_first_leader_that_has_missed_the_seal_is_not_waited_for(bank, hold_s):
+async def test_a_first_leader_that_has_missed_the_seal_is_not_waited_for(bank, hold_s, is_learner):
+    if is_learner:
+        bank.kill(1), bank.wipe(1)
     async with bank.admin() as admin:
         await reset_with(admin, (2, 3), hold_s=hold_s)
+    if is_learner:
+        bank.start(1)
     await asyncio.sleep(STARTUP_GRACE_US / 2e6)
     assert bank.leader(1), "the others wait for a learner to lead"

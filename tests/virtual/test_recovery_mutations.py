@@ -14,6 +14,7 @@ from tests.mutations import recovery, seals
 from tests.storage import test_repair
 from tests.virtual import test_lagging_members as lagging
 from tests.virtual import test_late_resets as resets
+from tests.virtual import test_minorities as minorities
 from tests.virtual import test_seals
 from tests.virtual.bank import MEMORY_FOLDER
 
@@ -95,7 +96,9 @@ DETECTIONS = [
     ),
     (
         recovery.followers_wait_for_a_leader_that_is_a_learner,
-        partial(resets.test_a_first_leader_that_has_missed_the_seal_is_not_waited_for, hold_s=0),
+        partial(
+            resets.test_a_first_leader_that_has_missed_the_seal_is_not_waited_for, hold_s=0, is_learner=True
+        ),
         "wait for a learner",
     ),
     (
@@ -110,7 +113,9 @@ DETECTIONS = [
     ),
     (
         recovery.a_hold_outlasts_its_leaders_disk,
-        partial(resets.test_a_first_leader_that_has_missed_the_seal_is_not_waited_for, hold_s=60),
+        partial(
+            resets.test_a_first_leader_that_has_missed_the_seal_is_not_waited_for, hold_s=60, is_learner=True
+        ),
         "wait for a learner",
     ),
     (
@@ -211,6 +216,36 @@ DETECTIONS = [
         seals.a_node_does_not_tell_of_leases,
         test_seals.test_a_leader_that_has_missed_a_reset_has_no_lease_when_it_returns,
         "a stale read",
+    ),
+    (
+        seals.a_latecomer_is_a_learner,
+        partial(minorities.test_a_missed_reset_and_a_lost_disk_do_not_stop_the_bank, late=3, lost=1),
+        "stays stopped",
+    ),
+    (
+        seals.a_latecomer_has_a_head_start,
+        minorities.test_a_node_that_has_missed_a_restore_shows_no_initial_balance,
+        "never had",
+    ),
+    (
+        seals.a_welcome_tells_no_lives,
+        minorities.test_a_node_that_has_missed_a_reset_learns_who_was_replaced_before_it_votes,
+        "would count",
+    ),
+    (
+        seals.only_voters_withdraw_a_seal,
+        minorities.test_a_leftover_seal_and_a_lost_disk_do_not_stop_the_bank,
+        "stays stopped",
+    ),
+    (
+        seals.a_revoke_spares_the_begin,
+        minorities.test_a_late_begin_does_nothing_where_the_withdrawal_has_left_the_seal,
+        "has erased",
+    ),
+    (
+        seals.a_revoke_spares_old_welcomes,
+        minorities.test_the_welcome_of_a_lost_disk_does_nothing_after_the_withdrawal,
+        "has erased",
     ),
 ]
 

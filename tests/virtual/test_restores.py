@@ -57,12 +57,17 @@ async def balances(bank):
 
 @asynccontextmanager
 async def nobody_votes_with_initial_balances(bank):
+    """Except for one latecomer, which neither leads nor shows its state."""
+
     async def watch():
         while True:
-            for node in bank.nodes.values():
-                account = node.replica.machine.state.accounts.get(1)
-                if node.incarnation > 1 and account and not node.replica.acceptor.learner:
-                    assert account.balance == 0, f"node {node.me} votes without the restored state"
+            voters = [node for node in bank.nodes.values() if node.incarnation > 1 and node.standing.votes]
+            accounts = {node: node.replica.machine.state.accounts.get(1) for node in voters}
+            lacking = [node for node, account in accounts.items() if account and account.balance]
+            for node in lacking:
+                is_minority = len(lacking) == 1 and node.replica.ctx.others
+                is_harmless = is_minority and node.has_placeholder_state() and not node.replica.leads
+                assert is_harmless, f"node {node.me} votes without the restored state"
             await asyncio.sleep(0.002)
 
     async with asyncio.TaskGroup() as tasks:

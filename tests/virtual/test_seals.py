@@ -234,6 +234,7 @@ async def test_a_reset_that_has_stopped_the_bank_is_finished_only_by_its_own_kin
     await save(bank)
     with losing("begin", bank.nodes), pytest.raises(UnconfirmedError):
         await reset(bank)
+    bank.kill(6)  # it may have begun, so the seal cannot be withdrawn
     async with bank.admin() as admin:
         assert await Sealing(bank.topology, admin.call, "Another command").settle() is None
         assert not await pays(bank)
@@ -313,7 +314,7 @@ async def test_init_adds_no_cluster_to_a_sealed_bank(bank):
     await add_nodes(bank, 3)
     with losing("begin", bank.nodes), pytest.raises(UnconfirmedError):
         await reset(bank)
-    with pytest.raises(formation.FormationError, match="repeat that command"):
+    with pytest.raises(formation.FormationError, match="unseal"):
         await formation.form(bank.topology, bank.secret)
     await reset(bank)
     await bank.healthy()

@@ -81,6 +81,7 @@ class Welcome(Message, tag=121):
       to the running bank, and so be missing from a client's topology.
     * ``affiliation``: a later Welcome follows when it changes. A peer that is refused for it gets one too.
     * ``begun_by``: the id of the command that began the incarnation (``protocol/seals.py``).
+    * ``lives``: those of the replaced members; None from a learner, which may have forgotten some.
     """
 
     version: int
@@ -91,6 +92,7 @@ class Welcome(Message, tag=121):
     added: dict[ClusterId, tuple[Place, ...]] = msgspec.field(default_factory=dict)
     affiliation: Affiliation = msgspec.field(default_factory=Affiliation)
     begun_by: str = ""
+    lives: dict[NodeId, int] | None = None
 
 
 class Command(Message, tag=122):

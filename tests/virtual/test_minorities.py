@@ -1,0 +1,164 @@
+"""The bank recovers with its data whenever only a minority has lost any, whatever a reset has left behind."""
+
+import asyncio
+
+import pytest
+
+from consensus.client.sealing import Sealing, UnconfirmedError
+from consensus.protocol.seals import Seal
+from tests.virtual.bank import on_virtual_bank, until
+from tests.virtual.test_restores import SAVED, THREE, balances, lose_disk, restore, save
+from tests.virtual.test_seals import SIX, has_kept_the_payment, losing, part, pays, reset
+
+pytestmark = pytest.mark.long
+LATE_AND_LOST = [(3, 1), (1, 2)]
+
+
+async def unseal(bank):
+    """Why each seal stays."""
+    async with bank.admin() as admin:
+        return list((await Sealing(bank.topology, admin.call, "An unsealing").unseal()).values())
+
+
+async def seal_everybody(bank):
+    """Returns the ``begin`` commands, which have not arrived."""
+    with losing("begin", bank.nodes) as begins, pytest.raises(UnconfirmedError):
+        await reset(bank)
+    return begins
+
+
+@pytest.mark.parametrize(("late", "lost"), LATE_AND_LOST)
+@on_virtual_bank(THREE)
+async def test_a_missed_reset_and_a_lost_disk_do_not_stop_the_bank(bank, late, lost):
+    await save(bank)
+    bank.kill(late)
+    await reset(bank)
+    assert await pays(bank)
+    await lose_disk(bank, lost)
+    bank.start(late)
+    assert await has_kept_the_payment(bank), "the bank stays stopped"
+    await bank.healthy()
+
+
+@pytest.mark.parametrize(("late", "lost"), LATE_AND_LOST)
+@on_virtual_bank(THREE)
+async def test_a_missed_restore_and_a_lost_disk_do_not_stop_the_bank(bank, late, lost):
+    await save(bank)
+    bank.kill(late)
+    await restore(bank)
+    assert await pays(bank)
+    await lose_disk(bank, lost)
+    bank.start(late)
+    await bank.healthy()
+    assert await has_kept_the_payment(bank) and await balances(bank) == SAVED
+
+
+@on_virtual_bank(THREE)
+async def test_a_node_that_has_missed_a_restore_shows_no_initial_balance(bank):
+    """Node 1 is the first leader. It hears of the restore, but sealed nodes send it no state."""
+    await save(bank)
+    bank.kill(1)
+    await restore(bank)
+    await seal_everybody(bank)
+    bank.start(1)
+    await until(lambda: 1 in bank.nodes and bank.nodes[1].incarnation == 2)
+    async with bank.admin() as admin:
+        assert (await admin.call(1, "origin"))["origin"] is None, "an origin that the bank never had"
+    async with bank.client() as client:
+        assert not (await client.read([1], level="eventual", deadline_s=1)).values
+
+
+@on_virtual_bank(THREE)
+async def test_a_node_that_has_missed_a_reset_learns_who_was_replaced_before_it_votes(bank):
+    await bank.healthy()
+    bank.kill(1), bank.kill(3)
+    bank.nodes[2]._switch_incarnation(Seal(2, "a", lives=((3, 1),)), "voter")
+    bank.start(1)
+    await until(lambda: 1 in bank.nodes and bank.nodes[1].incarnation == 2)
+    assert bank.nodes[1].standing.votes
+    assert bank.nodes[1].life_of(3) == 1, "the replaced node would count"
+
+
+@on_virtual_bank(SIX)
+async def test_a_leftover_seal_and_a_lost_disk_do_not_stop_the_bank(bank):
+    with losing("seal", [2, 3, 5, 6]), losing("unseal", [1, 4]), pytest.raises(UnconfirmedError):
+        await reset(bank)
+    assert await pays(bank)
+    await lose_disk(bank, 2, 5)
+    await asyncio.sleep(2)
+    note = bank.nodes[1].status()["note"]
+    assert "unseal" in note and "repeat" not in note
+    assert await unseal(bank) == [""], "the bank stays stopped"
+    await bank.healthy()
+    assert await has_kept_the_payment(bank) and await unseal(bank) == []
+
+
+@on_virtual_bank(SIX)
+async def test_a_seal_that_has_stopped_the_bank_is_withdrawn_once_every_node_answers(bank):
+    assert await pays(bank)
+    await seal_everybody(bank)
+    bank.kill(6)
+    (obstacle,) = await unseal(bank)
+    assert "node 6 cannot take part" in obstacle and not await pays(bank)
+    bank.start(6)
+    await asyncio.sleep(1)
+    assert await unseal(bank) == [""] and await has_kept_the_payment(bank)
+
+
+@on_virtual_bank(THREE)
+async def test_a_seal_stays_if_a_node_has_begun(bank):
+    part(bank, [3], [1, 2], 3)
+    with losing("begin", [1, 2]), pytest.raises(UnconfirmedError):
+        await reset(bank)
+    (obstacle,) = await unseal(bank)
+    assert "has begun anew" in obstacle
+    await until(lambda: {node.incarnation for node in bank.nodes.values()} == {2})
+
+
+@on_virtual_bank(THREE)
+async def test_a_seal_stays_if_a_node_begins_during_the_withdrawal(bank):
+    part(bank, [3], [1, 2], 3)
+    begin = (await seal_everybody(bank))[0][2]
+    async with bank.admin() as admin:
+
+        async def call(node, name, **arguments):
+            if (node, name) == (3, "revoke"):
+                await admin.call(3, "begin", **begin)
+            return await admin.call(node, name, **arguments)
+
+        assert all((await Sealing(bank.topology, call, "An unsealing").unseal()).values())
+    assert bank.nodes[1].folder.seals and bank.nodes[2].folder.seals
+    await until(lambda: {node.incarnation for node in bank.nodes.values()} == {2})
+    assert await pays(bank)
+
+
+@on_virtual_bank(THREE)
+async def test_a_late_begin_does_nothing_where_the_withdrawal_has_left_the_seal(bank):
+    begins = await seal_everybody(bank)
+    with losing("unseal", [3]):
+        await unseal(bank)
+    assert await pays(bank)
+    async with bank.admin() as admin:
+        for node, name, arguments in begins:
+            await admin.ask_one(node, name, **arguments)
+    await asyncio.sleep(1)
+    assert await has_kept_the_payment(bank), "a late command has erased a transfer"
+
+
+@on_virtual_bank(THREE)
+async def test_the_welcome_of_a_lost_disk_does_nothing_after_the_withdrawal(bank):
+    """Node 3 begins, and loses its disk. Node 2 simulates a failure, and so keeps that Welcome for later."""
+    assert await pays(bank)
+    part(bank, [1], [3], 1)
+    begin = (await seal_everybody(bank))[0][2]
+    async with bank.admin() as admin:
+        await admin.call(2, "fail")
+        await admin.call(3, "begin", **begin)
+        await asyncio.sleep(0.1)
+        bank.network.cut([3], [1, 2], 1)  # they do not notice its end
+        bank.kill(3), bank.wipe(3), bank.start(3)
+        await asyncio.sleep(0.1)
+        assert await unseal(bank) == [""]
+        await admin.call(2, "recover")
+    await asyncio.sleep(3)
+    assert await has_kept_the_payment(bank), "a late Welcome has erased a transfer"
