@@ -36,11 +36,17 @@ class BusySocket(AsyncWebsocketConsumer):
 
     Channels normally closes old database connections before each message, in another thread. This class skips
     that step. While a page is open and nine nodes report, the step would take a fifth of the site's CPU time.
+
+    Channels also takes three turns of the event loop for each message. When turns are long, messages then
+    come faster than they are read, and the backlog grows for ever. This class reads all that have arrived.
     """
 
     async def __call__(self, scope: Scope, receive: Receive, send: SendMessage) -> None:
+        self.scope, self.base_send = scope, send
         try:
-            await super().__call__(scope, receive, send)
+            with suppress(StopConsumer):
+                while True:
+                    await self.dispatch(await receive())
         finally:  # Channels skips ``disconnect`` after an exception or a cancellation
             self.release()
 

@@ -3,8 +3,8 @@
 The site sends them itself, so they start at once and never outlive it. They are zero transfers, which take
 the rounds of a payment, but change and lock no account.
 
-The traffic pauses while the planner needs the processor. It stops while a cluster is down, and if the planner
-has seen none of it for 20 seconds.
+The traffic pauses while the planner needs the processor, and thins out while the site itself is short of it.
+It stops while a cluster is down, and if the planner has seen none of it for 20 seconds.
 """
 
 import asyncio
@@ -24,6 +24,10 @@ from consensus.protocol.types import AccountId
 NAME: Final = "the redistribution's own transfers"
 CLIENTS: Final = 100
 """Each sends its next transfer when it has an answer, so throughput rises as fewer cross clusters."""
+CLIENTS_MIN: Final = 4
+CLIENTS_STEP: Final = 10
+PACE_S: Final = 0.25
+"""The number of clients is revised this often. It is halved if the site has come that much too late."""
 TRADERS_MAX: Final = 12_000
 """In a larger bank only so many accounts trade, or a plan would have to wait for millions of transfers."""
 TRANSFERS_PER_TRADER: Final = GOOD_TRANSFERS_PER_ACCOUNT
@@ -70,6 +74,7 @@ class OwnLoad:
         self._unpaused = asyncio.Event()
         self._counted_from_ms: float | None = None
         self._committed = 0
+        self._clients = self._clients_wanted = 0
 
     @property
     def is_running(self) -> bool:
@@ -117,24 +122,37 @@ class OwnLoad:
     async def _send(self) -> None:
         client = gateway.client_factory()
         sender, transfers = ZeroSender(client), _transfers(topology().accounts)
-        ends_at = asyncio.get_running_loop().time() + DURATION_MAX_S
+        now = asyncio.get_running_loop().time
+        ends_at = now() + DURATION_MAX_S
         await client.start()
         try:
             self.count_anew()
+            self._clients, self._clients_wanted = 0, CLIENTS
             async with asyncio.TaskGroup() as group:
-                for _ in range(CLIENTS):
-                    group.create_task(self._send_in_turn(sender, transfers, ends_at))
+                while now() < ends_at:
+                    while self._clients < self._clients_wanted:
+                        self._clients += 1
+                        group.create_task(self._send_in_turn(sender, transfers))
+                    due_at = now() + PACE_S
+                    await asyncio.sleep(PACE_S)
+                    self._clients_wanted = _paced(self._clients_wanted, late_s=now() - due_at)
+                self._clients_wanted = 0
         finally:
             await client.close()
 
-    async def _send_in_turn(self, sender: ZeroSender, transfers: Iterator[list[int]], ends_at: float) -> None:
-        now = asyncio.get_running_loop().time
-        while now() < ends_at:
+    async def _send_in_turn(self, sender: ZeroSender, transfers: Iterator[list[int]]) -> None:
+        while self._clients <= self._clients_wanted:
             await self._unpaused.wait()
             result = await sender.send(*next(transfers))
             self._committed += result.outcome == COMMITTED
             if result.outcome in (REFUSED, UNKNOWN):
                 await asyncio.sleep(BACKOFF_S)
+        self._clients -= 1
+
+
+def _paced(clients: int, late_s: float) -> int:
+    """The clients share the site's event loop with the mover and the pages, which must get their turns."""
+    return min(CLIENTS, max(CLIENTS_MIN, clients // 2) if late_s > PACE_S else clients + CLIENTS_STEP)
 
 
 def _transfers(accounts: int) -> Iterator[list[int]]:

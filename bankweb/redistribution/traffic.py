@@ -20,6 +20,7 @@ from bankweb.redistribution.drains import drains
 from bankweb.redistribution.models import Reset
 from bankweb.redistribution.schemas import AccessStats
 from bankweb.rest.problems import Problem
+from bankweb.tasks import start
 from consensus.node.clock import read_us
 from consensus.protocol.types import ClusterId, NodeId
 from consensus.redistribution import plans
@@ -43,6 +44,8 @@ STRAGGLERS_S: Final = 0.5
 FRESH_S: Final = 0.5
 """By default, collected traffic is reused for this long."""
 ASK_DEADLINE_S: Final = 2.0
+"""A question is given up once its node has been silent for this long."""
+ASK_DEADLINE_MAX_S: Final = 30.0
 HOT_ACCOUNTS_MAX: Final = 20
 HISTORY_BUCKETS: Final = 30
 HISTORY_BUCKET_S: Final = 2.0
@@ -447,8 +450,26 @@ def _are_not_ambient_accounts(account_count: int) -> Mask:
 
 
 async def ask(node: NodeId, name: str, **arguments: Any) -> Any:
-    """Send the request ``name`` to a node. Returns the body of its answer, or None if none came in time."""
-    return await connections().ask(node, name, deadline_s=ASK_DEADLINE_S, **arguments)
+    """Send the request ``name`` to a node. Returns the body of its answer, or None if none came in time.
+
+    A busy site reads every answer late. If it dropped late answers, it could repeat a question for ever. So
+    it waits on while the node's reports arrive, behind which the answer may be.
+    """
+    question = start(connections().ask(node, name, deadline_s=ASK_DEADLINE_MAX_S, **arguments))
+    try:
+        while True:
+            reports = _reports_of(node)
+            if (await asyncio.wait([question], timeout=ASK_DEADLINE_S))[0]:
+                return question.result()
+            if _reports_of(node) == reports:
+                return None
+    finally:
+        question.cancel()
+
+
+def _reports_of(node: NodeId) -> int:
+    view = connections().nodes.get(node)
+    return view.reports if view else 0
 
 
 def now_ms() -> float:

@@ -1,6 +1,7 @@
 """The load that *Redistribute* brings: its zero transfers, its pause, and its rate. The client is a fake."""
 
 import asyncio
+import time
 from itertools import cycle
 from types import SimpleNamespace
 
@@ -99,6 +100,25 @@ async def test_zero_transfers_fill_the_window_the_planner_is_alone_and_accounts_
     done = await settled(site, key)
     assert (done["status"], client.amounts) == ("done", {0})
     assert done["before"]["throughput_tps"] > 0 and done["observed"]["throughput_tps"] > 0
+
+
+async def test_the_load_thins_out_while_the_site_is_late_and_then_grows_again(client, monkeypatch):
+    from bankweb.redistribution import own_load
+
+    monkeypatch.setattr(own_load, "CLIENTS", 32)
+    monkeypatch.setattr(own_load, "PACE_S", 0.01)
+    load = own_load.OwnLoad()
+    load.start()
+    try:
+        await until(lambda: client.singles)
+        for _ in range(20):
+            time.sleep(0.03)  # noqa: ASYNC251  (the site is short of processor time)
+            await asyncio.sleep(0)
+        assert load._clients == own_load.CLIENTS_MIN
+        monkeypatch.setattr(own_load, "PACE_S", 0.1)
+        await until(lambda: load._clients == 32)
+    finally:
+        await load.stop()
 
 
 @pytest.mark.parametrize(("second", "most"), [((31, 2), 1), ((1, 2), 1), ((2, 32), 2)])
