@@ -87,12 +87,21 @@ class Course:
         self._unplaced.append((at, kind, text))
         self._place_marks()
 
+    def unmark(self, at: float, text: str) -> None:
+        unplaced = [event for event in self._unplaced if (event[0], event[2]) != (at, text)]
+        self._unplaced = deque(unplaced, maxlen=MARKS_MAX)
+        placed = round(self._seconds_at(at), 2), text
+        self._row.marks = [each for each in self._row.marks if (each["seconds"], each["text"]) != placed]
+
+    def _seconds_at(self, at: float) -> float:
+        return self._earlier_steps_s + max(0.0, at - self._began_at)
+
     def _place_marks(self) -> None:
         measured_until = self._began_at + self._point_ended.seconds
         for event in [event for event in self._unplaced if event[0] <= measured_until]:
             self._unplaced.remove(event)
             at, kind, text = event
-            self.mark_second(self._earlier_steps_s + max(0.0, at - self._began_at), kind, text)
+            self.mark_second(self._seconds_at(at), kind, text)
 
     def mark_second(self, seconds: float, kind: MarkKind, text: str) -> None:
         marks = [*self._row.marks, msgspec.to_builtins(BenchmarkMark(round(seconds, 2), kind, text))]

@@ -1,10 +1,19 @@
-"""Notices the faults, elections and redistributions of the live bank during a benchmark or a move."""
+"""Notices the faults, elections and redistributions of the live bank during a benchmark or a move.
 
+A node dates its own events, but it cannot report that it was killed or paused. The site notices that, and a
+busy site may do so seconds after the election that followed. So if another node has stood for election
+because of its silence, the fault is dated back to the start of that silence.
+"""
+
+import math
 import time
-from typing import Any, Final, Protocol
+from collections import deque
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple, Protocol
 
 from bankweb.benchmarks.schemas import MarkKind
 from bankweb.orchestration import faults, processes
+from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.orchestration.nodes import state_of
 from consensus.protocol.types import NodeId
@@ -13,12 +22,34 @@ from consensus.trace.events import FAULT_STATES, RETURN_KINDS
 _PLAN_STEPS: Final = {"hg.snapshot": "planning", "mig.start": "moves begin"}
 """A plan has many such events, and only its first of each kind is marked."""
 _PLAN_ENDS: Final = {"mig.done": "moves end", "mig.abort": "moves stop"}
-REPORT_DELAY_MAX_S: Final = 3.0
-"""An event that seems older when it arrives has its time from a wrong clock."""
+FAULTS_MAX: Final = 200
 
 
 class Marked(Protocol):
     def mark(self, at: float, kind: MarkKind, text: str) -> None: ...
+
+    def unmark(self, at: float, text: str) -> None: ...
+
+
+@dataclass
+class Fault:
+    """Of a node, or of the link between two. The times are UNIX times.
+
+    ``last_sign`` is when the node was last known to work, if the fault may have begun as early as that.
+    """
+
+    nodes: tuple[NodeId, ...]
+    text: str
+    began: float
+    last_sign: float = math.inf
+    ended: float = math.inf
+
+
+class _Timeout(NamedTuple):
+    """A node has given up on its leader, and stands for election."""
+
+    at: float
+    silent_since: float
 
 
 class Marker(Listener):
@@ -29,10 +60,14 @@ class Marker(Listener):
         self._marks_plans = marks_plans
         self._latest: dict[object, str] = {}
         """The latest text about each node, link, ballot and step of a plan."""
+        self.faults: deque[Fault] = deque(maxlen=FAULTS_MAX)
+        self._last_signs: dict[NodeId, float] = {}
+        self._timeouts: dict[NodeId, _Timeout] = {}
+        """For each node, the first timeout on it since its last sign."""
         if not marks_present:
             return
         for node in connections().nodes:
-            self._node_is(node, state_of(node))
+            self._node_is(node, state_of(node), time.time())
         for link in faults.links():
             self.on_event({"k": "link.cut", "a": link.source, "b": link.target, "what": str(link.fault)})
 
@@ -41,38 +76,98 @@ class Marker(Listener):
     ) -> None:
         for event in events:
             self.on_event(event)
+        if events:
+            self._last_signs[node] = _time_of(events[-1])
 
     def on_connect(self, node: NodeId) -> None:
-        self._node_is(node, "up")
+        self._node_is(node, "up", time.time())
 
     def on_disconnect(self, node: NodeId) -> None:
         if processes.state(node) != "paused":
-            self._node_is(node, "down")
+            self._node_is(node, "down", time.time())
 
     def on_event(self, event: dict[str, Any]) -> None:
-        kind, at_us = event.get("k"), event.get("ts")
+        kind = event.get("k")
         if kind in FAULT_STATES or kind in RETURN_KINDS:
-            self._node_is(event["n"], FAULT_STATES.get(kind, "up"), at_us)
+            self._node_is(event["n"], FAULT_STATES.get(kind, "up"), _time_of(event), is_own="ns" in event)
         elif kind in ("link.cut", "link.heal"):
-            ends = min(event["a"], event["b"]), max(event["a"], event["b"])
-            text = f"link {ends[0]}–{ends[1]} {event.get('what', 'healed')}"
-            self._mark(ends, "fault" if kind == "link.cut" else "recovery", text, at_us)
+            self._link_is(event)
+        elif kind == "paxos.ballot" and event.get("silent"):
+            at = _time_of(event)
+            self._on_timeout(event["silent"], _Timeout(at, at - event.get("since_ms", 1) / 1_000))
         elif kind == "paxos.leader" and event["leader"] == event["n"]:
-            self._mark(("ballot", *event["b"]), "election", f"node {event['n']} elected", at_us)
+            self._mark(("ballot", *event["b"]), "election", f"node {event['n']} elected", _time_of(event))
         elif kind in _PLAN_STEPS and self._marks_plans:
-            self._mark((event["plan"], kind), "redistribution", _PLAN_STEPS[kind], at_us)
+            self._mark((event["plan"], kind), "redistribution", _PLAN_STEPS[kind], _time_of(event))
         elif kind in _PLAN_ENDS and "batch" not in event and self._marks_plans:
-            self._mark((event["plan"], kind), "redistribution", _PLAN_ENDS[kind], at_us)
+            self._mark((event["plan"], kind), "redistribution", _PLAN_ENDS[kind], _time_of(event))
 
-    def _node_is(self, node: NodeId, state: str, at_us: int | None = None) -> None:
-        if state != "up":
-            self._mark(node, "fault", f"node {node} {state}", at_us)
-        elif node in self._latest:
-            self._mark(node, "recovery", f"node {node} back", at_us)
+    def _link_is(self, event: dict[str, Any]) -> None:
+        ends, at = (min(event["a"], event["b"]), max(event["a"], event["b"])), _time_of(event)
+        text, fault = f"link {ends[0]}–{ends[1]} {event.get('what', 'healed')}", self._newest_fault(ends)
+        if event["k"] == "link.heal":
+            if self._mark(ends, "recovery", text, at):
+                self._end_fault(ends, at)
+        elif self._mark(ends, "fault", text, at):
+            self._end_fault(ends, at)
+            self.faults.append(Fault(ends, text, at))
+        elif fault and at < fault.began:  # the site has dated it by the node's answer, which came first
+            self._date_back(fault, at)
 
-    def _mark(self, subject: object, kind: MarkKind, text: str, at_us: int | None) -> None:
-        if self._latest.get(subject) != text:
-            self._latest[subject] = text
-            now = time.time()
-            at = now if at_us is None else min(now, max(at_us / 1e6, now - REPORT_DELAY_MAX_S))
-            self._course.mark(at, kind, text)
+    def _node_is(self, node: NodeId, state: str, at: float, *, is_own: bool = False) -> None:
+        if state == "up":
+            if node in self._latest and self._mark(node, "recovery", f"node {node} back", at):
+                self._end_fault((node,), at)
+                self._last_signs[node] = max(at, self._last_signs.get(node, at))
+        elif self._mark(node, "fault", text := f"node {node} {state}", at):
+            was_silent = self._end_fault((node,), at)
+            last_sign = math.inf if is_own or was_silent else self._last_signs.get(node, -math.inf)
+            self.faults.append(Fault((node,), text, at, last_sign))
+            self._explain_timeout(node)
+
+    def _on_timeout(self, node: NodeId, timeout: _Timeout) -> None:
+        first = self._timeouts.get(node)
+        if first is None or timeout.at < first.at or first.at < self._last_signs.get(node, -math.inf):
+            self._timeouts[node] = timeout
+            self._explain_timeout(node)
+
+    def _explain_timeout(self, node: NodeId) -> None:
+        """The timeout and the fault come over different connections, and so in either order."""
+        fault, timeout = self._newest_fault((node,)), self._timeouts.get(node)
+        if fault and timeout and fault.last_sign <= timeout.at < fault.began:
+            self._date_back(fault, max(fault.last_sign, timeout.silent_since))
+
+    def _newest_fault(self, nodes: tuple[NodeId, ...]) -> Fault | None:
+        return next((fault for fault in reversed(self.faults) if fault.nodes == nodes), None)
+
+    def _end_fault(self, nodes: tuple[NodeId, ...], at: float) -> bool:
+        """Returns whether there was one."""
+        fault = self._newest_fault(nodes)
+        if fault is None or fault.ended < math.inf:
+            return False
+        fault.ended = at
+        return True
+
+    def _date_back(self, fault: Fault, at: float) -> None:
+        self._course.unmark(fault.began, fault.text)
+        fault.began = at
+        self._course.mark(at, "fault", fault.text)
+
+    def _mark(self, subject: object, kind: MarkKind, text: str, at: float) -> bool:
+        """Returns whether it is news."""
+        if self._latest.get(subject) == text:
+            return False
+        self._latest[subject] = text
+        self._course.mark(at, kind, text)
+        return True
+
+
+def _time_of(event: dict[str, Any]) -> float:
+    """By the site's clock. A node's clock is corrected only if it is certain to differ."""
+    now, at_us = time.time(), event.get("ts")
+    if at_us is None:
+        return now
+    reading = clocks().reading(event.get("n", 0)) if "ns" in event else None
+    if reading is not None and abs(reading.offset_us) > reading.within_us:
+        at_us -= reading.offset_us
+    return min(now, float(at_us) / 1e6)

@@ -8,16 +8,16 @@ that lacks a round is not kept.
 import asyncio
 import gzip
 import logging
-import math
 import time
 from bisect import bisect_left
 from collections import deque
-from collections.abc import AsyncIterator, Hashable, Iterable
+from collections.abc import AsyncIterator, Collection, Hashable, Iterable
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
 import msgspec
 
+from bankweb.benchmarks.marks import Fault
 from bankweb.observatory.live import TICK_S, live_feed
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution import records
@@ -39,7 +39,7 @@ AFTERMATH_S: Final = 0.15
 LEAD_S: Final = 0.3
 """The nodes are asked for the events of a span, since their clocks differ. This covers the way there."""
 OUTAGE_S: Final = 1.0
-"""A fault this long before a batch begins can still hold it up."""
+"""A fault that began this long before a batch, and lasts, can still hold it up."""
 FEED_EVENTS_MAX: Final = 50_000
 NEAR_US: Final = 500_000
 """Of a long wait, a clip has only what is this near to a round of its batch, a fault or an election."""
@@ -61,20 +61,27 @@ type Claim = tuple[float, ...]
 
 
 class BatchClips:
-    def __init__(self, row: Redistribution, stored_batches: Iterable[MoveBatch], ask: Ask) -> None:
-        self._row, self._ask = row, ask
+    def __init__(
+        self,
+        row: Redistribution,
+        stored_batches: Iterable[MoveBatch],
+        ask: Ask,
+        faults: Collection[Fault] = (),
+    ) -> None:
+        """The caller adds to ``faults``, and corrects their times."""
+        self._row, self._ask, self._faults = row, ask, faults
         self._jobs = Jobs("the clip of a batch")
         self._fed: deque[TraceEvent] = deque(maxlen=FEED_EVENTS_MAX)
         self._states_before: dict[int, State] = {}
-        self._fault_s: dict[ClusterId, float] = {}
+        self._near_a_fault: list[tuple[MoveBatch, State]] = []
         self._retries_left = RETRIES_MAX
         self._claims: dict[ClipRole, Claim] = {}
         for batch in stored_batches:
-            self._take_roles(batch)
+            self._win(_claims_of(batch))
 
     @asynccontextmanager
     async def keeping(self) -> AsyncIterator[None]:
-        with live_feed().followed_by(self._on_events):
+        with live_feed().followed_by(self._fed.extend):
             try:
                 yield
             finally:
@@ -82,13 +89,9 @@ class BatchClips:
 
     async def settle(self, nodes: Iterable[NodeId]) -> None:
         """Wait until the clips are stored, and until the live feed has what ``nodes`` have counted."""
-        await asyncio.gather(self._jobs.join(), self._held_events(nodes, "", time.time()))
-
-    def _on_events(self, events: list[TraceEvent]) -> None:
-        self._fed += events
-        for event in events:
-            if event["k"] in FAULT_STATES or event["k"] == "link.cut":
-                self._fault_s[_cluster_of(event)] = event["ts"] / 1e6
+        await self._held_events(nodes, "", time.time())
+        while self._jobs:  # one job may start another
+            await self._jobs.join()
 
     def note(self, batch: MoveBatch) -> None:
         """Called when ``batch`` begins, and when it is over."""
@@ -96,27 +99,39 @@ class BatchClips:
             self._states_before[batch.number] = live_feed().state
             return
         state = self._states_before.pop(batch.number)
-        for role in self._take_roles(batch):
-            self._jobs.cancel(role)
-            self._jobs.start(self._keep(batch, role, state), key=role)
+        for role in self._win(_claims_of(batch)):
+            self._start_keeping(batch, role, state)
+        if batch.phase in _ROUNDS and self._recent_faults(batch):
+            if not self._near_a_fault:
+                self._jobs.start(self._choose_the_one_in_a_fault())
+            self._near_a_fault.append((batch, state))
 
-    def _take_roles(self, batch: MoveBatch) -> list[ClipRole]:
-        if batch.phase not in _ROUNDS:
-            return []
-        claims: dict[ClipRole, Claim] = {"first": (-batch.number,), "slowest": (batch.took_ms,)}
-        if batch.phase == "rolled_back":
-            claims["rolled_back"] = (-batch.number,)
-        fault_s = max(self._fault_s.get(cluster, -math.inf) for cluster in (batch.source, batch.target))
-        if fault_s > batch.began_s - OUTAGE_S:
-            claims["fault"] = (fault_s, batch.took_ms)
+    def _win(self, claims: dict[ClipRole, Claim]) -> list[ClipRole]:
         won = {role: claim for role, claim in claims.items() if claim > self._claims.get(role, ())}
         self._claims |= won
         return list(won)
 
+    def _start_keeping(self, batch: MoveBatch, role: ClipRole, state: State) -> None:
+        self._jobs.cancel(role)
+        self._jobs.start(self._keep(batch, role, state), key=role)
+
+    def _recent_faults(self, batch: MoveBatch) -> list[Fault]:
+        nodes, since_s = set(_nodes_of(batch)), batch.began_s - OUTAGE_S
+        return [each for each in self._faults if each.began > since_s and nodes.issuperset(each.nodes)]
+
+    async def _choose_the_one_in_a_fault(self) -> None:
+        """When a leader's fault began is known only once the other nodes have reported their timeouts."""
+        while candidates := self._near_a_fault.copy():
+            nodes = {node for batch, _ in candidates for node in _nodes_of(batch)}
+            await self._held_events(nodes, "", time.time())
+            for batch, state in candidates:
+                met_s = [fault.began for fault in self._recent_faults(batch) if _has_met(batch, fault)]
+                if met_s and self._win({"fault": (max(met_s), batch.took_ms)}):
+                    self._start_keeping(batch, "fault", state)
+            del self._near_a_fault[: len(candidates)]
+
     async def _keep(self, batch: MoveBatch, role: ClipRole, state: State) -> None:
-        clusters = (batch.source, batch.target)
-        nodes = [node for cluster in clusters for node in topology().cluster_by_id[cluster].members]
-        held = await self._held_events(nodes, _id_of(batch), batch.began_s - LEAD_S)
+        held = await self._held_events(_nodes_of(batch), _id_of(batch), batch.began_s - LEAD_S)
         fed = [event for event in self._fed if event["q"] > state["q"] and not _is_held_loss(event)]
         data = await asyncio.to_thread(cut, self._row.key, batch, state, [*held, *fed])
         if data is not None:
@@ -144,6 +159,25 @@ class BatchClips:
         await asyncio.gather(*map(fetch, nodes))
         await asyncio.sleep(TICK_S)
         return events
+
+
+def _claims_of(batch: MoveBatch) -> dict[ClipRole, Claim]:
+    if batch.phase not in _ROUNDS:
+        return {}
+    claims: dict[ClipRole, Claim] = {"first": (-batch.number,), "slowest": (batch.took_ms,)}
+    if batch.phase == "rolled_back":
+        claims["rolled_back"] = (-batch.number,)
+    return claims
+
+
+def _has_met(batch: MoveBatch, fault: Fault) -> bool:
+    frozen_s = batch.frozen_s
+    return frozen_s is not None and fault.began < frozen_s + batch.took_ms / 1_000 and frozen_s < fault.ended
+
+
+def _nodes_of(batch: MoveBatch) -> list[NodeId]:
+    clusters = topology().cluster_by_id
+    return [*clusters[batch.source].members, *clusters[batch.target].members]
 
 
 def cut(plan: str, batch: MoveBatch, state: State, events: list[TraceEvent]) -> bytes | None:

@@ -61,6 +61,7 @@ class CostMeter:
         self._reason_by_transfer: FIFOCache[int, str] = FIFOCache(REMEMBERED_MAX)
         self._accounts_by_frozen_ms: Counter[float] = Counter()
         self._batches_by_phase: Counter[str] = Counter()
+        self.marker = Marker(self, marks_plans=False, marks_present=False)
         for batch in batches:
             self.count(batch)
 
@@ -72,13 +73,12 @@ class CostMeter:
             for second in feed.state["series"]:
                 if second["ts"] >= self._began_us - BEFORE_US:
                     self._add_latencies(second["ts"], "before", second["hist"])
-        marker = Marker(self, marks_plans=False, marks_present=False)
-        connections().listeners.append(marker)
+        connections().listeners.append(self.marker)
         try:
             with feed.followed_by(self._on_events):
                 yield
         finally:
-            connections().listeners.remove(marker)
+            connections().listeners.remove(self.marker)
 
     def end_moves(self) -> None:
         self._ended_us = now_us()
@@ -86,12 +86,16 @@ class CostMeter:
     def count(self, batch: MoveBatch) -> None:
         if batch.phase:
             self._batches_by_phase[batch.phase] += 1
-        if batch.taken:
+        if batch.frozen_s is not None:  # otherwise ``took_ms`` is only how long the site has waited
             self._accounts_by_frozen_ms[batch.took_ms] += len(batch.taken)
 
     def mark(self, at: float, kind: MarkKind, text: str) -> None:
         if len(self._counts.marks) < MARKS_MAX:
             self._counts.marks.append(schemas.TimelineMark(round(at * 1e6), kind, text))
+
+    def unmark(self, at: float, text: str) -> None:
+        wrong = round(at * 1e6), text
+        self._counts.marks = [mark for mark in self._counts.marks if (mark.at_us, mark.text) != wrong]
 
     def _on_events(self, events: list[TraceEvent]) -> None:
         for event in events:

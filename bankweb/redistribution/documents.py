@@ -33,7 +33,7 @@ def summary(row: Redistribution) -> schemas.Redistribution:
         id=row.key,
         plan=row.digest,
         status=row.status,
-        reason=row.reason or (execution.obstacle if execution else "") or None,
+        reason=row.reason or (execution.delay if execution else "") or None,
         origin=row.origin,
         undoes=row.undoes or None,
         purpose="undo" if row.undoes else cast("schemas.Purpose", row.purpose),

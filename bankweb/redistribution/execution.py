@@ -68,7 +68,7 @@ class Execution:
     def __init__(self, row: Redistribution, stored_batches: list[MoveBatch], load: OwnLoad) -> None:
         self.row, self.load = row, load
         self.phase = "migrate"
-        self.is_measuring = False
+        self.is_measuring = self._awaits_bank = False
         self.moving = {batch.number: batch for batch in stored_batches if not batch.phase}
         """The batches that are in progress, by number."""
         plan = records.unpacked(row.plan)
@@ -81,7 +81,7 @@ class Execution:
             load="expected" if row.own_traffic else "unknown", drained=gatherer().emptied() - self._clusters,
         )  # fmt: skip
         self._costs = CostMeter(row, stored_batches, lambda: self.mover.state == PAUSED and not self.moving)
-        self._clips = BatchClips(row, stored_batches, ask)
+        self._clips = BatchClips(row, stored_batches, ask, self._costs.marker.faults)
         if row.status == PAUSED:
             self.mover.pause()
         elif row.status == ABORTED:
@@ -96,6 +96,14 @@ class Execution:
         if self.mover.state == ABORTED:
             return f"{down}, and has to tell how its last batch ended"
         return f"{down}, and the moves wait for it"
+
+    @property
+    def delay(self) -> str:
+        """Why no account has moved for a while; "" if they move."""
+        if self.obstacle or self.phase != "migrate":
+            return self.obstacle
+        awaited = "another experiment to end" if self._awaits_bank else self.mover.awaited
+        return f"the moves wait for {awaited}" if awaited else ""
 
     @property
     def wait_in_words(self) -> str:
@@ -125,7 +133,9 @@ class Execution:
     async def _move_and_measure(self) -> None:
         row, mover = self.row, self.mover
         if mover.state != PAUSED:
+            self._awaits_bank = True
             await experiments().wait_and_reserve(experiment(row))
+            self._awaits_bank = False
             if mover.state not in (PAUSED, ABORTED):
                 self.start_load()
             if self.load.is_running:

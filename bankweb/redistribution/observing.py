@@ -31,7 +31,7 @@ POLL_S: Final = 0.5
 POLL_MIN_S: Final = 0.1
 """The next poll comes sooner than ``POLL_S`` if the window is about to be full, but not sooner than this."""
 PATIENCE_S: Final = 20.0
-"""If enough traffic is further off than this, a plan that may bring its own does."""
+"""So long a plan waits for a window that does not grow, or for more traffic than the least that will do."""
 _MEAN_LIFETIME_S: Final = HALF_LIVES_S[-1] / math.log(2)
 """The mean time for which a transaction stays in the window, under the longest half-life."""
 
@@ -94,8 +94,6 @@ class Observing:
         self.readiness = NO_TRAFFIC
         self._grown_ms = 0.0
         """When the window last grew."""
-        self._on_course_ms = 0.0
-        """When the rate last promised enough traffic before the deadline."""
         self._stop_requested = asyncio.Event()
 
     def stop(self) -> None:
@@ -125,27 +123,22 @@ class Observing:
     def _is_worth_waiting(self, left_s: float) -> bool:
         if self._own_load is not None and outage():
             return False
-        is_own = self._bring_own_traffic()
-        is_stalled = is_own and _has_lost_patience(self._grown_ms)  # as on cut links
-        if self.readiness.enough or left_s <= 0 or is_stalled:
+        is_own = self._bring_own_traffic(left_s)
+        if self.readiness.enough or left_s <= 0:
             return False
-        is_on_course = self.readiness.eta_s is not None and self.readiness.eta_s <= left_s
-        if is_on_course:
-            self._on_course_ms = now_ms()
-        may_recover = is_own and not _has_lost_patience(self._on_course_ms)  # one slow moment tells nothing
-        return is_on_course or may_recover or current_load() is not None
+        if is_own:  # however slowly it flows on a busy machine, but not while links are cut
+            return now_ms() - max(loads().flowing_ms, self._grown_ms) < 1_000 * PATIENCE_S
+        return _is_more_coming(self.readiness, left_s)
 
-    def _bring_own_traffic(self) -> bool:
+    def _bring_own_traffic(self, left_s: float) -> bool:
         """Start the own load if it is needed, and revise ``readiness`` for it. Returns whether it runs."""
         load, readiness = self._own_load, self.readiness
         if load is None:
             return False
         if not load.is_running:
-            is_soon = readiness.eta_s is not None and readiness.eta_s <= PATIENCE_S
-            is_young = current_load() is not None and now_ms() - loads().flowing_ms < 2_000 * RATE_SPAN_S
             if readiness.enough and readiness.rate:
                 self.readiness = _readiness_for_a_good_plan(readiness)
-            if is_soon or is_young or is_load_starting():
+            if _is_more_coming(readiness, left_s):
                 return False
             if readiness.transactions > FEW_MAX and not loads().is_own:  # the user's traffic, however thin
                 self.readiness = readiness._replace(enough=True)
@@ -169,9 +162,9 @@ class Observing:
         return ObservationProgress(min(transactions, needed), needed, eta_s) if needed else None
 
 
-def _has_lost_patience(last_sign_ms: float) -> bool:
-    """Whether ``PATIENCE_S`` have passed since both this time and the load's start."""
-    return now_ms() - max(loads().flowing_ms, last_sign_ms) >= 1_000 * PATIENCE_S
+def _is_more_coming(readiness: Readiness, left_s: float) -> bool:
+    """Whether a load runs, or the present rate of any other program brings enough in time."""
+    return current_load() is not None or (readiness.eta_s is not None and readiness.eta_s <= left_s)
 
 
 def _readiness_for_a_good_plan(readiness: Readiness) -> Readiness:

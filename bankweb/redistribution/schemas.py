@@ -322,9 +322,10 @@ class MoveBatch(Body):
     dots: Annotated[list[int], about("Those of them that have a dot, as indexes into the picture's `dots`.")]
     began_us: Annotated[int, about("UTC microseconds.")]
     took_ms: Annotated[float, about("How long its accounts were frozen; without `frozen_us`, an estimate.")]
-    frozen_us: Annotated[int | None, about("When that began; null if the source's leader changed.")]
+    frozen_us: Annotated[int | None, about("When that began; null if no node could tell.")]
     phases_ms: Annotated[
-        list[float], about("With `frozen_us`: copy, flip and activation, or copy and rollback.")
+        list[float],
+        about("Copy, flip and activation, or copy and rollback; empty if the source's leader changed."),
     ]
 
 

@@ -218,6 +218,11 @@ class _MoveArgs(_Args):
     incarnation: Count = 0  # if it is given, no other incarnation starts the part
 
 
+class _MoveTimesArgs(_Args):
+    source: Count
+    batch: Count
+
+
 class _HeldArgs(_Args):
     move: str
     span_ms: Annotated[float, msgspec.Meta(ge=0, le=1e12)]
@@ -313,6 +318,10 @@ class CommandHandler:
             "restore": (_RestoreArgs, self._restore),
             "restore_history": (_RestoreHistoryArgs, self._restore_history),
             "move": (_MoveArgs, self._move),
+            "move_times": (
+                _MoveTimesArgs,
+                lambda args, wire: inspect.move_times(node.replica, args.source, args.batch),
+            ),
             "held": (_HeldArgs, self._held),
             "move_room": (_Args, self._move_room),
             "batches": (_Args, lambda args, wire: inspect.batches(node.replica)),

@@ -30,7 +30,8 @@ class Leaders:
         if name == "move_room":
             return {"cluster": node, "leads": True, "accounts": 512, "quiet_ms": self.quiet_ms.get(node)}
         phase = "flipped" if len(accounts) <= self.copies_max else "rolled_back"
-        return {"leads": True, "over": True, "phase": phase, "taken": accounts, "batch": 1, "out_ms": 1.0}
+        times = {"out_ms": 1.0, "frozen_us": 1, "phases_ms": [1.0]}
+        return {"leads": True, "over": True, "phase": phase, "taken": accounts, "batch": 1, **times}
 
     async def save(self, batch):
         if batch.phase:

@@ -52,6 +52,17 @@ def test_steps_of_a_sweep_continue_the_axis_even_if_each_has_one_report(run):
     assert row.marks == [{"seconds": 0.75, "kind": "fault", "text": "late"}]
 
 
+def test_a_mark_can_be_taken_back_before_and_after_it_is_placed(run):
+    row, course = run
+    for offset in (0.25, 0.5, 1.5):
+        course.mark(BEGAN + offset, "fault", "node 1 down")
+    course.add(report(1.0, 1))
+    course.unmark(BEGAN + 0.5, "node 1 down")
+    course.unmark(BEGAN + 1.5, "node 1 down")
+    course.add(report(2.0, 2))
+    assert [mark["seconds"] for mark in row.marks] == [0.25]
+
+
 def test_marks_lie_on_the_measured_time_and_are_bounded(run):
     row, course = run
     for offset, text in ((-3, "before"), (0.75, "inside"), (9, "after")):

@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from bankweb.benchmarks.marks import Fault
 from bankweb.observatory.live import live_feed, now_us
 from bankweb.redistribution import batch_clips, costs, records
 from bankweb.redistribution.models import Clip
@@ -21,7 +22,7 @@ def report(at_us, bucket=0, count=0, **turned):
     live_feed().on_event({"k": "agg", "n": 1, "ts": at_us, "window": 1, **counts})
 
 
-def batch(number, took_ms, phase="flipped", count=1):
+def batch(number, took_ms, phase="flipped", count=1, frozen_s=1.0):
     accounts = tuple(range(count))
     return MoveBatch(
         number,
@@ -32,13 +33,14 @@ def batch(number, took_ms, phase="flipped", count=1):
         accounts if phase != "nothing_taken" else (),
         0.0,
         took_ms,
+        frozen_s if phase != "nothing_taken" else None,
         number_at_source=50 + number,
     )
 
 
 async def test_costs_count_each_transfer_once_and_go_on_after_a_restart(site):
     row = plan("hand", "paused")
-    batches = [batch(0, 10, count=3), batch(1, 300, "rolled_back", 2), batch(2, 900, "nothing_taken")]
+    batches = [batch(0, 10, count=3), batch(1, 300, "rolled_back", 2), batch(2, 6_264, frozen_s=None)]
     report(now_us() - 2 * costs.BEFORE_US, 60, 100)
     report(now_us() - 1_000_000, 20, 100, wrong_owner=[9])
     meter = costs.CostMeter(row, [], lambda: False)
@@ -85,14 +87,14 @@ async def test_a_long_redistribution_keeps_a_coarser_curve_and_its_first_marks(s
     assert [mark.text for mark in timeline.marks] == ["fault 0", "fault 1"]
 
 
-async def kept_roles(row, batches, lacking=()):
+async def kept_roles(row, batches, lacking=(), faults=()):
     """The nodes hold all rounds of ``batches``, but the last of those whose numbers are ``lacking``."""
     held = []
 
     async def ask(node, name, **_):
         return {"events": held if node == 1 else [], "next": None}
 
-    clips = batch_clips.BatchClips(row, [], ask)
+    clips = batch_clips.BatchClips(row, [], ask, faults)
     async with clips.keeping():
         for each in batches:
             clips.note(MoveBatch(each.number, 1, 2, each.accounts))
@@ -132,6 +134,50 @@ async def test_only_whole_clips_are_offered(site, monkeypatch, lacking, roles):
         answer = await site.get(f"/redistributions/{row.key}/batches/{number}/clip")
         assert json.loads(gzip.decompress(answer.body))["move"] == f"1.{50 + number}"
     assert (await site.get(f"/redistributions/{row.key}/batches/{10**30}/clip")).status == 204
+
+
+@pytest.mark.parametrize(
+    ("fault", "number"),
+    [
+        (Fault((1,), "during the second", 2.005), 1),
+        (Fault((1,), "between the two", 1.5, ended=1.6), None),
+        (Fault((1,), "after both", 2.5), None),
+        (Fault((1, 9), "a link to a third cluster", 1.005), None),
+    ],
+    ids=lambda value: getattr(value, "text", ""),
+)
+async def test_the_one_in_a_fault_was_frozen_during_it(site, monkeypatch, fault, number):
+    monkeypatch.setattr(batch_clips, "AFTERMATH_S", 0)
+    row = plan("hand", "paused")
+    await records.add(row)
+    batches = [batch(0, 300), batch(1, 10, frozen_s=2.0)]
+    assert (await kept_roles(row, batches, faults=[fault])).get("fault") == number
+
+
+@pytest.mark.parametrize("is_noticed_first", [True, False])
+@pytest.mark.parametrize("has_lived", [False, True])
+async def test_a_death_that_is_noticed_late_is_marked_before_its_election(site, is_noticed_first, has_lived):
+    row, stood_us = plan("hand", "paused"), now_us() - 6_000_000
+    await records.add(row)
+    meter = costs.CostMeter(row, [], lambda: False)
+    own = {"n": 2, "ns": 1, "b": [2, 2]}
+    election = [
+        {"k": "paxos.ballot", "ts": stood_us, "silent": 1, "since_ms": 200, **own},
+        {"k": "paxos.leader", "ts": stood_us + 5_000, "leader": 2, **own},
+    ]
+    last_sign = {"k": "agg", "n": 1, "ns": 1, "ts": stood_us + (9_000 if has_lived else -300_000)}
+    meter.marker.on_report(1, {}, [last_sign], 0)
+    news = [lambda: meter.marker.on_report(2, {}, election, 0), lambda: meter.marker.on_disconnect(1)]
+    for tell in reversed(news) if is_noticed_first else news:
+        tell()
+    row.timeline = meter.fields()["timeline"]
+    marks = [
+        (mark.text, round((mark.at_us - stood_us) / 1_000)) for mark in (await costs.timeline(row)).marks
+    ]
+    if has_lived:
+        assert marks[0] == ("node 2 elected", 5) and marks[1][1] >= 6_000
+    else:
+        assert marks == [("node 1 down", -200), ("node 2 elected", 5)]
 
 
 async def test_the_oldest_clips_give_way(site, monkeypatch):

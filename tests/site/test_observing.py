@@ -6,6 +6,7 @@ the window is and when it will be large enough. A *load* is a benchmark that run
 
 import asyncio
 from collections.abc import AsyncIterator
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -228,7 +229,7 @@ async def test_planning_waits_while_a_load_is_starting_or_running(
 async def test_a_stall_of_the_own_load_does_not_end_the_wait(
     site: Site, traffic: FakeTraffic, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(observing.Observing, "_bring_own_traffic", lambda _: True)
+    monkeypatch.setattr(observing.Observing, "_bring_own_traffic", lambda *_: True)
     monkeypatch.setattr(observing.loads(), "flowing_ms", 0.0)  # it has run for long
     waiting = asyncio.create_task(observing.Observing(600).wait())
     await until(lambda: traffic.poll_count > 1)
@@ -236,6 +237,23 @@ async def test_a_stall_of_the_own_load_does_not_end_the_wait(
     await until(lambda: waiting.done() or traffic.poll_count > polls + 2)
     assert not waiting.done()
     monkeypatch.setattr(observing, "PATIENCE_S", 0.0)
+    await waiting
+
+
+@pytest.mark.parametrize("is_own", [True, False])
+async def test_one_click_listens_for_as_long_as_a_slow_load_flows(
+    site: Site, traffic: FakeTraffic, monkeypatch: pytest.MonkeyPatch, is_own: bool
+) -> None:
+    """The own load will not bring enough in time, and the user's needs two minutes."""
+    monkeypatch.setattr(observing, "now_ms", lambda: 1e15 + 5_000 * traffic.poll_count)
+    load = SimpleNamespace(is_running=is_own, tps=1.0, counted_s=60.0, transfers_needed=lambda: 6_000)
+    waiting = asyncio.create_task(observing.Observing(300, own_load=load).wait())
+    monkeypatch.setattr(observing, "outage", lambda: "")
+    for count in range(500, 510):
+        traffic.readiness, polls = Readiness(count, 6_000, eta_s=120.0, enough=False), traffic.poll_count
+        await until(lambda polls=polls: waiting.done() or traffic.poll_count > polls)
+        assert not waiting.done()
+    traffic.readiness = ENOUGH
     await waiting
 
 

@@ -67,6 +67,8 @@ class Nodes:
             "taken": accounts,
             "batch": 1,
             "out_ms": 1.0,
+            "frozen_us": 1,
+            "phases_ms": [1.0],
         }
 
 

@@ -48,7 +48,8 @@ class Node(FakeWorker):
         for account in accounts:
             assert self.nodes.owner(account) == self.node
             self.nodes.moved[account] = (to, self.nodes.moved.get(account, (0, 0))[1] + 1)
-        return {"leads": True, "over": True, "phase": "flipped", "taken": accounts, "batch": 1, "out_ms": 1.0}
+        times = {"out_ms": 1.0, "frozen_us": 1, "phases_ms": [1.0]}
+        return {"leads": True, "over": True, "phase": "flipped", "taken": accounts, "batch": 1, **times}
 
 
 class Nodes(dict):

@@ -17,13 +17,15 @@ class Run:
 
     def __init__(self, pairs, script=lambda *_: {}, **options):
         self.loop, self.script, self.saved, self.asked = Loop(), script, [], []
-        self.loop.now = 0.0
+        self.loop.now, self.times = 0.0, {}
         moves = [AccountMove(account, *pair) for account, pair in enumerate(pairs)]
         self.mover = Mover(
             generate(3, 3, 300, 10), "ab" * 16, moves, self.ask, self.save, load="expected", **options
         )
 
-    async def ask(self, node, name, accounts, incarnation=None, **_):
+    async def ask(self, node, name, accounts=(), incarnation=None, **_):
+        if name == "move_times":
+            return self.times.get(node)
         self.asked.append((node, incarnation))
         await asyncio.sleep(0)
         success = {
@@ -33,6 +35,8 @@ class Run:
             "taken": accounts,
             "batch": 1,
             "out_ms": 1.26,
+            "frozen_us": 1,
+            "phases_ms": [1.26],
         }
         return None if (changes := self.script(node, self.loop.now)) is None else success | changes
 
@@ -66,8 +70,36 @@ def test_a_batch_outlasts_an_election_without_flooding_the_nodes():
         )
 
     run = Run([(1, 2)], elect)
-    assert [batch.took_ms for batch in run.batches()] == [180]
+    assert [(batch.frozen_s, batch.took_ms) for batch in run.batches()] == [(None, 180)]
     assert [node for node, _ in run.asked] == [1, 2, 3] * 3 + [3] * 10
+
+
+def test_after_an_election_the_logs_time_the_batch_however_late_the_mover_hears_of_it():
+    run = Run([(1, 2)], lambda _, now_s: {"out_ms": None} if now_s > 6 else None)
+    run.times = {
+        2: {"frozen_us": 1_000_000, "freed_us": None},
+        4: {"frozen_us": None, "freed_us": 1_340_000},
+        5: {"frozen_us": None, "freed_us": 1_338_000},
+    }
+    assert [(batch.frozen_s, batch.took_ms, batch.phases_ms) for batch in run.batches()] == [(1.0, 340, ())]
+
+
+@pytest.mark.parametrize(
+    ("answer", "awaited"),
+    [
+        (None, "an answer from the leader of cluster 1"),
+        ({"over": False, "phase": "unknown"}, "cluster 1 to freeze batch 0"),
+        ({"over": False, "phase": "flipped"}, "cluster 2 to activate batch 0"),
+        ({"phase": "rolled_back"}, "cluster 2 to confirm a copy"),
+        ({"phase": "nothing_taken", "taken": []}, "cluster 1 to unlock"),
+    ],
+)
+def test_moves_that_wait_say_for_what(answer, awaited):
+    run, said = Run([(1, 2)], lambda _, now_s: answer if now_s < 5 else {}), []
+    for at_s in (1, 4):
+        run.loop.call_at(at_s, lambda: said.append(run.mover.awaited))
+    run.batches()
+    assert said[0] == "" and awaited in said[1] and run.mover.moved
 
 
 def test_a_plan_ends_with_the_incarnation_in_which_it_began():

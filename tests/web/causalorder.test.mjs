@@ -101,6 +101,15 @@ test("the link to a death that was noticed late reads the recording from before 
   assert.deepEqual(chaptersOf(beats).slice(0, 3), ["Fault", "Silence", "Timeout"]);
 });
 
+test("a death that a busy site notices many seconds late still precedes its election", () => {
+  const silence = { n: 2, silent: 1, since_ms: 150 };
+  const timeout = { k: "timer.fire", ns: 1, q: 2, ts: 200_000, name: "election", ...silence };
+  const ballot = { k: "paxos.ballot", ns: 2, q: 3, ts: 201_000, b: [2, 2], ...silence };
+  const death = { k: "node.down", n: 1, q: 9, ts: 6_200_000 };
+  assert.deepEqual(inCausalOrder([timeout, ballot, death]).map(({ k }) => k), ["node.down", "timer.fire", "paxos.ballot"]);
+  assert.equal(inCausalOrder([timeout, death]).at(-1), death, "a timeout without an election may have been a false alarm");
+});
+
 test("a leader that has lived to see an election, or was paused, did not cause it by dying", () => {
   const timeout = { k: "timer.fire", n: 2, ns: 1, q: 2, ts: 200_000, name: "election", silent: 1, since_ms: 150 };
   const death = { k: "node.down", n: 1, q: 9, ts: 900_000 };

@@ -29,5 +29,5 @@ When something is lost::
 A cluster retires by a last batch (``Source.retire``, ``bank/last_batch.py``). From then on, ``stand_in.py``
 answers in its place.
 
-docs/protocol/migration.md and docs/protocol/retiring.md state the rules.
+docs/protocol/migration.md and docs/protocol/retiring.md state the rules. ``times.py`` only observes.
 """

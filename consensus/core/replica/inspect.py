@@ -327,6 +327,11 @@ def part(replica: Replica, plan: bytes, number: int) -> dict[str, Any]:
     }
 
 
+def move_times(replica: Replica, source: int, number: int) -> dict[str, int | None]:
+    times, batch = replica.move_times, (source, number)
+    return {"frozen_us": times.frozen_us.get(batch), "freed_us": times.freed_us.get(batch)}
+
+
 def batches(replica: Replica) -> dict[str, Any]:
     moves = replica.machine.state.moves
     leaving = []

@@ -77,10 +77,13 @@ export function latencyRows({ latency, span_us: spanUs }) {
 }
 
 /** What a part of a bar is called. A batch lacks phases if the source's leader changed, or an earlier release moved it. */
-export function partWords({ name, ms }, { phase }, hasEnded) {
+export function partWords({ name, ms }, { phase, frozen_us: frozenUs }, hasEnded) {
   if (name === "moving") return hasEnded ? "the plan ended before its outcome was known" : "under way";
   if (name !== "unsplit") return `${name} ${millis(ms)} ms`;
-  return `${phase === "rolled_back" ? "rolled back" : "moved"} within ${millis(ms)} ms; no leader timed all its phases`;
+  const end = phase === "rolled_back" ? "rolled back" : "moved";
+  return frozenUs
+    ? `frozen for ${millis(ms)} ms, then ${end}; the leader changed, so no node timed all its phases`
+    : `${end} within ${millis(ms)} ms; no node has timed it`;
 }
 
 export function titleOf(batch) {

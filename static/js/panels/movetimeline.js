@@ -12,7 +12,8 @@ import { clipAddress } from "../stage/address.js";
 import { toast } from "../shell/toasts.js";
 
 const ROLES = { first: "an early one", slowest: "the slowest", rolled_back: "a rollback", fault: "one in a fault" };
-const rounded = (ms) => (ms === null ? "–" : ms < 9.95 ? ms.toFixed(1) : count(ms));
+const PERIODS = new Intl.ListFormat("en-GB");
+const rounded = (ms) => (ms < 9.95 ? ms.toFixed(1) : count(ms));
 
 export class MoveTimeline {
   /** The number of the batch that the visitor has chosen. Until then, the slowest is shown. */
@@ -73,18 +74,19 @@ export class MoveTimeline {
     const { parts } = this;
     show(parts.costs, Boolean(costs));
     if (!costs) return;
-    text(parts.median, rounded(costs.frozen_median_ms));
-    text(parts.longest, rounded(costs.frozen_longest_ms));
+    show(parts.frozen, costs.frozen_longest_ms !== null);
+    for (const name of ["median", "longest"]) text(parts[name], rounded(costs[`frozen_${name}_ms`] ?? 0));
     for (const name of ["waited", "transfers", "rerouted"]) text(parts[name], count(costs[name]));
     const isIdle = costs.transfers + costs.waited + costs.rerouted === 0;
     show(parts.idle, isIdle && Boolean(this.content.run.ended));
     show(parts.met, !isIdle);
-    const p99s = ["before", "during", "after"].map((period) => [parts[period], costs[`p99_${period}_ms`]]);
-    for (const [part, ms] of p99s) text(part, rounded(ms));
-    show(
-      parts.p99,
-      p99s.some(([, ms]) => ms !== null),
-    );
+    // A period with too few transfers has no p99, and is not named.
+    const periods = ["before", "during", "after"].filter((period) => costs[`p99_${period}_ms`] !== null);
+    const figures = periods.map((period) => rounded(costs[`p99_${period}_ms`]));
+    show(parts.p99, periods.length > 0);
+    text(parts.periods, PERIODS.format(periods));
+    if (parts.p99s.textContent !== figures.join(" → "))
+      parts.p99s.replaceChildren(...figures.flatMap((figure) => [" → ", make("b", {}, figure)]).slice(1));
   }
 
   #showLanes(lanes) {

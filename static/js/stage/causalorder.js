@@ -145,20 +145,21 @@ function timeOfFault(fault, lastSign, { lanes, noticed, silences }) {
   // A node that was paused or had failed was silent for that reason.
   if ([earlier, own].some((entry) => entry?.event.k in FAULTS)) return fault.ts;
   const from = Math.max(lastSign + 1, earlier?.ts ?? -Infinity);
-  const [timeout] = silences
+  const unrefuted = silences
     .filter(({ event, ts }) => event.silent === fault.n && ts > from && ts <= fault.ts)
-    .filter(({ since }) => since >= fault.ts - LATE_REPORT_US)
     .sort((a, b) => a.ts - b.ts);
-  return timeout?.since ?? fault.ts;
+  // A living leader takes no notice of a timeout, but reports a rival's ballot. So that counts, however late the site is.
+  const noticedAt = unrefuted.find(({ event }) => event.k === "paxos.ballot")?.ts ?? fault.ts;
+  return unrefuted.find(({ since }) => since >= noticedAt - LATE_REPORT_US)?.since ?? fault.ts;
 }
 
-/** The timeouts that no fault of a link explains. `since` is when the follower last heard from its leader. */
+/** The timeouts and candidacies that no fault of a link explains. `since` is when the follower last heard from its leader. */
 function silencesIn(entries) {
   const links = new Map();
   return entries.flatMap(({ event, ts }) => {
     const { k, n, a, b, silent, since_ms: sinceMs } = event;
     if (k.startsWith("link.")) links.set(`${a}>${b}`, { k, ts });
-    if (k !== "timer.fire" || !silent) return [];
+    if (!silent || (k !== "timer.fire" && k !== "paxos.ballot")) return [];
     const since = ts - Math.ceil(1_000 * (sinceMs || 1));
     const link = links.get(`${silent}>${n}`);
     return link?.k === "link.cut" || link?.ts > since ? [] : [{ event, ts, since }];

@@ -69,6 +69,24 @@ def test_source_repeats_each_step_until_its_own_destination_confirms_that_step(f
     assert events == [("mig.start", None), *ending]
 
 
+def test_the_log_tells_when_a_batch_was_frozen_and_freed():
+    node = LeaderHarness()
+    began_us = node.replica.ctx.wall_us
+    node.feed(Move(PLAN, 0, 2, (1,)))
+    assert inspect.move_times(node.replica, 1, 1) == {"frozen_us": began_us, "freed_us": None}
+    node.wait_ms(299)
+    node.followers_reply = False
+    node.wait_ms(21)  # the rollback is proposed, and chosen only with the next resend
+    node.followers_reply = True
+    node.wait_ms(50)
+    assert inspect.move_times(node.replica, 1, 1)["freed_us"] == began_us + 350_000
+
+    said(node, RESERVE, INSTALL, wait_ms=10)
+    assert inspect.move_times(node.replica, 2, 1) == {"frozen_us": None, "freed_us": None}
+    said(node, FLIP)
+    assert inspect.move_times(node.replica, 2, 1)["freed_us"] == began_us + 380_000
+
+
 def test_a_batch_for_a_silent_destination_does_not_keep_another_from_forgetting():
     node = LeaderHarness()
     node.feed(Move(PLAN, 0, 3, (1,)))

@@ -1,0 +1,44 @@
+"""When the accounts of recent batches were frozen and freed, as far as this cluster's log tells.
+
+The source's leader times its batches itself (``source.py``), but that measurement dies with it. Every replica
+therefore notes these times. A batch is frozen in the source's log. It is freed there by a rollback, or in the
+destination's log by the activation.
+"""
+
+from typing import Final
+
+from consensus.core.bank.migration_rules import BatchEnded, BatchProgress, BatchStarted
+from consensus.core.bank.migration_state import BatchId, Phase
+from consensus.core.context import Context
+
+BATCHES_MAX: Final = 1_024
+
+
+class MoveTimes:
+    """The times are those of the wall clock."""
+
+    def __init__(self, ctx: Context) -> None:
+        self._ctx = ctx
+        self.frozen_us: dict[BatchId, int] = {}
+        self.freed_us: dict[BatchId, int] = {}
+
+    def note(self, result: object, proposed_us: int, is_own_proposal: bool) -> None:
+        """An entry takes effect when it is chosen, which only the leader that got it chosen has seen.
+
+        Any other replica may apply it much later, as after a restart. It goes by the time of the proposal.
+        """
+        own = self._ctx.cluster.id
+        effect_us = self._ctx.wall_us if is_own_proposal else proposed_us
+        match result:
+            case BatchStarted(answer=answer) if answer.taken:
+                _note(self.frozen_us, (own, answer.number), proposed_us)
+            case BatchEnded(number, Phase.ROLLED_BACK):
+                _note(self.freed_us, (own, number), effect_us)
+            case BatchProgress(source, number, _, activated) if activated:
+                _note(self.freed_us, (source, number), effect_us)
+
+
+def _note(times_us: dict[BatchId, int], batch: BatchId, time_us: int) -> None:
+    times_us.setdefault(batch, time_us)
+    if len(times_us) > BATCHES_MAX:
+        del times_us[next(iter(times_us))]
