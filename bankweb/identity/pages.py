@@ -8,7 +8,7 @@ from django import forms
 from django.conf import settings
 from django.contrib import messages
 from django.core.exceptions import PermissionDenied
-from django.http import Http404, HttpRequest, HttpResponse
+from django.http import Http404, HttpRequest, HttpResponse, QueryDict
 from django.shortcuts import redirect, render
 from django.urls import reverse
 from django.utils.http import url_has_allowed_host_and_scheme
@@ -25,6 +25,7 @@ from bankweb.rest.snippets import snippet_url
 
 SIGN_IN_HEADER: Final = "Bank-Sign-In"
 """A proxy that has identified the bank's owner sends the bank's token in it (see :mod:`bankweb.jupyter`)."""
+WRONG_LINK: Final = "The token in your link is not the token of this bank."
 NAME_TAKEN: Final = (
     "You have a token of this name, which was shown only once. Revoke it, or choose another name."
 )
@@ -39,6 +40,7 @@ async def sign_in(request: HttpRequest) -> HttpResponse:
     is_vouched_for = request.method == "GET" and "next" in request.GET and SIGN_IN_HEADER in request.headers
     if is_vouched_for and await sessions.sign_in(request, request.headers[SIGN_IN_HEADER]):
         return redirect(next_path)
+    next_path, had_token = _without_token(next_path)  # the right one would have signed the user in
     error, wait_s = "", 0
     token = form_data.get("token", "").strip()
     username = "" if token else form_data.get("username", "").strip()
@@ -52,7 +54,7 @@ async def sign_in(request: HttpRequest) -> HttpResponse:
             error = "This is not the token of this bank."
         if not error:
             return redirect(next_path)
-    context = {"error": error, "username": username, "next": next_path}
+    context = {"error": error or (WRONG_LINK if had_token else ""), "username": username, "next": next_path}
     response = render(request, "sign_in.html", context, status=403 if error else 200)
     if wait_s:
         response.status_code, response["Retry-After"] = 429, wait_s
@@ -63,6 +65,15 @@ async def sign_in(request: HttpRequest) -> HttpResponse:
 async def sign_out(request: HttpRequest) -> HttpResponse:
     await sessions.sign_out(request)
     return redirect("sign-in")
+
+
+def _without_token(path: str) -> tuple[str, bool]:
+    """Also whether it had one."""
+    url = urlsplit(path)
+    query = QueryDict(url.query, mutable=True)
+    if query.pop("token", None) is None:
+        return path, False
+    return url._replace(query=query.urlencode()).geturl(), True
 
 
 def _local_path(request: HttpRequest, path: str) -> str:
