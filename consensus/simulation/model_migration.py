@@ -187,7 +187,7 @@ class ModelMigration:
                 verdict = bank.whole.verdicts_by_cluster[entry.source].get(tx)
                 if outcome.is_fence:
                     verdict = bank.whole.fences.get((tx, outcome.slot))
-                if verdict is None or (outcome.status, outcome.slot, outcome.states) != verdict:
+                if verdict is None or (outcome.status, outcome.slot, tuple(outcome.states)) != verdict:
                     raise bank.error(
                         f"{moved_session.id.hex()}:{number} migrated as {outcome}, but ended as {verdict}"
                     )

@@ -15,7 +15,7 @@ from consensus.core.twophase.participant import Participant
 from consensus.simulation.abstract_log.scopes import SCOPES, Scope
 from consensus.simulation.abstract_log.search import LogSearch
 from consensus.simulation.abstract_log.world import union
-from tests.mutations import bulks, convoys, migration, two_phase
+from tests.mutations import bulks, convoys, migration, retiring, two_phase
 from tests.mutations.cluster import Mutation
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]  # a search takes minutes on a busy machine
@@ -32,6 +32,7 @@ SMALLEST = replace(SCOPES["one-transfer"], window=1, elections=0, timeouts=0)
         replace(SCOPES["payouts"], ahead=0, elections=1),
         pytest.param(SCOPES["giving-way"], marks=DEEP),
         replace(SCOPES["bulk"], timeouts=0),
+        *[SCOPES[name] for name in ("both-retire", "forgetful-retires")],
     ],
     ids=lambda scope: scope.name,
 )
@@ -82,6 +83,14 @@ def case(mutation: Mutation, scope: str, violation: str, *marks: pytest.MarkDeco
         case(bulks.an_aborted_bulk_keeps_its_statuses, "bulk", "the client is told"),
         case(a_convoy_stores_no_outcomes, "convoy", "the client is told"),
         case(convoys.participants_check_each_member_alone, "overdraft", "is overdrawn"),
+        case(retiring.it_closes_with_a_prepared_transaction, "receiver-retires", "has prepared"),
+        case(retiring.it_closes_before_its_commits_are_acknowledged, "payer-retires", "an audit counts"),
+        case(retiring.it_closes_with_a_reservation, "late-batch", "has 0 owners"),
+        case(retiring.a_closed_cluster_reserves, "both-retire", "no cluster that serves"),
+        case(retiring.a_closed_cluster_stores_outcomes, "two-resumes", "have both won"),
+        case(retiring.only_outcomes_of_payers_are_inherited, "bulk-retires", "the client is told"),
+        case(retiring.an_heir_trusts_its_own_session, "forgetful-retires", "the client is told"),
+        case(retiring.a_batch_for_a_retired_cluster_is_in_flight, "late-batch", "an audit counts"),
         case(bulks.a_bulk_runs_again, "bulk", "is not even prepared", DEEP),
         case(migration.flips_before_it_is_installed, "three-legs", "has 0 owners", DEEP),
         case(migration.installed_confirms_the_own_copy, "away-and-back", "has run twice", DEEP),

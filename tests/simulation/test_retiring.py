@@ -1,4 +1,4 @@
-"""Directed scenarios of a cluster's last batch. Cluster 1 retires into cluster 2."""
+"""A cluster's last batch. In the directed scenarios, cluster 1 retires into cluster 2."""
 
 import pytest
 
@@ -12,13 +12,18 @@ from consensus.protocol.messages.client import Refusal, ResolveRequest, Status, 
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.migration import MoveActivate, MoveInstall, MoveReply, MoveReserve
 from consensus.protocol.messages.txn import PrepareRow, TxAck, TxPrepare
+from consensus.simulation.multi_cluster import cross_config, draw_run
+from consensus.simulation.run import COMMITS, SETTLE_US, STEPS, play, settle
+from consensus.simulation.small_limits import tightened
 from tests.simulation.bank import SESSION, ManualClient
+from tests.simulation.retiring import RetiringWorld
 from tests.simulation.test_migration import create_three_clusters, outcome_of, settle_and_check, start_move
 
 pytestmark = pytest.mark.long
 
 OLD, HEIR, THIRD = 1, 4, 7
 BID = 2**52
+SEEDS = range(1_502, 1_562)
 
 
 def state_of(bank, node):
@@ -161,3 +166,17 @@ def test_what_others_still_wait_for_ends_without_the_retired_cluster():
     assert client.status_by_number[late] == Status.COMMITTED
     lose(bank)
     settle_and_check(bank)
+
+
+@pytest.mark.parametrize(
+    "seed", [*SEEDS[:4], *[pytest.param(seed, marks=pytest.mark.deep) for seed in SEEDS[4:]]]
+)
+def test_a_cluster_retires_during_random_faults(seed):
+    config = draw_run(seed)
+    if len(config.topology.clusters) == 1:
+        config = cross_config(seed)
+    world, violation = play(config, STEPS, commits=COMMITS, begin=RetiringWorld)
+    assert violation is None
+    with tightened(config.tight):
+        assert world.run_until(lambda: world.retired_us, SETTLE_US)
+        settle(world)

@@ -3,7 +3,7 @@
 With ``revives=True``, a scope drops primary order, and the search shows how the bank then loses money.
 """
 
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -17,7 +17,7 @@ SESSION: Final = b"s" * SESSION_BYTES
 ACCOUNTS: Final = 10
 """In each cluster: cluster 1 begins with the accounts 1 to 10, cluster 2 with 11 to 20, and so on."""
 BALANCE: Final = 1_000
-BID: Final = 2**52
+BID: Final = 10**9
 """A resolve with a payer from here on is the test-and-set of a resumed ``transfer_many``."""
 
 Request = Submit | SubmitPackedBulk | ResolveRequest
@@ -137,6 +137,14 @@ def _drain(source: ClusterId, destination: ClusterId) -> Relocation:
     return Relocation(tuple(range(ACCOUNTS * (source - 1) + 1, ACCOUNTS * source + 1)), source, destination)
 
 
+def _retiring(
+    name: str, requests: tuple[Request, ...], cluster: ClusterId, heir: ClusterId, **bounds: Any
+) -> Scope:
+    return Scope(
+        name, 2, requests, (_drain(cluster, heir),), retirements=(Retirement(cluster, heir),), **bounds
+    )
+
+
 SCOPES: Final = {
     scope.name: scope
     for scope in (
@@ -163,21 +171,26 @@ SCOPES: Final = {
         Scope(
             "bulk", 3, (_bulk(1, 2, 11, 21),), (Relocation((21,), 3, 2),), slots=3, elections=1, timeouts=1
         ),
-        Scope("receiver-retires", 3, (_FIRST,), (_drain(2, 3),), retirements=(Retirement(2, 1),)),
-        Scope("payer-retires", 3, (_FIRST,), (_drain(1, 3),), retirements=(Retirement(1, 3),), ahead=2),
+        _retiring("receiver-retires", (_FIRST,), 2, 1),
+        _retiring("payer-retires", (_FIRST,), 1, 2, ahead=2),
+        _retiring("bulk-retires", (_bulk(1, 2), _RESOLVE_BULK), 1, 2, elections=1),
+        _retiring("forgetful-retires", (_bulk(1, 2), _RESOLVE_BULK), 1, 2, forgets=True),
+        _retiring("two-resumes", _RESUMES, 1, 2, timeouts=1),
         Scope(
-            "two-resumes", 2, (_bulk(1, 2), _RESOLVE_BULK, *_RESUMES), (_drain(1, 2),),
-            retirements=(Retirement(1, 2),), timeouts=1,
+            "late-batch",
+            2,
+            (),
+            (_drain(1, 2), Relocation((11,), 2, 1), Relocation((11,), 1, 2)),
+            retirements=(Retirement(1, 2),),
+            timeouts=1,
         ),
         Scope(
-            "forgetful-retires", 2, (_bulk(1, 2), _RESOLVE_BULK), (_drain(1, 2),),
-            retirements=(Retirement(1, 2),), elections=1, forgets=True,
+            "both-retire",
+            3,
+            (),
+            (_drain(1, 3), _drain(2, 3)),
+            retirements=(Retirement(1, 2), Retirement(2, 1)),
+            failing=1,
         ),
-        Scope(
-            "both-retire", 3, (), (_drain(1, 3), _drain(2, 3)),
-            retirements=(Retirement(1, 2), Retirement(2, 1)), failing=1,
-        ),
-        Scope("late-batch", 2, (), (_drain(1, 2), Relocation((11,), 2, 1), Relocation((11,), 1, 2)),
-              retirements=(Retirement(1, 2),), timeouts=1),
     )
-}  # fmt: skip
+}
