@@ -46,3 +46,13 @@ test("a word is found at each letter that is typed, in its other forms, and in a
   for (const query of ["locki", "lockin"]) assert.deepEqual(found(query), [LOCKS]);
   for (const query of ["logging", "committed", "durability", "журнал"]) assert.deepEqual(found(query), [OWN], query);
 });
+
+test("a word that is being typed loses no card that the whole word finds", () => {
+  const [dies, leads] = [card("A leader dies", ""), card("Who leads now", "")];
+  const moving = card("A move", "Resharding");
+  const typed = searchIn(globalThis.lunr, [dies, leads, moving, OWN]);
+  for (const [word, wanted] of Object.entries({ leaders: dies, rebalancing: moving, logging: OWN, committed: OWN }))
+    for (let length = 3; length <= word.length; length += 1)
+      assert.ok(typed(word.slice(0, length)).has(wanted), word.slice(0, length));
+  assert.deepEqual([...typed("lead").keys()], [leads, dies]);
+});

@@ -2,11 +2,18 @@
 
 /** Lunr's own stop words lack these, which only frame a question. */
 const FRAMING = ["need", "needs", "happen", "happens", "mean", "means", "work", "works"];
-/** The cards use either word for the same thing. Both are stems. */
-const SYNONYMS = new Map([["quorum", "major"]]);
+/** Each pair of words means the same. The cards have the second, and may lack the first. */
+const SYNONYMS = [
+  ["quorum", "majority"],
+  ["rebalancing", "resharding"],
+];
+/** What may still be missing from a form of a word that no card has, as from "loggi". */
+const ENDINGS = ["ing", "ed", "es", "ion", "ity"].flatMap((ending) => [...ending].map((_, cut) => ending.slice(cut)));
 const BOOSTS = { title: 2, answers: 2, about: 1, chapter: 0.5 };
 /** A story explains what an exercise asks for. */
 const STORY_BOOST = 1.3;
+/** The word as it stands counts for more than those that it may become. */
+const COMPLETION_BOOST = 0.5;
 /** A card that lacks one of the words needs this share of the best card's score. */
 const SHARE_MIN = 0.6;
 
@@ -21,13 +28,12 @@ const wordsOf = (text) => text.toLowerCase().match(/[\p{L}\p{N}]+/gu) ?? [];
  */
 export function searchIn(lunr, cards) {
   const isTelling = (word) => lunr.stopWordFilter(word) && !FRAMING.includes(word);
-  const stemOf = (word) => {
-    const stem = String(lunr.stemmer(new lunr.Token(word)));
-    return SYNONYMS.get(stem) ?? stem;
-  };
+  const rootOf = (word) => String(lunr.stemmer(new lunr.Token(word)));
+  const synonyms = new Map(SYNONYMS.map((pair) => pair.map(rootOf)));
+  const stemOf = (word) => synonyms.get(rootOf(word)) ?? rootOf(word);
   const stemsOf = (text) => wordsOf(text).filter(isTelling).map(stemOf);
   const texts = cards.flatMap((card) => Object.keys(BOOSTS).map((field) => card[field]));
-  const vocabulary = [...new Set(wordsOf(texts.join()))];
+  const vocabulary = [...new Set(wordsOf([texts, SYNONYMS].join()))];
   const index = lunr((builder) => {
     builder.pipeline.reset();
     builder.searchPipeline.reset();
@@ -37,19 +43,28 @@ export function searchIn(lunr, cards) {
     cards.forEach((card, id) => builder.add({ id, card }, { boost: card.isStory ? STORY_BOOST : 1 }));
   });
 
+  const completionsOf = (word) => [
+    word,
+    ...vocabulary.filter((whole) => whole.startsWith(word)),
+    ...ENDINGS.map((ending) => word + ending),
+  ];
+
   return (query) => {
     const words = wordsOf(query).filter(isTelling);
     if (words.length === 0) return undefined;
-    // A word that no card has may be one that is still being typed.
-    const wanted = words.map((word) => {
-      const isKnown = stemOf(word) in index.invertedIndex;
-      return (isKnown ? [word] : vocabulary.filter((whole) => whole.startsWith(word))).map(stemOf);
+    // The last word may still be being typed, and one that no card has may be cut short.
+    const wanted = words.map((word, place) => {
+      const isWhole = place < words.length - 1 && stemOf(word) in index.invertedIndex;
+      return (isWhole ? [word] : completionsOf(word)).map(stemOf);
     });
     const hitsIn = (stems) => wanted.filter((forms) => forms.some((stem) => stems.includes(stem))).length;
     const bestOf = (answers) =>
       answers.reduce((best, answer) => (hitsIn(stemsOf(answer)) > hitsIn(stemsOf(best)) ? answer : best), "");
-    const terms = [...new Set(wanted.flat())];
-    const results = terms.length > 0 ? index.query((each) => each.term(terms)) : [];
+    const typed = words.map(stemOf);
+    const results = index.query((each) => {
+      for (const term of new Set(wanted.flat()))
+        each.term(term, { boost: typed.includes(term) ? 1 : COMPLETION_BOOST });
+    });
     const fits = ({ score, matchData }) =>
       score >= SHARE_MIN * results[0].score || hitsIn(Object.keys(matchData.metadata)) === wanted.length;
     return new Map(results.filter(fits).map(({ ref }) => [cards[ref], bestOf(cards[ref].answers)]));
