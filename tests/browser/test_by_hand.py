@@ -89,19 +89,14 @@ def test_each_beat_shows_its_cut_and_gains_and_the_saved_file_plays(
     visit: Visit, browser: Browser, tmp_path: Path
 ) -> None:
     page = opened(visit)
-    cuts = {kind: checked_cut(page) for kind in beats(page) if kind not in ("pairs", "free", "fuse")}
+    cuts = {kind: checked_cut(page) for kind in beats(page) if kind not in ("free", "fuse")}
     assert cuts["bands"] > cuts["rewind"] == cuts["fm"] > cuts["divide"] == cuts["result"]
     expect(page.locator(".records .value")).to_have_text([str(cuts[k]) for k in ("bands", "fm", "result")])
 
     page.get_by_role("button", name="Start", exact=True).click()
-    is_right = {name: side for name, (side, _) in page.evaluate(SHOWN).items()}
-    of_pairs = sum(weight for (a, b, *more), weight in NETS if not more and is_right[a] != is_right[b])
-    rows = page.locator(".cut-sum text.sum")
-    expect(rows).to_have_count(4)
-    assert sum(int(text.split()[0]) for text in rows.all_text_contents()) == of_pairs < cuts["bands"]
-    expect(page.locator(".cut-sign, .cut-meaning"), "some of the cut's nets are not drawn").to_have_count(0)
-    page.get_by_role("button", name="One beat forward").click()
+    expect(page.locator(".net:not(.cut-sum *)"), "a drag counts them all").to_have_count(len(NETS))
     assert checked_cut(page) == cuts["bands"]
+    rows = page.locator(".cut-sum text.sum")
     expect(rows).to_have_count(7)
     *parts, total = (int(text.split()[0]) for text in rows.all_text_contents())
     assert sum(parts) == total == cuts["bands"]

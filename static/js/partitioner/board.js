@@ -6,7 +6,7 @@ import { box, group, mark, words } from "../stage/marks.js";
 import { Picture } from "../stage/picture.js";
 import { BeatPlayer } from "../stage/player.js";
 import { followPresentingKeys } from "../stage/presenting.js";
-import { cutSum, gainSum, netList, padlock, transfers } from "./cutsum.js";
+import { cutSum, gainSum, netList, padlock } from "./cutsum.js";
 import { isCut, nameOf, namesOf, partOfGain, signed } from "./passes.js";
 import { Seating } from "./seats.js";
 import { Sheet } from "./sheet.js";
@@ -174,16 +174,15 @@ function cutMeaning({ scene, layout: { board, isNarrow } }) {
 }
 
 /** Hulls below lines, and the weights on top. */
-function nets({ scene, layout: { board, radius, isNarrow }, seats }) {
+function nets({ scene, layout: { board, radius }, seats }) {
   const heaviest = Math.max(3, ...scene.nets.map(({ weight }) => weight));
   const taken = seats.flatMap((seat, vertex) => [{ ...seat, radius: radiiOf(scene.members[vertex], radius).outer }, { x: seat.x + radius, y: seat.y - radius, radius: 14 }]);
   // The head of the move's arrow.
   if (Number.isInteger(scene.chosen)) taken.push({ x: board.width / 2 + (scene.sides[scene.chosen] ? -2 : 2) * radius, y: seats[scene.chosen].y, radius: 14 });
-  const shown = scene.shown ?? scene.nets;
-  const outlines = shown.map(({ pins }) => (pins.length > 2 ? outlineOf(pins.map((pin) => seats[pin])) : pins.map((pin) => seats[pin])));
+  const outlines = scene.nets.map(({ pins }) => (pins.length > 2 ? outlineOf(pins.map((pin) => seats[pin])) : pins.map((pin) => seats[pin])));
   const rim = radius + 8;
   const places = new WeightPlaces(outlines, rim, taken);
-  const drawn = shown.map((net, number) => {
+  const drawn = scene.nets.map((net, number) => {
     const corners = outlines[number];
     const [isHull, crossing] = [corners.length > 2, Boolean(scene.sides) && isCut(net, scene.sides)];
     const key = net.pins.map((pin) => scene.members[pin][0]).join();
@@ -201,14 +200,14 @@ function nets({ scene, layout: { board, radius, isNarrow }, seats }) {
       label: isNamed && group(
         key, places.claim(number),
         { class: `weight ${state}${isHull ? " is-hull" : ""}` }, !isHull && mark("circle", "disc", { r: 13 }),
-        words("weight", 0, 5, isHull && scene.hasKey && !scene.hasTerms && !isNarrow ? transfers(net.weight) : `${net.weight}×`, "centred", 16),
+        words("weight", 0, 5, `${net.weight}×`, "centred", 16),
       ),
     };
   });
   const look = { class: Number.isInteger(scene.chosen) ? "is-choosing" : null };
   return [
     mark("g", "hulls", look, drawn.filter(({ isHull }) => isHull).map(({ shape }) => shape)),
-    mark("g", "lines", look, drawn.filter(({ isHull }) => !isHull).map(({ shape }) => shape)),
+    mark("g", "lines", scene.stressesBands ? { class: "is-choosing" } : look, drawn.filter(({ isHull }) => !isHull).map(({ shape }) => shape)),
     mark("g", "weights", {}, drawn.map(({ label }) => label)),
   ];
 }

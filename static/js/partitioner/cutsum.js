@@ -4,12 +4,12 @@ import { box, group, mark, words } from "../stage/marks.js";
 import { isCut, nameOf, partOfGain, signed } from "./passes.js";
 
 const PINS_MAX = 4;
-export const transfers = (count, pins = []) => `${count} ${["three-way ", "four-way "][pins.length - 3] ?? ""}transfer${count === 1 ? "" : "s"}`;
+const transfers = (count, pins = []) => `${count} ${["three-way ", "four-way "][pins.length - 3] ?? ""}transfer${count === 1 ? "" : "s"}`;
 const effect = (part) => `${Math.abs(part)} ${part > 0 ? "stop" : "start"}${Math.abs(part) === 1 ? "s" : ""} crossing`;
 
 function sumOf({ scene, hueOf, layout: { isNarrow } }, panel, { heading, valueOf, counts = valueOf, say, total, look = "" }) {
   const { sides } = scene;
-  const nets = (scene.shown ?? scene.nets).filter(counts).sort((a, b) => Math.sign(valueOf(b)) - Math.sign(valueOf(a)) || a.pins.length - b.pins.length);
+  const nets = scene.nets.filter(counts).sort((a, b) => Math.sign(valueOf(b)) - Math.sign(valueOf(a)) || a.pins.length - b.pins.length);
   const size = isNarrow && nets.length > 4 ? 14 : 19;
   const rowCount = Math.min(nets.length, Math.floor(panel.height / (1.6 * size)) - 2);
   const pitch = Math.min(isNarrow ? 44 : 64, panel.height / (rowCount + 2));
@@ -36,7 +36,6 @@ export const netList = (context, panel) => sumOf(context, panel, { heading: "The
 export const cutSum = (context, panel) => sumOf(context, panel, {
   heading: "These cross clusters now", say: transfers, total: ["The cut, in all", transfers(context.scene.cut)],
   valueOf: (net) => net.weight * isCut(net, context.scene.sides),
-  ...(context.scene.shown && { heading: "These lines cross clusters", total: null }),
   ...(context.scene.hasTerms && { heading: "The nets that are cut", say: weight, total: ["The cut", String(context.scene.cut)] }),
 });
 

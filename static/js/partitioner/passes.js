@@ -85,12 +85,10 @@ function* beatsOfFm(lesson) {
   const { passes } = lesson.flat;
   const { sides, cut } = passes[0].positions[0];
   const phase = "Start";
-  const pairs = base.nets.filter(({ pins }) => pins.length === 2);
   const scene = { ...base, sides, cut, hasKey: true };
   if (lesson.isExample) {
-    // Some nets are not drawn yet, so this picture has no figure for the cut.
-    yield { phase, kind: "pairs", caption: "Circles are accounts, lines their transfers. The goal is that few cross.", scene: { ...scene, shown: pairs, cut: undefined } };
-    yield { phase, kind: "bands", caption: `Some transfers touch three accounts, so this is a hypergraph, whose edges are called nets. In all, ${cut} transfers cross.`, scene };
+    yield { phase, kind: "nets", caption: `Circles are accounts. Lines and bands are their transfers, of which ${cut} cross. The goal is that few do.`, scene };
+    yield { phase, kind: "bands", caption: "The transfers of a band touch three accounts. So this is a hypergraph, whose edges are called nets.", scene: { ...scene, stressesBands: true } };
   } else yield { phase, kind: "nets", caption: `In this hypergraph, a net joins the accounts of a transfer. The goal: ${cut ? `fewer than ${cut}` : "no"} transfers cross.`, scene };
   yield { phase, kind: "gains", caption: "Fiduccia–Mattheyses (FM) sorts the accounts by gain: how far the cut falls if one moves.", scene: { ...sceneAfter(base, passes[0], 0), chosen: null } };
   for (const [index, pass] of passes.entries()) {
