@@ -15,7 +15,7 @@ file or Django. The modules are internal; a sandbox's link is the stable format 
 * ``migrations``: how far the move of an account has come.
 * ``damage``, ``early_release``: what goes wrong when a safety rule is switched off, or a lock is released.
 * ``fm``: a pass of the partitioner for practice, and its stories.
-* ``sharding``: twelve accounts under ranges, a hash, a ring or a directory.
+* ``sharding``: twelve accounts under ranges, a hash, a ring, a directory or the bank's hints.
 * ``stories``: moves with captions and questions.
 * ``conditions``, ``referee``: whether moves reach a goal. ``exercises`` has the tasks, and marks answers.
 """

@@ -83,10 +83,11 @@ class Claim(NamedTuple):
 class Condition(NamedTuple):
     """Each of the ``triggers`` must happen or turn true, in any order, while all ``states`` hold.
 
-    Without triggers, the states must turn true together.
+    Without triggers, the states must turn true together. ``claims`` has both, in the order of the text.
     """
 
     text: str
+    claims: list[Claim]
     triggers: list[Claim]
     states: list[Claim]
 
@@ -339,15 +340,20 @@ def condition_of(text: str, shape: Shape, is_one_value: bool) -> Condition:
                 raise RefusedError(f"“{claim.text}”: there is no {place} {name}.")
             if place == "count" and not 1 <= name <= len(nodes):
                 raise RefusedError(f"“{claim.text}”: the number must be from 1 to {len(nodes)}.")
-    return Condition(text, triggers, states)
+    return Condition(text, claims, triggers, states)
 
 
 def condition_of_a_pass(text: str) -> Condition:
-    return Condition(text, [], [_claim_of(part, _OF_A_PASS) for part in text.split(" and ")])
+    return _of_states(text, _OF_A_PASS)
 
 
 def condition_of_a_map(text: str) -> Condition:
-    return Condition(text, [], [_claim_of(part, _OF_A_MAP) for part in text.split(" and ")])
+    return _of_states(text, _OF_A_MAP)
+
+
+def _of_states(text: str, kinds: tuple[_Kind, ...]) -> Condition:
+    claims = [_claim_of(part, kinds) for part in text.split(" and ")]
+    return Condition(text, claims, [], claims)
 
 
 def _claim_of(text: str, kinds: tuple[_Kind, ...]) -> Claim:

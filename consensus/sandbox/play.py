@@ -95,8 +95,8 @@ class Beat(msgspec.Struct, omit_defaults=True):
     """``move`` is the visitor's, if this beat is one. ``end`` is a word for how it came out, if it has.
 
     From the end of an exercise's start on, ``reached`` counts the conditions that have come true, and
-    ``obstacle`` may say why the others no longer can. ``waited_s`` is how far ``wait`` has put a node's clock
-    ahead of ``ms``.
+    ``obstacle`` may say why the others no longer can. ``met`` says which of their claims are met now.
+    ``waited_s`` is how far ``wait`` has put a node's clock ahead of ``ms``.
     """
 
     caption: str
@@ -107,6 +107,7 @@ class Beat(msgspec.Struct, omit_defaults=True):
     end: str = ""
     reached: int | None = None
     obstacle: str = ""
+    met: list[list[bool]] = []
     waited_s: dict[str, int] = {}
 
 
@@ -152,6 +153,7 @@ def play(request: Request) -> Answer:
                 if index >= request.first:
                     if referee and referee.has_begun:
                         beat.reached, beat.obstacle = len(referee.ticks), referee.obstacle()
+                        beat.met = referee.met()
                     answer.beats.append(beat)
         if referee and request.solution:
             answer.hint = _hint(request, referee)
@@ -225,7 +227,7 @@ def _beats(request: Request, shown: int = 0) -> Generator[tuple[Beat, State]]:
     if request.map:
         for move, state in sharding.steps(request.map, request.moves):
             caption, marks = sharding.caption_of(state), sharding.scene_of(state, move)
-            yield Beat(caption, 0, marks, move, end=f"{state.across} across"), state
+            yield Beat(caption, 0, marks, move, end=marks["tally"]), state
         return
     if not request.one:
         with rules.switched_off(request.rule):

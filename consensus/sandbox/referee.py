@@ -79,6 +79,23 @@ class Referee:
             raise RefusedError(f"The exercise does not allow the move “{move[:60]}”.")
         self.path.append(move)
 
+    def met(self) -> list[list[bool]]:
+        """For each condition whose turn has come, and each of its claims: is it met at this beat?
+
+        A trigger stays met once it has fired. A state may have ceased to hold, although its tick stays.
+        """
+        state, ticked = self._state, len(self.ticks)
+
+        def is_met(claim: Claim, index: int) -> bool:
+            if claim in self._goal[index].states:
+                return state is not None and claim.holds(state)
+            return index < ticked or claim not in self._goal[index].triggers
+
+        return [
+            [is_met(claim, index) for claim in condition.claims]
+            for index, condition in enumerate(self._goal[: ticked + 1])
+        ]
+
     def verdict(self) -> str:
         if not self.has_begun:
             return _OTHER_START

@@ -116,3 +116,33 @@ def test_a_puzzles_link_may_have_its_own_bank_and_first_move(visit):
     )
     page = opened(visit, f"#rule=majority-accepts&bank=1x5&moves={moves}")
     expect(page.locator("[data-exercise-banner=solved]")).to_be_visible()
+
+
+def marks_of_claims(page):
+    return page.locator(".exercise-met").evaluate_all("all => all.map(({ dataset }) => dataset.met)")
+
+
+@pytest.mark.controls
+def test_each_claim_shows_whether_it_is_met_and_solved_goes_when_the_picture_changes(visit, axe):
+    page = opened(visit, "#exercise=cool-it")
+    assert marks_of_claims(page) == ["false", "true"]
+    for account, cluster in ((9, 1), (11, 2)):
+        choose(page, f"[data-pick=account][data-id='{account}']", f"Move to cluster {cluster}")
+    assert marks_of_claims(page) == ["true", "true"]
+    expect(page.locator(".exercise-status")).to_have_text("Solved.")
+    choose(page, "[data-pick=account][data-id='9']", "Move to cluster 3")
+    assert marks_of_claims(page) == ["false", "true"]
+    expect(page.locator("[data-exercise-banner]")).not_to_contain_text("Solved")
+    expect(page.locator("[data-reached], [data-exercise-banner=solved]")).to_have_count(0)
+    assert marks_of(copied_answer(page), exercise=built_in()["cool-it"])[0].solved
+    assert_is_accessible(page, axe)
+
+    moves = ",".join(built_in()["against-its-will"].solution)
+    page.goto(f"/lab/step/#exercise=against-its-will&moves={moves},accept 5 3.4")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("Against its will")
+    expect(page.locator(".exercise-status")).to_contain_text("no longer holds")
+    assert marks_of_claims(page) == ["true", "true", "false"]
+    moves = ",".join(built_in()["majority-is-not-chosen"].solution)
+    page.goto(f"/lab/step/#exercise=majority-is-not-chosen&moves={moves}")
+    expect(page.get_by_role("img", name="done earlier:")).to_have_count(1)
+    expect(page.locator(".exercise-status")).to_have_text("Solved.")

@@ -8,9 +8,11 @@ from playwright.sync_api import Page, expect
 
 from consensus.sandbox.exercises.files import built_in
 from tests.browser import test_by_hand as by_hand
+from tests.browser.stage import settled
 from tests.browser.test_sandbox import Visit, assert_is_accessible, node, opened, read_the_hints
 
 pytestmark = pytest.mark.controls
+LINKS_OF_CARDS = "(cards) => cards.map((card) => card.querySelector('a').hash)"
 
 
 def branches_in(page: Page) -> set[str]:
@@ -94,3 +96,42 @@ def test_a_seventh_branch_says_which_one_is_dropped(visit: Visit) -> None:
     node(page, 1, "Cut it off")
     (dropped,) = before - branches_in(page)
     expect(page.locator("[data-toast]")).to_contain_text(f"dropped the one with {dropped}")
+
+
+@pytest.mark.parametrize(
+    ("link", "menu"),
+    [
+        ("#story=plain-commit&at=2", "Variants"),
+        ("#story=agreeing&at=2", "Rules"),
+        ("#bank=2x1&title=Mine&moves=pay+1+1-6+5,2,restart+1&say=2:My+words.&at=2", "Variants"),
+    ],
+)
+def test_a_variant_or_a_rule_keeps_the_place_and_offers_the_way_back(
+    visit: Visit, link: str, menu: str
+) -> None:
+    page = opened(visit, link)
+    caption = page.locator("[data-caption]").inner_text()
+    page.get_by_role("button", name=menu).click()
+    for box in (0, 1):
+        before = page.url
+        page.get_by_role("checkbox").nth(box).click()
+        expect(page).not_to_have_url(before)
+        expect(page).to_have_url(re.compile(r"&at=2\b"))
+        settled(page)
+    page.reload()
+    page.get_by_role("button", name="Back to the story").click()
+    expect(page.locator("[data-caption]")).to_have_text(caption)
+    expect(page.get_by_role("button", name="Back to the story")).to_be_hidden()
+
+
+def test_the_filter_loses_no_card_while_a_word_is_typed(visit: Visit) -> None:
+    page = visit().page
+    page.goto("/lab/")
+    for word in ("leader", "rebalancing", "splitting"):
+        found = []
+        for length in range(3, len(word) + 1):
+            page.get_by_role("searchbox").fill(word[:length])
+            expect(page.locator("[data-found]")).to_contain_text("found")
+            found.append(set(page.locator("[data-chapter] li:visible").evaluate_all(LINKS_OF_CARDS)))
+        assert all(found[-1] <= each for each in found), word
+    assert "#story=split-a-range" in found[-1]

@@ -2,11 +2,12 @@
 
 import re
 from itertools import combinations
+from pathlib import Path
 
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.browser.stage import choose, play_to_the_end
+from tests.browser.stage import choose, open_view, play_to_the_end, settled, start_transfer, step_to
 from tests.browser.test_sandbox import Visit, assert_is_accessible, opened
 
 TWO_REPORTS = (
@@ -90,6 +91,12 @@ def test_a_variant_plays_the_same_moves_to_another_end(visit: Visit) -> None:
     page.get_by_role("button", name="Messages").click()
     page.get_by_role("button", name="Variants").click()
     page.get_by_label("ask-peers").check()
+    expect(page).to_have_url(re.compile("variant=ask-peers.*&at=4"))
+    settled(page)
+    expect(page.locator(".disk [data-record=commit]")).to_have_count(0)
+    page.keyboard.press("Escape")
+    play_to_the_end(page)
+    page.get_by_role("button", name="Variants").click()
     expect(page.locator(".disk [data-record=commit]")).to_have_count(3)
     page.get_by_label("abort-on-restart").check()
     expect(page.locator(".disk [data-record=abort]")).to_have_count(3)
@@ -110,3 +117,42 @@ def test_a_move_has_named_records_and_bars_for_its_owner_and_the_clients_map(vis
     assert owners == ["serves", "frozen", "nobody", "serves", "belief", "belief"]
     expect(page.locator("[data-message=reply] > text")).to_have_text(["frozen", "not here", "committed"])
     assert_is_accessible(page, axe)
+
+
+def test_slides_and_their_web_page_have_the_view_that_is_on_the_screen(visit: Visit, tmp_path: Path) -> None:
+    page = opened(visit, "?view=messages#story=old-map&at=7")
+    shown = {
+        part: page.locator(f"#stage {part}").count() for part in (".instant", ".owner", "[data-message]")
+    }
+    page.get_by_role("button", name="Save as slides").click()
+    for part, count in shown.items():
+        expect(page.locator(".slides-list li").nth(7).locator(part)).to_have_count(count)
+    page.get_by_role("checkbox", name="All").uncheck()
+    page.get_by_role("checkbox", name="Beat 7", exact=True).check()
+    with page.expect_download() as download:
+        page.get_by_role("button", name="Web page").click()
+    download.value.save_as(tmp_path / "saved.html")
+    with page.context.browser.new_page() as offline:
+        offline.goto((tmp_path / "saved.html").as_uri())
+        expect(offline.locator("[data-caption]")).to_contain_text("sends A to cluster 2")
+        for part, count in shown.items():
+            expect(offline.locator(part)).to_have_count(count)
+
+
+def test_slides_of_a_replay_have_its_view(visit: Visit) -> None:
+    page = visit().open_live_page()
+    start_transfer(page, "2872", "8114")
+    step_to(page, "vote")
+    for view, has_lanes, has_rings in (
+        ("Messages", True, False),
+        ("Log", False, False),
+        ("Nodes", False, True),
+    ):
+        open_view(page, view)
+        expect(page.locator("#stage .lane").first).to_have_count(int(has_lanes))
+        expect(page.locator("#stage .node:not(.lane *)").first).to_have_count(int(has_rings))
+        page.get_by_role("button", name="Save", exact=True).click()
+        expect(page.locator(".slides-list .cell").first).to_be_attached()
+        expect(page.locator(".slides-list .lane").first).to_have_count(int(has_lanes))
+        expect(page.locator(".slides-list .node:not(.lane *)").first).to_have_count(int(has_rings))
+        page.get_by_role("dialog").get_by_role("button", name="Close").click()

@@ -1,5 +1,7 @@
 """Learn's chapter on sharding: by mouse, by keys, and as slides."""
 
+import re
+
 import pytest
 from playwright.sync_api import Page, expect
 
@@ -64,3 +66,44 @@ def test_a_story_is_saved_as_a_page_that_plays_offline(visit: Visit, tmp_path) -
         offline.goto((tmp_path / "saved.html").as_uri())
         expect(offline.locator("[data-caption]")).to_contain_text("16 of 24 accesses")
         expect_figures(offline, "4 of 12", "16 of 24", "–")
+
+
+def test_the_student_splits_the_hot_range_and_finds_back_from_a_bad_cut(visit: Visit) -> None:
+    page = opened(visit, "#story=split-a-range&at=1")
+    page.get_by_role("button", name="Play", exact=True).click()
+    expect(page.locator("[data-caption]")).to_contain_text("Your turn")
+    assert page.locator("#stage[data-playing]").count() == 0
+    choose(page, "[data-pick=account][data-id='10']", "give 10–12 to a new cluster")
+    expect(page.locator("[data-hot]")).to_contain_text("Cluster 4")
+    page.get_by_role("button", name="Back to the story").click()
+    choose(page, "[data-pick=account][data-id='11']", "give 11–12 to a new cluster")
+    expect(page.locator("[data-caption]")).to_contain_text("falls from 16 to 8")
+    expect_figures(page, "8 of 12", "8 of 24", "2 of 12")
+    expect(page.locator(".shard-chip")).to_have_text(["1–4 → 1", "5–8 → 2", "9–10 → 3", "11–12 → 4"])
+
+
+def test_the_banks_placement_draws_no_directory_but_hints_with_epochs(visit: Visit, axe: str) -> None:
+    page = opened(visit, "#story=no-directory&at=1")
+    expect(page.locator(".shard-lookup")).to_contain_text("stored directory")
+    page.goto("/lab/step/#story=no-directory&at=5")
+    expect(page.locator(".shard-request text")).to_have_text("Not here. Ask cluster 3 (epoch 2).")
+    expect(page.locator(".shard-chip")).to_have_count(12)
+    expect(page.locator(".shard-chip.is-old")).to_have_text(["2"])
+    choose(page, "[data-pick=account][data-id='6']", "hint of epoch 1")
+    expect(page.locator(".shard-lookup")).to_contain_text("Ignored: cluster 1 in epoch 1")
+    expect(page.locator(".shard-chip.is-old")).to_have_count(0)
+    assert_is_accessible(page, axe)
+
+
+def test_another_placement_is_not_the_end_of_the_story(visit: Visit) -> None:
+    page = opened(visit, "#story=hot-shard&at=2")
+    choose(page, "[data-id=placement]", "Consistent hashing")
+    page.reload()
+    expect(page.locator("[data-part=lead]")).to_have_text("Back to the story")
+    expect(page.locator("[data-timeline]")).not_to_contain_text("End")
+    page.get_by_role("button", name="Back to the story").click()
+    expect(page.locator("[data-caption]")).to_contain_text("A hash spreads the busy accounts")
+    expect(page).to_have_url(re.compile("&at=2"))
+    play_to_the_end(page)
+    choose(page, "[data-id=placement]", "Ranges")
+    expect(page.locator("[data-part=lead]")).to_have_text("Next story")

@@ -114,3 +114,41 @@ def test_a_checkpoint_stands_in_the_log_where_it_was_written(visit: Visit, scree
     page = opened(visit, "#story=redo&at=7", **screen)
     lines = [f"[data-disk] {line}" for line in ("[data-tx=B]", ".checkpoint-rule", "[data-tx=C]")]
     page.wait_for_function(ARE_BELOW_EACH_OTHER, arg=lines)
+
+
+FLAWS_OF_A_SMALL_MAP = """() => {
+  const boxesOf = (all) => [...document.querySelectorAll(all)].map((each) => each.getBoundingClientRect());
+  const dots = boxesOf("[data-pick=account] > .body");
+  const gap = (a, b) => (
+    Math.hypot(a.left + a.right - b.left - b.right, a.top + a.bottom - b.top - b.bottom) - a.width - b.width);
+  const [bar] = boxesOf(".stage-bar");
+  return {
+    touching: dots.filter((dot, index) => dots.slice(0, index).some((other) => gap(dot, other) < 0)).length,
+    covered: boxesOf(".shard-cluster, .shard-figure").filter(({ bottom }) => bottom > bar.top).length,
+  };
+}"""
+
+
+@pytest.mark.parametrize("size", [(375, 667), (1366, 650)], ids=["phone", "laptop"])
+def test_a_small_map_is_in_sight_and_its_dots_are_apart(visit: Visit, size: tuple[int, int]) -> None:
+    page = visit(viewport=dict(zip(("width", "height"), size, strict=True))).page
+    crowded = "moves=place directory,move 1.2.3.4.5.6.7.8 3"
+    for link in (
+        "exercise=cool-it",
+        "exercise=fill-the-fourth",
+        f"map=newest&{crowded}",
+        f"map=shop&{crowded}",
+    ):
+        page.goto("about:blank")
+        page.goto(f"/lab/step/#{link}")
+        settled(page)
+        page.evaluate(AFTER_A_FRAME)
+        assert page.evaluate(FLAWS_OF_A_SMALL_MAP) == {"touching": 0, "covered": 0}, link
+
+
+@pytest.mark.parametrize("name", ["livelock", "both-leaders-die", "undo-a-checkpoint"])
+def test_the_bar_covers_none_of_the_picture_under_a_long_task(visit: Visit, name: str) -> None:
+    page = opened(visit, f"#exercise={name}", viewport={"width": 375, "height": 667})
+    picture, bar = (page.locator(part).bounding_box() for part in ("[data-picture]", ".stage-bar"))
+    assert picture["y"] + picture["height"] <= bar["y"]
+    expect(page.get_by_role("button", name="Copy my answer")).to_be_in_viewport(ratio=0.99)

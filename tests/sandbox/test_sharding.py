@@ -10,6 +10,8 @@ import pytest
 from consensus.benchmark.epochs.options import EpochOptions
 from consensus.benchmark.epochs.rows import Rows
 from consensus.benchmark.epochs.sorting import Sorting
+from consensus.protocol.shard_map import ShardMap
+from consensus.protocol.topology_file import generate
 from consensus.sandbox.exercises.files import built_in
 from consensus.sandbox.play import Request, play
 from consensus.sandbox.sharding.small_map import ACCOUNTS, NAMES, ROUNDS, SEED, TRAFFIC, SmallMap
@@ -72,6 +74,60 @@ def test_the_stories_answers_are_what_their_maps_show():
     assert {each["load"] for each in scenes_of("one-more-cluster")[10]["clusters"]} == {6}
     refused, retried = (scene["lookup"] for scene in scenes_of("old-copy")[4:6])
     assert refused["hint"] == retried["cluster"] and retried["hint"] is None
+    assert [series("split-a-range", figure)[2:] for figure in ("busiest", "across", "asked")] == [
+        [16, 8, 8],
+        [4, 8, 8],
+        [3, None, 4],
+    ]
+    *_, refused, retried, late = scenes_of("no-directory")
+    assert [refused["lookup"][key] for key in ("cluster", "hint")] == [2, retried["lookup"]["cluster"]]
+    assert late["late"] == {"account": 6, "cluster": 1, "epoch": 1, "is_taken": False}
+
+
+@pytest.mark.parametrize(
+    ("traffic", "reason"),
+    [("neighbours", "so cluster 4 stays empty"), ("groups", "cluster 4 empty"), ("shop", "others empty")],
+)
+def test_the_planner_says_why_it_leaves_an_added_cluster_empty(traffic, reason):
+    beat = play(Request(map=traffic, moves=("place directory", "add", "learn"))).beats[-1]
+    assert beat.scene["figures"]["in_last"] == 0 and reason in beat.caption
+
+
+def test_a_split_lasts_until_the_ranges_are_cut_anew():
+    state = SmallMap("newest")
+    for move in ("split 11 4", "traffic shop", "split 8 1", "ask 8"):
+        state.make(move)
+    assert list(state.owners.values()) == [1, 1, 1, 1, 2, 2, 2, 1, 3, 3, 4, 4]
+    assert state.lookup == (8, 1, None)
+    state.make("remove")
+    assert state.owners == SmallMap("newest").owners
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_clients_hints_are_those_of_the_banks_shard_map(seed):
+    rng, state = random.Random(seed), SmallMap("groups")
+    nodes, client = (ShardMap(generate(accounts=len(ACCOUNTS))) for _ in range(2))
+    state.make("place hash")
+    state.make("place hints")
+    claims = []
+    for _ in range(40):
+        account, cluster = rng.randint(3, 6), rng.randint(1, 3)
+        verb = rng.choice(["move", "move", "late", "ask"])
+        if verb == "move" and cluster != nodes.owner(account):
+            claims.append((account, cluster, nodes.epoch(account) + 1))
+            nodes.update(*claims[-1])
+            state.make(f"move {account} {cluster}")
+        elif verb == "late" and claims:
+            account, cluster, epoch = rng.choice(claims)
+            state.make(f"late {account} {epoch}")
+            assert state.late == (account, cluster, epoch, client.update(account, cluster, epoch))
+        else:
+            state.make(f"ask {account}")
+            assert state.copy == {each: client.owner(each) for each in ACCOUNTS}
+            if state.lookup.hint:
+                client.update_all(nodes.hints(ACCOUNTS))
+                assert state.lookup.hint == client.owner(account)
+        assert state.owners == {each: nodes.owner(each) for each in ACCOUNTS}
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -99,6 +155,12 @@ def test_hints_lead_a_client_to_the_owner_however_old_its_copy(seed):
         ({"moves": ["place directory", "move 13 1"]}, "no account “13”"),
         ({"moves": ["place directory", "move 1 4"]}, "no cluster “4”"),
         ({"moves": ["add", "add"]}, "3 or 4 clusters"),
+        ({"moves": ["split 9 4"]}, "begins at account 9"),
+        ({"moves": ["split 10 3"]}, "to another"),
+        ({"moves": ["split 10 5"]}, "no cluster “5”"),
+        ({"moves": ["place hash", "split 10 4"]}, "Only a range"),
+        ({"moves": ["late 1 1"]}, "no hint about account 1"),
+        ({"moves": ["place hints", "move 1 2", "late 1 2"]}, "no epoch “2”"),
         ({"moves": ["kill 1"]}, "no move of this map"),
         ({"goal": ["A commits"]}, "is no condition"),
     ],

@@ -12,7 +12,8 @@ _PLACEMENTS: Final = {
     "ranges": "Each cluster has a range of numbers.",
     "hash": "The hash of an account, modulo the number of clusters, picks its cluster.",
     "ring": "Each account belongs to the next point on the ring.",
-    "directory": "A directory lists where each account is. Click one to move it, or let the planner learn.",
+    "directory": "A stored directory lists where each account is. Click one to move it.",
+    "hints": "As in this bank, clusters own accounts, and the client has only hints. Click one to move it.",
 }
 _TRAFFIC: Final = {
     "neighbours": "Each account pays the next.",
@@ -57,6 +58,12 @@ def caption_of(state: SmallMap) -> str:
         account, cluster, hint = state.lookup
         answer = f"That refuses, and names cluster {hint}, to which it has gone." if hint else "It is there."
         return f"The client looks up account {account}, and asks cluster {cluster}. {answer}"
+    if state.late:
+        account, cluster, epoch, is_taken = state.late
+        verdict = "takes it, since its own is older" if is_taken else "ignores it, since its own is no older"
+        return (
+            f"A hint arrives: cluster {cluster} has account {account} in epoch {epoch}. The client {verdict}."
+        )
     moved = {0: "No account has", 1: "One account has"}.get(state.moved, f"{state.moved} accounts have")
     opening = {
         "": "Change the placement or the traffic, or click an account.",
@@ -65,14 +72,29 @@ def caption_of(state: SmallMap) -> str:
         "add": f"A cluster is added. {moved} moved.",
         "remove": f"A cluster is removed. {moved} moved.",
         "move": f"{moved} moved.",
+        "split": f"The range is split. {moved} moved.",
         "learn": f"The planner has read the traffic. {moved} moved.",
     }[state.verb]
-    if state.verb == "learn" and any(_heat(state)):
-        opening += " It keeps a busy account’s partners with it, even in a hot cluster."
+    if state.verb == "learn" and (reason := _why_uneven(state)):
+        return f"{moved} moved. {reason}"
     return (
         f"{opening} Of {len(state.transfers)} transfers, {state.across} cross{'es' * (state.across == 1)}, "
         f"and the busiest cluster has {max(state.loads)} of {sum(state.loads)} accesses."
     )
+
+
+def _why_uneven(state: SmallMap) -> str:
+    """Why the planner has left a cluster hot or empty, if it has."""
+    empty = [cluster for cluster, size in enumerate(state.sizes, 1) if not size]
+    if empty and not state.moved:
+        return (
+            f"The planner’s quick trial lowered neither the crossings nor the highest load, so cluster {empty[-1]} "
+            "stays empty. Fill it by hand."
+        )
+    if any(_heat(state)):
+        others = ", and leaves others empty" if empty else ""
+        return f"The planner keeps a busy account’s partners with it, even in a hot cluster{others}."
+    return f"The planner leaves cluster {empty[-1]} empty, to keep partners together." if empty else ""
 
 
 def scene_of(state: SmallMap, move: str) -> dict[str, Any]:
@@ -83,6 +105,8 @@ def scene_of(state: SmallMap, move: str) -> dict[str, Any]:
             "cluster": state.owners[account],
             "before": state.before[account],
             "copy": state.copy[account],
+            "epoch": state.hints and state.hints.epoch(account),
+            "heard": state.hints and state.hints.heard[account],
             "hash": placements.hash_of(str(account), SEED),
             "load": sum(account in pair for pair in state.transfers),
         }
@@ -100,7 +124,9 @@ def scene_of(state: SmallMap, move: str) -> dict[str, Any]:
         "transfers": state.transfers,
         "points": [{"hash": position, "cluster": block + 1} for position, block in state.ring],
         "lookup": state.lookup and state.lookup._asdict(),
+        "late": state.late and state.late._asdict(),
         "figures": figures_of(state),
+        "tally": f"{state.across} across",
         "deed": move.split()[-1] if state.verb in ("place", "traffic") else _short(move),
     }
 
@@ -114,5 +140,9 @@ def _short(move: str) -> str:
     match move.split():
         case ["move", accounts, cluster]:
             return f"{accounts.replace('.', ', ')} → {cluster}"
+        case ["split", _, _]:
+            return "split"  # where would give a story's task away
+        case ["late", _, _]:
+            return "late hint"
         case _:
             return move

@@ -1,11 +1,12 @@
 """A map that is small enough to count by eye. Accounts and clusters are numbered from 1."""
 
 import re
-from itertools import combinations, pairwise
+from itertools import combinations, pairwise, takewhile
 from typing import Final, NamedTuple
 
 from consensus import placements
 from consensus.sandbox.shape import RefusedError
+from consensus.sandbox.sharding.hints import Hints
 
 ACCOUNTS: Final = range(1, 13)
 NAMES: Final = [str(account) for account in ACCOUNTS]
@@ -16,10 +17,12 @@ RING_POINTS: Final = 2
 """For each cluster."""
 ROUNDS: Final = 30
 """The planner sees each transfer so often, since it moves nothing for a gain that may be chance."""
-MIGRATIONS: Final = ("add", "remove", "move", "learn")
+MIGRATIONS: Final = ("add", "remove", "move", "learn", "split")
 """The moves whose cost is counted. Another placement shows where the accounts would have been all along."""
-VERBS: Final = ("place", "traffic", "ask", *MIGRATIONS)
-PLACEMENTS: Final = ("ranges", "hash", "ring", "directory")
+VERBS: Final = ("place", "traffic", "ask", "late", *MIGRATIONS)
+RULES: Final = ("ranges", "hash", "ring")
+"""The placements that decide where each account is. Under the others, the visitor does."""
+PLACEMENTS: Final = (*RULES, "directory", "hints")
 TRAFFIC: Final = {
     "neighbours": [*pairwise([*ACCOUNTS, 1])],
     "groups": [
@@ -40,21 +43,33 @@ class Lookup(NamedTuple):
     hint: int | None
 
 
+class LateHint(NamedTuple):
+    """It says that ``cluster`` had ``account`` in ``epoch``."""
+
+    account: int
+    cluster: int
+    epoch: int
+    is_taken: bool
+
+
 class SmallMap:
     """It begins with three clusters and ranges."""
 
     def __init__(self, traffic: str) -> None:
         self.traffic = _one_of(traffic, tuple(TRAFFIC), "traffic")
         self.placement, self.clusters = "ranges", CLUSTERS_MIN
-        self.owners = self._by_rule()
+        self.owners = self._by_rule("ranges")
         self.before = self.owners
         """The owners before the last move. Accounts that are moved by hand, one after another, add up."""
         self.copy = self.owners
         """The owners that the client believes in."""
+        self.hints: Hints | None = None
+        """Under the placement of that name."""
         self.lookup: Lookup | None = None
+        self.late: LateHint | None = None
         self.verb = ""
         """Of the last move."""
-        self._hints: dict[tuple[int, int], int] = {}
+        self._forwards: dict[tuple[int, int], int] = {}
         """By account and former owner, the cluster to which it went from there."""
 
     @property
@@ -86,13 +101,13 @@ class SmallMap:
         """Raises ``RefusedError`` if the move is impossible."""
         verb, *words = move.split() or [""]
         if self.lookup and self.lookup.hint:
-            self.copy = self.copy | {self.lookup.account: self.lookup.hint}
+            self._correct(self.lookup.account, self.lookup.hint)
         if (self.verb, verb) != ("move", "move"):
             self.before = self.owners
-        self.verb, self.lookup = verb, None
+        self.verb, self.lookup, self.late = verb, None, None
         match verb, words:
             case "place", [placement]:
-                self.placement = _one_of(placement, PLACEMENTS, "placement")
+                self._place(_one_of(placement, PLACEMENTS, "placement"))
             case "traffic", [traffic]:
                 self.traffic = _one_of(traffic, tuple(TRAFFIC), "traffic")
             case "add", [] if self.clusters < CLUSTERS_MAX:
@@ -103,8 +118,14 @@ class SmallMap:
                 raise RefusedError(f"This map has {CLUSTERS_MIN} or {CLUSTERS_MAX} clusters.")
             case "ask", [account]:
                 self._ask(_number(account, len(ACCOUNTS), "account"))
-            case "move" | "learn", _ if self.placement != "directory":
-                raise RefusedError("A rule decides where each account is. To choose, you need a directory.")
+            case "late", [account, epoch]:
+                self._hear_late(_number(account, len(ACCOUNTS), "account"), epoch)
+            case "split", [account, cluster]:
+                self._split(
+                    _number(account, len(ACCOUNTS), "account"), _number(cluster, CLUSTERS_MAX, "cluster")
+                )
+            case "move" | "learn", _ if self.placement in RULES:
+                raise RefusedError("A rule places each account. To choose, you need a directory or hints.")
             case "move", [accounts, cluster]:
                 moving = [_number(account, len(ACCOUNTS), "account") for account in accounts.split(".")]
                 self._move(dict.fromkeys(moving, _number(cluster, self.clusters, "cluster")))
@@ -112,21 +133,30 @@ class SmallMap:
                 self._move(self._planned())
             case _:
                 raise RefusedError(f"“{move[:60]}” is no move of this map. It has {', '.join(VERBS)}.")
-        if self.placement != "directory":
-            self.owners = self.copy = self._by_rule()
+        if self.placement in RULES and verb in ("place", "add", "remove"):
+            self.owners = self.copy = self._by_rule(self.placement)
+        if self.hints:
+            self.copy = self.hints.client_map
         if verb not in MIGRATIONS:
             self.before = self.owners
 
     def _by_cluster(self, clusters: list[int]) -> list[int]:
         return [clusters.count(cluster) for cluster in range(1, self.clusters + 1)]
 
-    def _by_rule(self) -> dict[int, int]:
+    def _place(self, placement: str) -> None:
+        """A directory lists the accounts where they are. Hints begin with ranges, as the bank does."""
+        self.placement, self.hints = placement, None
+        if placement == "hints":
+            self.owners = self._by_rule("ranges")
+            self.hints = Hints(self.owners)
+
+    def _by_rule(self, rule: str) -> dict[int, int]:
         rules = {
             "ranges": placements.by_ranges(NAMES, self.clusters),
             "hash": placements.by_hash(NAMES, self.clusters, SEED),
             "ring": placements.by_ring(NAMES, self.ring, SEED),
         }
-        return {account: block + 1 for account, block in enumerate(rules[self.placement], 1)}
+        return {account: block + 1 for account, block in enumerate(rules[rule], 1)}
 
     def _planned(self) -> dict[int, int]:
         # Imported here, because only this move needs NumPy, which a playground must download first.
@@ -141,8 +171,24 @@ class SmallMap:
         return dict(enumerate((plan.owners + 1).tolist(), 1))
 
     def _move(self, targets: dict[int, int]) -> None:
-        self._hints |= {(account, self.owners[account]): cluster for account, cluster in targets.items()}
+        for account, cluster in targets.items():
+            self._forwards[account, self.owners[account]] = cluster
+            if self.hints:
+                self.hints.move(account, cluster)
         self.owners = self.owners | targets
+
+    def _split(self, first: int, cluster: int) -> None:
+        """The rest of the range, from ``first`` on, goes to ``cluster``, which may be a new one."""
+        owner = self.owners[first]
+        if self.placement != "ranges":
+            raise RefusedError("Only a range can be split, and this placement has none.")
+        if self.owners.get(first - 1) != owner:
+            raise RefusedError(f"A range begins at account {first} already.")
+        if cluster == owner:
+            raise RefusedError(f"Cluster {cluster} has that range. Give its upper part to another.")
+        upper = takewhile(lambda account: self.owners[account] == owner, range(first, ACCOUNTS.stop))
+        self.owners = self.copy = self.owners | dict.fromkeys(upper, cluster)
+        self.clusters = max(self.clusters, cluster)
 
     def _remove(self) -> None:
         """Each account of the last cluster goes to the one with the fewest. The client gets a new copy."""
@@ -151,11 +197,28 @@ class SmallMap:
             self._move({account: sizes.index(min(sizes)) + 1})
         self.clusters -= 1
         self.copy = self.owners
+        if self.hints:
+            self.hints.hear_all()
 
     def _ask(self, account: int) -> None:
-        cluster = self.copy[account]
-        hint = None if cluster == self.owners[account] else self._hints[account, cluster]
-        self.lookup = Lookup(account, cluster, hint)
+        cluster, owner = self.copy[account], self.owners[account]
+        if cluster == owner:
+            self.lookup = Lookup(account, cluster, None)
+        else:
+            self.lookup = Lookup(account, cluster, owner if self.hints else self._forwards[account, cluster])
+
+    def _correct(self, account: int, cluster: int) -> None:
+        """The client learns from a refusal."""
+        if self.hints:
+            self.hints.hear_all()
+        self.copy = self.hints.client_map if self.hints else self.copy | {account: cluster}
+
+    def _hear_late(self, account: int, word: str) -> None:
+        if not self.hints or not self.hints.epoch(account):
+            raise RefusedError(f"There is no hint about account {account}. It must first move, under hints.")
+        epoch = _number(word, self.hints.epoch(account), "epoch")
+        cluster = self.hints.homes[account][epoch]
+        self.late = LateHint(account, cluster, epoch, self.hints.hear(account, epoch))
 
 
 def _one_of(word: str, known: tuple[str, ...], kind: str) -> str:

@@ -16,9 +16,9 @@
     3: The client stores nothing. It hashes 9, and divides by the number of clusters. The remainder {remainder} stands for cluster {asked}.
     4: Back to ranges. Soon the accounts will pay within groups of friends, whose numbers lie far apart.
     5: Now {across} of {transfers} cross. Ranges help only if accounts that pay each other have near numbers.
-    6: A directory lists the cluster of every account. It must be stored, and each client keeps a copy.
+    6: A directory is one table with the cluster of every account. Some service must store it, and each client keeps a copy.
     7: The client finds account 9 in its copy, and asks cluster {asked}. So far the directory lists each account where the ranges left it.
-    8: In return, any account can be anywhere. With each group in one cluster, {across} of {transfers} transfers cross. Try another placement or traffic above.
+    8: In return, any account can be anywhere. With each group in one cluster, {across} of {transfers} transfers cross. This bank gets that freedom without a directory, as a later story shows.
   questions:
     1:
       ask: And with a hash?
@@ -69,12 +69,44 @@
         - It can move the shop’s neighbours away, but cannot divide the shop.
         - An account is in one cluster, and this one alone has more than a cluster’s share.
 
+- name: split-a-range
+  title: Split a hot range
+  about: You choose where to cut.
+  answers:
+    - How does splitting a range cool a hot shard?
+    - How do Spanner and CockroachDB rebalance ranges by load?
+  map: neighbours
+  moves: [traffic newest, ask 12, split 11 4, ask 12]
+  card: 3
+  captions:
+    0: Each cluster has a range of four accounts, and the same load. But traffic changes.
+    1: The newest accounts become the busiest, and their range has {busiest} of {accesses} accesses.
+    2: Your turn. All of 9 to 12 go to cluster {asked}. Click one of them, and split the range so that a new cluster takes half of its load.
+    3: Only {moved} accounts move, and the highest load falls from {2.busiest} to {busiest}. But the cut separates partners, so {across} transfers cross instead of {2.across}.
+    4: Spanner and CockroachDB store such cuts in a directory of ranges. This bank moves single accounts instead.
+  questions:
+    1:
+      ask: Which cure moves fewer accounts?
+      choices: [A hash, Splitting the range]
+      answer: 1
+      why:
+        - A hash places every account anew, also the quiet ones.
+        - A split moves only a part of one range.
+    3:
+      ask: Where would accounts 13 and 14 go?
+      choices: [To cluster 4, To any cluster]
+      answer: 0
+      why:
+        - Rising numbers always join the last range. If the newest stay the busiest, it gets hot again.
+        - Ranges keep the order of the numbers, so all new accounts join the last range.
+
 - name: one-more-cluster
   title: One more cluster
   about: Modulo hashing, consistent hashing and a directory.
   answers:
     - How many accounts move when a cluster is added, under modulo hashing, consistent hashing or a directory?
     - What are a hash ring and virtual nodes?
+    - What does rebalancing cost when the bank scales out?
   map: neighbours
   moves: [place hash, add, remove, place ring, ask 1, add, remove, place directory, add, move 1.2.8 4]
   card: 6
@@ -118,21 +150,21 @@
 
 - name: old-copy
   title: A client with an old copy
-  about: Learning from traffic needs a directory.
+  about: A directory, and a client’s copy that has aged.
   answers:
-    - Why does a placement that learns from traffic need a directory?
-    - What happens to a client whose copy of the directory or shard map is old or stale?
+    - Why can no formula find an account whose placement is learned from traffic?
+    - What happens to a client whose cached copy of the directory is old or stale?
   map: groups
   moves: [place hash, place directory, learn, ask 6, ask 6, traffic neighbours]
   card: 4
   captions:
     0: These accounts pay within groups of friends. Under ranges, {across} of {transfers} transfers cross.
     1: Under a hash, {across} cross. We want each group in one cluster.
-    2: A rule sees only an account’s number, and who pays whom is not in it. So we need a directory, here called the shard map. The client takes a copy.
-    3: The planner moves {moved} accounts, and {across} transfers cross. But the {stale} dashed entries of the client’s copy are old.
+    2: A rule sees only an account’s number, and who pays whom is not in it. The usual answer is one stored directory, of which the client takes a copy.
+    3: The planner moves {moved} accounts, and {across} transfers cross. The directory is updated, but the {stale} dashed entries of the client’s copy are old.
     4: The client asks cluster {asked} for account 6. That cluster has given the account away, so it refuses, and names cluster {hint}.
     5: The client corrects its copy, and asks cluster {asked}. An old copy costs a second request, but never gives a wrong balance.
-    6: When the traffic changes, {across} transfers cross again, until the planner learns anew.
+    6: When the traffic changes, {across} transfers cross again, until the planner learns anew. This bank has the planner, but no directory, as the next story shows.
   questions:
     1:
       ask: How will a client find an account then?
@@ -149,3 +181,37 @@
         - The former owner no longer answers for the account.
         - The former owner remembers where the account went.
         - The first request is refused, but the client then knows where to ask.
+
+- name: no-directory
+  title: This bank has no directory
+  about: Clusters own accounts, and maps are hints.
+  answers:
+    - How does this bank find an account without a directory?
+    - What is a shard map, and why do its hints have epochs?
+  map: groups
+  moves: [place directory, place hints, move 6 1, move 6 3, ask 6, ask 6, late 6 1]
+  card: 5
+  captions:
+    0: These accounts pay within groups, and should move to their friends. Then no formula can find them.
+    1: Many systems store one directory. It is the authority, so it must be replicated too, and no move can finish without it.
+    2: This bank has none. Each cluster knows from its own log which accounts it owns. The client’s shard map is only a hint, and begins as the ranges.
+    3: Account 6 moves, and only these two clusters log that. Its epoch counts its moves, and is now 1.
+    4: It moves again, into epoch 2. All clusters get that news, but the client’s hint still names cluster 2.
+    5: Cluster {asked} does not own account 6, so it refuses. From its own map, it adds a newer hint, which names cluster {hint}.
+    6: The client takes that hint, and reaches the owner. Now a delayed hint will arrive, which names cluster 1.
+    7: That hint is of epoch 1, so the client keeps its own. The higher epoch wins, in clients and nodes, so hints may come in any order.
+  questions:
+    4:
+      ask: Who notices?
+      choices: [The directory, The cluster that is asked]
+      answer: 1
+      why:
+        - There is none. No table anywhere has to be complete or current.
+        - It checks that it owns the account. So a wrong hint costs time, but never money.
+    6:
+      ask: Which hint wins?
+      choices: [The last to arrive, The higher epoch]
+      answer: 1
+      why:
+        - Messages overtake each other, so the last to arrive may be the oldest.
+        - Each move raises the epoch, so the higher one is the later truth.

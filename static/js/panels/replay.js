@@ -10,7 +10,7 @@ export const replayActions = (stage) => ({
   "what-if": () => whatIf(stage).catch(({ message }) => toast(`This beat cannot be re-enacted: ${message}.`, "warn")),
 });
 
-async function offerToSave({ root, player }) {
+async function offerToSave({ root, player, picture }) {
   try {
     if (player.beats[0].content) {
       const { save } = await import("bank/stage/save.js");
@@ -18,7 +18,7 @@ async function offerToSave({ root, player }) {
     } else {
       player.play(false);
       const { openSlides } = await import("bank/stage/slides.js");
-      await openSlides(root, player);
+      await openSlides(root, player, "", { picture });
     }
   } catch (error) {
     toast(`Not saved: ${error.message}`, "bad");

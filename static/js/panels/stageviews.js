@@ -32,7 +32,7 @@ export function startStageViews(bankStage, onView = () => {}) {
   let [shown, lastPicture, interrupted, release] = ["", "nodes", "", null];
   const draw = async () => {
     const drawings = lastPicture === "nodes" ? {} : (await import("bank/panels/drawings.js")).drawingsOf(bankStage);
-    stage.picture.drawWith(drawings[lastPicture]);
+    stage.picture.drawWith(drawings[lastPicture], lastPicture);
   };
   const choose = startViews((view) => {
     [shown, interrupted] = [view, ""];

@@ -63,7 +63,7 @@ export class Practice {
   }
 
   #beatAfter(count) {
-    const { caption, scene, end, reached } = this.answered[count];
+    const { caption, scene, end, reached, met } = this.answered[count];
     const positions = this.answered.slice(0, end ? count : count + 1).map((beat) => beat.scene);
     const [hidesGains, isGiven] = [!this.showsGains, count < this.start.length];
     const prefix = { [end === "wrong" ? "refused" : "kept"]: scene.kept };
@@ -71,6 +71,7 @@ export class Practice {
       kind: "practice",
       caption: isGiven ? GIVEN : caption,
       end,
+      met,
       reached: this.setup.blind && !isGiven ? 0 : reached,
       scene: {
         ...scene,

@@ -3,7 +3,7 @@
  * consensus/sandbox/exercises/exercise.py has the format.
  */
 
-import { attribute, find, make, show, text } from "../base/dom.js";
+import { attribute, find, findAll, make, show, text } from "../base/dom.js";
 import { PASS, movesOf, pathOf } from "./branches.js";
 import { noteHelp, wasHelped } from "./progress.js";
 
@@ -51,6 +51,24 @@ export const firstTurnIn = ({ beats }) =>
 
 export const exerciseFieldsOf = (link) => Object.fromEntries(LINKED.map((name) => [name, link[name]]));
 
+const markOf = (className) => make("span", { class: className, role: "img" });
+
+/** A condition that joins several claims has a mark for each, too. */
+function itemOf(condition) {
+  const parts = condition.split(/ (and|while) /);
+  const partOf = (words, index) => (index % 2 ? ` ${words} ` : [markOf("exercise-met"), words]);
+  const words = make("span", {}, ...(parts.length > 1 ? parts.flatMap(partOf) : parts));
+  return make("li", {}, markOf("exercise-tick"), words);
+}
+
+/** Of a condition: whether it has its tick, and how it is read out. */
+const STANDINGS = {
+  open: [false, "open:"],
+  done: [true, "done:"],
+  earlier: [true, "done earlier:"],
+  lapsed: [false, "no longer true:"],
+};
+
 export class ExerciseBanner {
   /** @param {(words?: string, action?: () => void) => void} offerLead */
   constructor(sandbox, shelf, offerLead) {
@@ -70,7 +88,7 @@ export class ExerciseBanner {
     text(parts.title, [this.#kind(), exercise.title].filter(Boolean).join(" · "));
     text(parts.task, exercise.task);
     text(parts.rule, [this.#rulesOff(), this.#variantsOn()].filter(Boolean).join(" "));
-    parts.goal.replaceChildren(...exercise.goal.map((words) => make("li", {}, make("span", { role: "img" }), words)));
+    parts.goal.replaceChildren(...exercise.goal.map(itemOf));
     show(this.button, exercise.solution.length > 0 && !shelf.board);
   }
 
@@ -106,21 +124,46 @@ export class ExerciseBanner {
     return Boolean(this.exercise) && this.reached === this.exercise.goal.length;
   }
 
+  /** The steps on the way keep their ticks. The last condition is ticked only while the picture shows it. */
+  #standingOf(index) {
+    if (index >= (this.reached ?? 0)) return "open";
+    if (!this.sandbox.beat.met?.[index].includes(false)) return "done";
+    return index < this.exercise.goal.length - 1 ? "earlier" : "lapsed";
+  }
+
+  #showCondition(item, index) {
+    const standing = this.#standingOf(index);
+    const [isTicked, label] = STANDINGS[standing];
+    attribute(item, "data-standing", standing);
+    attribute(item, "data-reached", isTicked ? "" : null);
+    attribute(item.firstChild, "aria-label", label);
+    const met = this.sandbox.beat.met?.[index];
+    // Claims that were all true before their turn count for nothing.
+    const isJudged = met && (standing === "open" ? met.includes(false) : standing !== "earlier");
+    for (const [place, mark] of findAll(".exercise-met", item).entries()) {
+      attribute(mark, "data-met", isJudged ? String(met[place]) : null);
+      attribute(mark, "aria-label", met?.[place] ? "met:" : "not met:");
+      attribute(mark, "aria-hidden", isJudged ? null : "true");
+    }
+  }
+
   showBeat() {
     if (!this.exercise) return;
-    for (const [index, item] of [...this.parts.goal.children].entries()) {
-      attribute(item, "data-reached", index < this.reached ? "" : null);
-      attribute(item.firstChild, "aria-label", index < this.reached ? "done:" : "open:");
-    }
+    for (const [index, item] of [...this.parts.goal.children].entries()) this.#showCondition(item, index);
     attribute(this.button, "aria-disabled", this.isSolved ? "true" : null);
     text(this.button, this.hintsRead > 0 && this.hintsRead === this.exercise.hints.length ? "Show me" : "Hint");
-    text(find("[data-ticks]", this.root), `${this.reached ?? 0} of ${this.exercise.goal.length} conditions`);
+    text(
+      find("[data-ticks]", this.root),
+      `${findAll("[data-reached]", this.root).length} of ${this.exercise.goal.length} conditions`,
+    );
     this.#say(...this.#status());
   }
 
   #status() {
     const { obstacle } = this.sandbox.beat;
-    const { name, allowed, homework } = this.exercise;
+    const { name, allowed, homework, goal } = this.exercise;
+    if (this.#standingOf(goal.length - 1) === "lapsed")
+      return ["", "The goal no longer holds. You reached it earlier, which counts."];
     if (this.isSolved && wasHelped(name))
       return ["solved", "Solved with the hints’ moves. Start again to solve it yourself."];
     if (this.isSolved) return ["solved", homework ? "Solved. Copy your answer, and hand that link in." : "Solved."];

@@ -46,13 +46,10 @@ export class SandboxPage {
     this.banner = new ExerciseBanner(this.sandbox, shelf, (...lead) => this.#offerLead(...lead));
     this.#listen();
     const { picture, player } = this.sandbox.stage;
-    const drawWith = (drawing) => this.sandbox.drawBankWith(drawing);
+    const drawWith = (drawing, view) => this.sandbox.drawBankWith(drawing, view);
     const stage = { picture: { onPick: picture.onPick, tip: picture.tip, drawWith }, player };
     this.chooseMessages = offerMessagesView(stage, this.parts.messages);
-    this.forms = new SetupForms(this.parts, async () => {
-      await this.sandbox.making;
-      return this.sandbox.played;
-    });
+    this.forms = new SetupForms(this.parts, (setup) => this.#playWith(setup));
     // A beat may have rewritten the address before this event arrives.
     addEventListener("hashchange", ({ newURL }) => {
       const { hash } = new URL(newURL);
@@ -91,6 +88,25 @@ export class SandboxPage {
         else act();
       });
     }
+  }
+
+  /** A story's words do not fit another setup. The browser's history keeps its link, for the way back. */
+  async #playWith(setup) {
+    const { sandbox, telling } = this;
+    await sandbox.making;
+    const isStory = telling.hasWords && !this.exercise;
+    const story = isStory ? this.#linkToStory() : history.state?.story;
+    location.hash = linkText({ ...setup, ...sandbox.played });
+    history.replaceState({ isSwitched: true, story }, "");
+  }
+
+  /** To the last beat of the story that the visitor has come by. */
+  #linkToStory() {
+    const { wayBack, path } = this.telling;
+    const place = wayBack
+      ? { moves: movesOf(path), told: undefined, at: wayBack.index }
+      : { at: this.sandbox.player.index };
+    return linkText({ ...parseLink(currentAddress().hash), ...place });
   }
 
   open(hash = location.hash) {
@@ -160,7 +176,9 @@ export class SandboxPage {
   #beatToOpen(shown, isStory) {
     const { at, moves } = this.link;
     const last = shown.beats.length - 1;
-    if (at > last) toast(`The link asks for beat ${at}, but its moves end with beat ${last}.`, "warn");
+    // A variant may end the run sooner.
+    if (at > last && !history.state?.isSwitched)
+      toast(`The link asks for beat ${at}, but its moves end with beat ${last}.`, "warn");
     if (at === "end" && !this.sandbox.setup.one) return last;
     if (at === "end") return Math.min(last, beatsIn(moves ?? this.given.moves, shown));
     return at ?? (isStory ? 0 : Math.max(firstTurnIn(shown), lastBeatOf(moves, shown)));
@@ -241,6 +259,7 @@ export class SandboxPage {
     const { sandbox, parts, banner } = this;
     const { beat, player } = sandbox;
     const isOver = player.index === player.beats.length - 1 && beat.end;
+    if (!this.exercise && this.telling.isReadersTurn) player.play(false);
     this.#noteProgress();
     banner.showBeat();
     parts.answer.classList.toggle("button-main", banner.isSolved && this.exercise.solution.length === 0);
@@ -270,9 +289,17 @@ export class SandboxPage {
       return ["Make that move", () => sandbox.make(next)];
     }
     if (this.exercise) return this.#linkTo(this.#leadFromExercise(end));
+    if (this.#backToStory) return ["Back to the story", this.#backToStory];
     if (end === "broken" && sandbox.setup.one && !listed)
       return this.#linkTo(["With all rules", linkText({ one: sandbox.setup.one, ...sandbox.played })]);
     return listed && isOver ? this.#linkTo(this.#leadAfter(listed)) : [];
+  }
+
+  /** What returns to the story, if the visitor has left it by a move or by another setup. */
+  get #backToStory() {
+    const [{ wayBack }, link] = [this.telling, history.state?.story];
+    if (wayBack) return () => this.sandbox.inTurn(() => this.sandbox.show(wayBack.branch, wayBack.index));
+    return link && (() => location.assign(link));
   }
 
   #leadFromExercise(end) {
@@ -310,7 +337,7 @@ export class SandboxPage {
     const movesIn = ({ beats }) => movesOf(pathOf(beats), Boolean(link.kept));
     const { current } = branches;
     const isOwn = !link.story && !this.exercise;
-    const hasWords = isOwn && Object.keys({ ...telling.captions, ...telling.questions }).length > 0;
+    const hasWords = isOwn && telling.hasWords;
     const told = movesOf(telling.path);
     const isTold = (branch) => (hasWords || link.story) && String(movesIn(branch)) === String(told);
     const fields = {
@@ -341,12 +368,12 @@ export class SandboxPage {
   }
 
   async #openSlides() {
-    const { player, setup, branches } = this.sandbox;
+    const { stage, player, setup, branches } = this.sandbox;
     player.play(false);
     const { openSlides } = await import("../stage/slides.js");
     const title = this.#heading()[0].replace(/^\d+ +/, "");
     if (setup.map) return openSlides(this.root, player, title || "Sharding", this.sandbox.own);
-    if (!setup.one) return openSlides(this.root, player, title, { styles: ["storage"] });
+    if (!setup.one) return openSlides(this.root, player, title, { styles: ["storage"], picture: stage.picture });
     // What Play would add is left out, unless it has been played.
     const last = Math.max(player.index, lastBeatOf([], branches.current));
     const shown = { beats: player.beats.slice(0, last + 1), index: player.index };

@@ -66,13 +66,17 @@ export class Sandbox extends EventTarget {
     return pathOf(this.branches.current.beats).slice(0, this.player.index);
   }
 
-  /** The fields of a link that plays all branches again, in another setup, and opens at the end of `path`. */
+  /**
+   * The fields of a link that plays all branches again, in another setup, and opens at the same place. In One value, a
+   * rule changes how many beats a move takes, so there the place is the end of the moves that lead to it.
+   */
   get played() {
-    const shown = String(movesOf(this.path));
-    const tried = this.branches.all
+    const { branches, player, setup } = this;
+    const path = setup.one ? this.path : pathOf(branches.current.beats);
+    const tried = branches.all
       .map(({ beats }) => movesOf(pathOf(beats)))
-      .filter((moves) => String(moves) !== shown);
-    return { moves: movesOf(this.path, true), tried, at: "end" };
+      .filter((moves) => String(moves) !== String(movesOf(path)));
+    return { moves: movesOf(path, Boolean(setup.one)), tried, at: setup.one || this.beat.end ? "end" : player.index };
   }
 
   /**
@@ -106,15 +110,15 @@ export class Sandbox extends EventTarget {
   }
 
   /** Draw a bank in another way from now on, or as a ring again. Other setups keep their own picture. */
-  drawBankWith(drawing) {
-    this.bankDrawing = drawing;
-    if (!this.own) this.stage.picture.drawWith(drawing);
+  drawBankWith(drawing, view) {
+    this.ofBank = { drawing, view };
+    if (!this.own) this.stage.picture.drawWith(drawing, view);
   }
 
   #clearPicture() {
     this.stage.picture.scene = null;
-    const { drawing = this.bankDrawing, subject } = this.own ?? {};
-    this.stage.picture.drawWith(drawing);
+    const { drawing, view, subject } = this.own ?? this.ofBank ?? {};
+    this.stage.picture.drawWith(drawing, view);
     this.stage.picture.name(subject);
   }
 

@@ -8,8 +8,8 @@ const ONE_NODES_MIN = 3;
 const SEVERAL_CLUSTERS = /^[2-9]x|_/;
 
 export class SetupForms {
-  /** @param {() => Promise<object>} played the fields of a link with what is played again when a rule or a variant is switched */
-  constructor({ size, rules, switches, vary, variants }, played) {
+  /** @param {(setup: object) => void} playWith plays the same moves again, when a rule or a variant is switched */
+  constructor({ size, rules, switches, vary, variants }, playWith) {
     Object.assign(this, { size, rules, switches, vary, variants, apart: find("optgroup", size) });
     size.addEventListener("change", () => {
       const { clusters, nodes } = size.elements;
@@ -20,14 +20,14 @@ export class SetupForms {
       const bank = { bank: `${clusters.value}x${nodes.value[0]}`, variant: clusters.value > 1 && this.setup.variant };
       location.hash = linkText(clusters.value === ONE ? one : bank);
     });
-    variants.addEventListener("change", async () => {
+    variants.addEventListener("change", () => {
       const on = findAll("input:checked", variants).map(({ value }) => value);
       const { bank, rule } = this.setup;
-      location.hash = linkText({ bank, rule, variant: on.join(), ...(await played()) });
+      playWith({ bank, rule, variant: on.join() });
     });
-    switches.addEventListener("change", async () => {
+    switches.addEventListener("change", () => {
       const off = findAll("input:not(:checked)", switches).map(({ value }) => value);
-      location.hash = linkText({ one: this.setup.one, rule: off.join(), ...(await played()) });
+      playWith({ one: this.setup.one, rule: off.join() });
     });
   }
 

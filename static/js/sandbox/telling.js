@@ -4,6 +4,9 @@ import { find } from "../base/dom.js";
 import { forkOf, pathOf } from "./branches.js";
 import { Editor } from "./editor.js";
 
+/** At such a caption the story waits for the reader's own move. */
+const TURN = /^Your turn\b/;
+
 export class Telling {
   /** @param {() => void} onEdit */
   constructor(sandbox, onEdit) {
@@ -20,6 +23,26 @@ export class Telling {
   /** @param {string[]} [path] of the branch that the captions and questions belong to */
   begin({ title = "", about = "", captions = {}, questions = {} }, path = []) {
     Object.assign(this, { title, about, captions: { ...captions }, questions: { ...questions }, path });
+  }
+
+  get hasWords() {
+    return Object.keys({ ...this.captions, ...this.questions }).length > 0;
+  }
+
+  get isReadersTurn() {
+    const { player } = this.sandbox;
+    return TURN.test(player.beats[player.index].caption);
+  }
+
+  /** The story's branch, and the beat at which the visitor has left it before its end. Nothing, if they have not. */
+  get wayBack() {
+    const { branches, player } = this.sandbox;
+    const forkWith = ({ beats }) => forkOf(this.path, pathOf(beats));
+    const [index, branch] = [
+      forkWith(branches.current),
+      branches.all.find((each) => forkWith(each) === this.path.length),
+    ];
+    return this.hasWords && branch && index < Math.min(player.index, this.path.length) ? { branch, index } : undefined;
   }
 
   /** Once the visitor has done otherwise, the story's words no longer fit. */

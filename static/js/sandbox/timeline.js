@@ -48,7 +48,8 @@ function layOut(branches, width, isRoomy) {
     const fork = Math.max(0, ...forks);
     const labels = branch.beats.map((beat) => (beat.move ? (beat.scene.deed ?? deedOf(beat)) : ""));
     const end = branch.seen >= path.length ? (branch.beats.at(-1).end ?? "") : "";
-    return { branch, row, fork, parent: forks.indexOf(fork), path, labels, end };
+    const tally = branch.beats.at(-1).scene.tally;
+    return { branch, row, fork, parent: forks.indexOf(fork), path, labels, end, tally };
   });
   const half = (label) => (label ? widthOf(label, FONT) / 2 + 4 : 0);
   const xsOf = ({ labels }, beat) =>
@@ -146,7 +147,7 @@ const invitationOf = ({ xs, y }) => [
   words("invitation", xs.at(-1) + 92, y + 5, "your moves will line up here", "", 14),
 ];
 
-function stopsOf({ row, xs, y, fork, path, labels, end }, reached, isForked) {
+function stopsOf({ row, xs, y, fork, path, labels, end, tally }, reached, isForked) {
   const stop = (index, name, states, ...parts) =>
     group(
       `stop ${row} ${index} ${name}`,
@@ -173,7 +174,8 @@ function stopsOf({ row, xs, y, fork, path, labels, end }, reached, isForked) {
         words("label", 0, 22, label, "centred", FONT),
       ),
   );
-  const name = end ? `End: ${end}` : OPEN_END;
+  // A small map comes to no end of its own.
+  const name = end ? (tally ?? `End: ${end}`) : OPEN_END;
   const width = widthOf(name, FONT) + 18;
   const ending =
     (end ? path.length > 0 : isForked) &&

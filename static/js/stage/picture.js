@@ -82,9 +82,9 @@ export class Picture {
     return true;
   }
 
-  /** Draw scenes in another way from now on. `drawing` is called as `drawingOf` is. */
-  drawWith(drawing = drawingOf) {
-    this.drawing = drawing;
+  /** Draw scenes in another way from now on. `drawing` is called as `drawingOf` is. `view` is its name in views.js. */
+  drawWith(drawing = drawingOf, view = undefined) {
+    Object.assign(this, { drawing, view });
     this.svg.replaceChildren();
     this.#draw(false);
   }

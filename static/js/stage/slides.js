@@ -2,12 +2,12 @@
 
 import { attribute, find, findAll, make, show, svg } from "../base/dom.js";
 import { toast } from "../shell/toasts.js";
-import { drawingOf } from "./drawing.js";
 import { downloadImage } from "./image.js";
 import { box, group, mark, widthOf, words } from "./marks.js";
 import { patch } from "./patch.js";
 import { wholeRunDrawing } from "./rundiagram.js";
 import { fileNameOf, save, titleOf } from "./save.js";
+import { drawingIn, inView } from "./views.js";
 
 const SLIDE = { width: 1280, height: 720, margin: 24, caption: 124, choices: 56, font: 28 };
 
@@ -53,7 +53,7 @@ function choicesOf(choices) {
 }
 
 /** The same picture as on the stage, above its sentence. */
-function slideOf({ scene, caption, note, question }, title, drawing) {
+function slideOf({ scene, caption, note, question }, title, drawing, opened = null) {
   const { width, height, margin, font } = SLIDE;
   const top = height - SLIDE.caption - (question ? SLIDE.choices : 0);
   const label = question ? `${caption} ${question.choices.join(" / ")}` : caption;
@@ -68,10 +68,7 @@ function slideOf({ scene, caption, note, question }, title, drawing) {
         "picture",
         { x: margin, y: margin },
         {},
-        drawing({ ...scene, canAdd: false }, width - 2 * margin, top - 1.6 * margin, {
-          opened: null,
-          picks: new Set(),
-        }),
+        drawing({ ...scene, canAdd: false }, width - 2 * margin, top - 1.6 * margin, { opened, picks: new Set() }),
       ),
       words("title", width - margin, margin + 24, title, "ended strong note", 20),
       mark(
@@ -139,21 +136,29 @@ function wholeRunOf(beats, title) {
 
 /**
  * Offer the beats of a stage's `player`. Without a `given` title, they are named after what they follow.
- * @param {Function} [options.drawing] draws a beat's scene, as `drawingOf` does. Only with that one is the whole run offered
+ * @param {import("./picture.js").Picture} [options.picture] that of a bank. The slides have its view, and offer the whole run
+ * @param {Function} [options.drawing] draws the scenes of anything else, as `drawingOf` does those of a bank
  * @param {string} [options.entry] the script of the web page, and `styles` its own style sheets; see save.js
  * @param {number[]} [options.ticked] the beats that are ticked at first, if not all
  */
-export async function openSlides(root, { beats, index }, given = "", options = {}) {
-  const { drawing = drawingOf, entry = "./standalone.js", styles = [], ticked = [...beats.keys()] } = options;
+export async function openSlides(root, player, given, { picture, ...options }) {
+  const [{ index }, beats] = [player, picture ? inView(player.beats, picture.view) : player.beats];
+  const { drawing = drawingIn(beats), entry = "./savedview.js", styles = [], ticked = [...beats.keys()] } = options;
   const styleSheet = await (styled ??= loadStyles());
   styleSheet.media = "all";
   const title = given || titleOf(beats);
-  const items = beats.map((beat, place) => itemOf(slideOf(beat, title, drawing), place, title, ticked.includes(place)));
+  const slideAt = (beat) => slideOf(beat, title, drawing, picture?.opened);
+  const items = beats.map((beat, place) => itemOf(slideAt(beat), place, title, ticked.includes(place)));
   const list = make("ol", { class: "slides-list" }, ...items);
   const boxes = findAll("input", list);
   const chosen = () => beats.filter((_, place) => boxes[place].checked);
   const whole = wholeRunOf(beats, title);
-  const webPage = button("Web page", () => save(root, chosen(), entry, styles, title));
+  // A diagram also draws what has happened in the beats that are not ticked.
+  const saved = () =>
+    picture?.view === "messages"
+      ? beats.map((beat, place) => ({ ...beat, isSkipped: !boxes[place].checked }))
+      : chosen();
+  const webPage = button("Web page", () => save(root, saved(), entry, styles, title));
   const pdf = button("PDF", () => print(), { class: "button button-main", autofocus: "" });
   const all = make("input", { type: "checkbox" });
   const dialog = make(
@@ -163,7 +168,7 @@ export async function openSlides(root, { beats, index }, given = "", options = {
       "header",
       {},
       make("h2", {}, "Save as slides"),
-      ...(drawing === drawingOf ? [whole.label] : []),
+      ...(picture ? [whole.label] : []),
       make("label", {}, all, " All"),
       webPage,
       pdf,
@@ -185,7 +190,7 @@ export async function openSlides(root, { beats, index }, given = "", options = {
     update();
   });
   const listening = new AbortController();
-  const slides = () => (whole.box.checked ? [whole.slide()] : chosen().map((beat) => slideOf(beat, title, drawing)));
+  const slides = () => (whole.box.checked ? [whole.slide()] : chosen().map(slideAt));
   printWith(slides, title, listening.signal);
   dialog.addEventListener("close", () => {
     listening.abort();

@@ -17,7 +17,7 @@ export function offerMessagesView({ picture, player }, button) {
   const isWanted = () => button.getAttribute("aria-pressed") === "true";
   const draw = async () => {
     const { playerDrawing } = await import("./rundiagram.js");
-    picture.drawWith(isWanted() ? playerDrawing(player) : undefined);
+    picture.drawWith(...(isWanted() ? [playerDrawing(player), VIEW] : []));
   };
   const choose = (isOn) => {
     attribute(button, "aria-pressed", String(isOn));

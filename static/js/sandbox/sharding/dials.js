@@ -5,6 +5,14 @@ import { box, classes, flag, group, mark, round, words } from "../../stage/marks
 const PLACES = 4;
 /** The hour at which each account sits. The accounts of a range are far apart. */
 const HOURS = [10.5, 1.5, 4.5, 7.5, 11.5, 2.5, 5.5, 8.5, 0.5, 3.5, 6.5, 9.5];
+/** The seats of a quarter of the dial, as shares of its radii. On an ellipse, those at the sides would be too close. */
+const QUARTER = [
+  [0.21, 1],
+  [0.62, 0.88],
+  [1, 0.55],
+];
+/** The least room between two dots. */
+const DOT_GAP = 5;
 /** How far a transfer's line may bend, as a share of its length. */
 const BENDS = [0, 0.1, -0.1, 0.2, -0.2, 0.32, -0.32];
 const SAMPLES = 24;
@@ -12,6 +20,25 @@ const CLEARANCE = 7;
 
 /** A lower cluster has its heading at its foot, where no line passes. */
 const isBelow = (cluster) => cluster > PLACES / 2;
+
+/** An account's seat, from the middle of a dial with these radii. */
+function offsetOf(account, rx, ry) {
+  const hour = HOURS[account - 1];
+  const [x, y] = QUARTER[Math.floor(Math.min(hour % 6, 6 - (hour % 6)))];
+  return { x: (hour < 6 ? rx : -rx) * x, y: (hour < 3 || hour > 9 ? -ry : ry) * y };
+}
+
+/** A busy account has a larger dot. */
+const growthOf = ({ load }) => Math.min(1.55, (load / 2) ** 0.3);
+
+/** The largest usual radius at which no two dots touch, whichever of them share a cluster. */
+function radiusWithin(accounts, rx, ry) {
+  const fits = (one, other) => {
+    const [a, b] = [one, other].map(({ id }) => offsetOf(id, rx, ry));
+    return (Math.hypot(a.x - b.x, a.y - b.y) - DOT_GAP) / (growthOf(one) + growthOf(other));
+  };
+  return Math.min(...accounts.flatMap((one, index) => accounts.slice(0, index).map((other) => fits(one, other))));
+}
 
 function gridOf({ x, y, width, height }, { accounts }) {
   const isSmall = width < 520 || height < 300;
@@ -21,14 +48,15 @@ function gridOf({ x, y, width, height }, { accounts }) {
     x: x + ((cluster - 1) % 2) * (cell.width + gap),
     y: y + Math.floor((cluster - 1) / 2) * (cell.height + gap),
   });
-  const usual = Math.min(15, (cell.height - head) / 9);
+  const most = Math.min(15, (cell.height - head) / 7.5);
+  const [rx, ry] = [0.39 * cell.width, (cell.height - head) / 2 - 1.4 * most];
+  const usual = Math.max(1, Math.min(most, radiusWithin(accounts, rx, ry)));
   const seatOf = (account, cluster) => {
-    const [corner, angle] = [cornerOf(cluster), (2 * Math.PI * HOURS[account - 1]) / HOURS.length];
-    const [rx, ry] = [0.37 * cell.width, (cell.height - head) / 2 - 1.3 * usual];
+    const [corner, offset] = [cornerOf(cluster), offsetOf(account, rx, ry)];
     return {
-      x: corner.x + cell.width / 2 + rx * Math.sin(angle),
-      y: corner.y + (cell.height + (isBelow(cluster) ? -head : head)) / 2 - ry * Math.cos(angle),
-      r: round(usual * Math.min(1.55, (accounts[account - 1].load / 2) ** 0.3)),
+      x: corner.x + cell.width / 2 + offset.x,
+      y: corner.y + (cell.height + (isBelow(cluster) ? -head : head)) / 2 + offset.y,
+      r: round(usual * growthOf(accounts[account - 1])),
     };
   };
   const inside = { left: x, right: x + width, top: y + head, bottom: y + height - head };
@@ -112,10 +140,27 @@ function dotOf(id, cluster, attributes, { seatOf, usual }) {
   );
 }
 
-function titleOf({ id, cluster, before, load }, { transfers }) {
+/** Under hints, an account that has moved shows its epoch. Among many, there is no room for the whole word. */
+function epochsOf({ accounts }, { seatOf }) {
+  const moved = accounts.filter(({ epoch }) => epoch > 0);
+  return moved.map(({ id, cluster, epoch }) => {
+    const seat = seatOf(id, cluster);
+    const label = words(
+      "label",
+      seat.r + 5,
+      -0.5 * seat.r,
+      `${moved.length > 2 ? "e" : "epoch "}${epoch}`,
+      "strong halo",
+      13,
+    );
+    return group(id, seat, { "aria-hidden": "true" }, label);
+  });
+}
+
+function titleOf({ id, cluster, before, load, epoch }, { transfers }) {
   const partners = transfers.filter((pair) => pair.includes(id)).map((pair) => pair.find((other) => other !== id));
   const origin = before === cluster ? "" : `, moved from cluster ${before}`;
-  return `Account ${id}, in cluster ${cluster}${origin}. Load ${load}, with ${partners.join(", ")}`;
+  return `Account ${id}, in cluster ${cluster}${origin}${epoch ? `, epoch ${epoch}` : ""}. Load ${load}, with ${partners.join(", ")}`;
 }
 
 /** An outline stays where an account was, or where the client has looked for it in vain. */
@@ -136,6 +181,7 @@ export function clustersOf(scene, room, pick) {
     grounds: [...scene.clusters.map((cluster) => groundOf(cluster, scene, grid)), resizerOf(scene, grid, pick)],
     vacancies: vacanciesOf(scene, grid),
     transfers: linesOf(scene, grid),
+    epochs: epochsOf(scene, grid),
     accounts: accounts.map((each) => {
       const attributes = {
         class: classes("shard-dot", looks(each)),

@@ -1,6 +1,7 @@
 /** How a client finds an account on a small map: a table with a line for each account, or the ring. */
 
-import { box, classes, group, mark, round, words } from "../../stage/marks.js";
+import { box, classes, group, mark, round, sizeFor, widthOf, words } from "../../stage/marks.js";
+import { beginsRange, runFrom, spanOf } from "./mapchoices.js";
 
 const HASHES = 2 ** 32;
 /** The straight pieces of a whole turn round the ring. */
@@ -31,15 +32,20 @@ function fieldsOf({ placement, clusters }, isPhone) {
     ],
     directory: [
       account,
-      { ...owner, name: "directory" },
-      { name: isPhone ? "copy" : "client’s copy", cluster: ({ copy }) => copy },
+      { ...owner, name: isPhone ? "directory" : "stored directory", weight: isPhone ? 1 : 1.5 },
+      { name: isPhone ? "copy" : "client’s copy", cluster: ({ copy }) => copy, weight: isPhone ? 1 : 1.3 },
+    ],
+    hints: [
+      account,
+      { name: "hint", cluster: ({ copy }) => copy },
+      { name: "its epoch", text: ({ heard }) => String(heard) },
     ],
   }[placement];
 }
 
 /** The accounts run down the table, or across it on a phone. */
 function tableOf(scene, room, isPhone) {
-  const [{ accounts, lookup }, fields] = [scene, fieldsOf(scene, isPhone)];
+  const [{ accounts, lookup, late }, fields] = [scene, fieldsOf(scene, isPhone)];
   const [length, breadth, head] = isPhone ? [room.width, room.height, 66] : [room.height, room.width, 26];
   const pitch = (length - head) / accounts.length;
   const weights = fields.map(({ weight = 1 }) => weight);
@@ -56,20 +62,22 @@ function tableOf(scene, room, isPhone) {
     const cells = accounts.map((each) => {
       if (field.text) return textAt(each.id, pointOf(alongOf(each.id), across), field.text(each), "centred");
       const cluster = field.cluster(each);
-      const run = field.isMerged ? accounts.filter((other) => other.cluster === cluster) : [each];
-      const label = field.isMerged ? `${run[0].id}–${run.at(-1).id} → ${cluster}` : cluster;
+      if (field.isMerged && !beginsRange(accounts, each.id)) return null;
+      const run = field.isMerged ? runFrom(accounts, each.id) : [each];
       const area = { ...areaOf(run.length * pitch - 3, Math.min(unit - 4, field.isMerged ? 110 : 40)), size };
+      const range = `${spanOf(run)} → ${cluster}`;
+      const label = field.isMerged && widthOf(range, size) < area.width ? range : cluster;
       const place = pointOf(alongOf((run[0].id + run.at(-1).id) / 2), across);
-      return run[0] === each && chipOf(each.id, place, area, label, cluster, cluster !== each.cluster);
+      return chipOf(each.id, place, area, label, cluster, cluster !== each.cluster);
     });
     const name = textAt("name", pointOf(isPhone ? 0 : 10, across), field.name, isPhone ? "note" : "centred note");
     return mark("g", `${scene.placement} ${index}`, {}, name, cells);
   };
-  const corner = lookup && pointOf(alongOf(lookup.account) - pitch / 2, 0);
+  const corner = (lookup ?? late) && pointOf(alongOf((lookup ?? late).account) - pitch / 2, 0);
   const line = areaOf(pitch, breadth);
   return {
     marks: [
-      lookup && box("asked", corner.x, corner.y, line.width, line.height, 6, "shard-asked"),
+      corner && box("asked", corner.x, corner.y, line.width, line.height, 6, "shard-asked"),
       ...fields.map(cellsOf),
     ],
     exit: lookup && pointOf(alongOf(lookup.account), breadth),
@@ -158,17 +166,23 @@ const TITLES = {
   ranges: "The client looks up the range",
   hash: "The client computes a remainder",
   ring: "The client goes on to the next point",
-  directory: "The client looks in its copy",
+  directory: "The client has a copy of the directory",
+  hints: "No directory: the client has hints",
 };
 
 /** A screen reader would read the table field by field. */
 function inWords({ placement, accounts, clusters }) {
-  const lineOf = ({ id, hash, cluster, copy }) => {
+  const lineOf = ({ id, hash, cluster, copy, heard }) => {
+    if (placement === "hints")
+      return `Account ${id}: cluster ${copy} in epoch ${heard}${copy === cluster ? "" : ", which is old"}.`;
     const remainder = placement === "hash" ? `remainder ${hash % clusters.length}, ` : "";
     return `Account ${id}: ${remainder}cluster ${cluster}${copy === cluster ? "" : `, but the old copy says ${copy}`}.`;
   };
   return `${TITLES[placement]}. ${accounts.map(lineOf).join(" ")}`;
 }
+
+const titleOf = ({ placement, late }) =>
+  late ? `${late.isTaken ? "Taken" : "Ignored"}: cluster ${late.cluster} in epoch ${late.epoch}` : TITLES[placement];
 
 /** `exit` is where the client's request leaves. */
 export function lookupOf(scene, room, isPhone) {
@@ -181,7 +195,14 @@ export function lookupOf(scene, room, isPhone) {
   };
   const { marks, exit } = (scene.placement === "ring" ? ringOf : tableOf)(scene, inner, isPhone);
   const sheet = box("sheet", room.x, room.y, room.width, room.height, 12, "shard-sheet");
-  const title = words("title", inner.x + 2, room.y + 0.7 * head, TITLES[scene.placement], "strong", size);
+  const title = words(
+    "title",
+    inner.x + 2,
+    room.y + 0.7 * head,
+    titleOf(scene),
+    "strong",
+    sizeFor(titleOf(scene), inner.width, size),
+  );
   return {
     marks: [
       mark("g", "lookup", { class: "shard-lookup", role: "img", "aria-label": inWords(scene) }, sheet, title, marks),

@@ -3,15 +3,18 @@
  * transfers, and the figures.
  *
  * @typedef {object} Scene from consensus/sandbox/sharding/play.py
- * @property {"ranges" | "hash" | "ring" | "directory"} placement
+ * @property {"ranges" | "hash" | "ring" | "directory" | "hints"} placement
  * @property {{id: number, cluster: number, before: number, copy: number, hash: number, load: number}[]} accounts each was
- *   in the cluster `before` until the last move, and the client believes it to be in `copy`
+ *   in the cluster `before` until the last move, and the client believes it to be in `copy`. Under hints, it also has
+ *   its `epoch`, and the epoch of which the client has `heard`
  * @property {{id: number, load: number, isHot: boolean}[]} clusters
  * @property {[number, number][]} transfers those of the `traffic`
  * @property {{hash: number, cluster: number}[]} points those of the ring, in its order
  * @property {{account: number, cluster: number, hint: number | null} | null} lookup whom the client has asked. A cluster
  *   that refuses gives a `hint`
+ * @property {{account: number, cluster: number, epoch: number, isTaken: boolean} | null} late a hint that has just arrived
  * @property {Record<string, number>} figures
+ * @property {boolean} [isBare] an exercise allows only to move accounts, so a phone shows just the clusters and the figures
  */
 
 import { pickerOf } from "../../stage/drawing.js";
@@ -22,10 +25,10 @@ import { lookupOf } from "./lookup.js";
 
 const PHONE_WIDTH = 700;
 /** In a lower room, all is drawn smaller. */
-const HEIGHT_MIN = { wide: 380, phone: 440 };
+const HEIGHT_MIN = { wide: 380, phone: 440, bare: 250 };
 const GAP = 12;
 
-function roomsOf(width, height, { placement }, isPhone) {
+function roomsOf(width, height, { placement, isBare }, isPhone) {
   if (!isPhone) {
     const [y, lookup, figures] = [60, Math.max(250, 0.28 * width), Math.max(130, 0.13 * width)];
     const column = (x, its) => ({ x, y, width: its, height: height - y });
@@ -37,10 +40,11 @@ function roomsOf(width, height, { placement }, isPhone) {
   }
   const [y, lookup, figures] = [38, placement === "ring" ? 128 : 104, 42];
   const row = (top, its) => ({ x: 0, y: top, width, height: its });
+  const top = isBare ? 0 : y + lookup + 6;
   return {
     isPhone,
-    lookup: row(y, lookup),
-    map: row(y + lookup + 6, height - y - lookup - figures - 8),
+    lookup: isBare ? undefined : row(y, lookup),
+    map: row(top, height - top - figures - 2),
     figures: row(height - figures, figures),
   };
 }
@@ -88,12 +92,13 @@ function figuresOf({ figures }, { figures: room, isPhone }) {
 }
 
 /** The client's request, from its line of the lookup to the place where it expects the account. */
-function requestOf({ account, cluster, hint }, from, seatOf, { map, isPhone }) {
+function requestOf({ lookup: { account, cluster, hint }, accounts }, from, seatOf, { map, isPhone }) {
+  const { epoch } = accounts[account - 1];
   const seat = seatOf(account, cluster);
   const bend = isPhone ? { x: from.x, y: (from.y + seat.y) / 2 } : { x: (from.x + seat.x) / 2, y: from.y };
   const angle = Math.atan2(seat.y - bend.y, seat.x - bend.x);
   const end = { x: seat.x - (seat.r + 4) * Math.cos(angle), y: seat.y - (seat.r + 4) * Math.sin(angle) };
-  const [answer, size] = [`Not here. Ask cluster ${hint}.`, isPhone ? 13 : 16];
+  const [answer, size] = [`Not here. Ask cluster ${hint}${epoch ? ` (epoch ${epoch})` : ""}.`, isPhone ? 13 : 16];
   const width = widthOf(answer, size) + 12;
   const x = Math.max(map.x, Math.min(map.x + map.width - width, seat.x - width / 2));
   const y = seat.y + seat.r + 5;
@@ -117,18 +122,18 @@ function requestOf({ account, cluster, hint }, from, seatOf, { map, isPhone }) {
 
 export function smallMapOf(scene, width, height, { picks = new Set() } = {}) {
   const isPhone = width < PHONE_WIDTH;
-  const scale = Math.min(1, height / HEIGHT_MIN[isPhone ? "phone" : "wide"]);
+  const scale = Math.min(1, height / HEIGHT_MIN[isPhone ? (scene.isBare ? "bare" : "phone") : "wide"]);
   const [rooms, pick] = [roomsOf(width / scale, height / scale, scene, isPhone), pickerOf(picks)];
-  const lookup = lookupOf(scene, rooms.lookup, isPhone);
+  const lookup = rooms.lookup && lookupOf(scene, rooms.lookup, isPhone);
   const { below, dots, seatOf } = clustersOf(scene, rooms.map, pick);
-  const { way, answer } = scene.lookup ? requestOf(scene.lookup, lookup.exit, seatOf, rooms) : {};
+  const { way, answer } = scene.lookup && lookup ? requestOf(scene, lookup.exit, seatOf, rooms) : {};
   return [
     group(
       "shards",
       { x: 0, y: 0, scale },
       { class: "shards" },
-      choosersOf(scene, rooms, pick),
-      lookup.marks,
+      lookup && choosersOf(scene, rooms, pick),
+      lookup?.marks,
       below,
       way,
       dots,
