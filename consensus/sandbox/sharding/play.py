@@ -88,8 +88,8 @@ def _why_uneven(state: SmallMap) -> str:
     empty = [cluster for cluster, size in enumerate(state.sizes, 1) if not size]
     if empty and not state.moved:
         return (
-            f"The planner’s quick trial lowered neither the crossings nor the highest load, so cluster {empty[-1]} "
-            "stays empty. Fill it by hand."
+            "The planner’s quick trial lowered neither the crossings nor the highest load, "
+            f"so cluster {empty[-1]} stays empty. Fill it by hand."
         )
     if any(_heat(state)):
         others = ", and leaves others empty" if empty else ""
