@@ -4,6 +4,7 @@ import contextlib
 import os
 from collections.abc import Iterator
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import msgspec
 from playwright.sync_api import Browser, sync_playwright
@@ -11,10 +12,12 @@ from playwright.sync_api import Browser, sync_playwright
 from consensus.protocol.topology import Timings
 from consensus.protocol.topology_file import dump, generate, with_ports
 from consensus.supervisor import ports
-from consensus.supervisor.served_bank import runbank
+from consensus.supervisor.served_bank import clean_environment, runbank
 from tests.programs import NO_BROWSER, find_browser
 
 ROOT = Path(__file__).resolve().parents[2]
+PREFIX = urlsplit(os.environ.get("BROWSER_TEST_URL", "")).path.rstrip("/")
+"""If the shared site is given and has a prefix, the banks that tests start have it too."""
 CHROMIUM_SCRIPT = Path(__file__).parent / "chromium.sh"
 CHROMIUM_FLAGS = [
     "--headless",
@@ -59,7 +62,9 @@ def running_bank(folder: Path, *options: str) -> Iterator[str]:
 
     Ambient traffic (the bank's background transfers) is off unless ``options`` includes ``--ambient``.
     """
-    with runbank(folder, *([] if "--ambient" in options else ["--no-ambient"]), *options) as (url, _):
+    ambient = [] if "--ambient" in options else ["--no-ambient"]
+    environment = clean_environment() | {"PAXOS_BANK_PREFIX": PREFIX}
+    with runbank(folder, *ambient, *options, environment=environment) as (url, _):
         yield url
 
 

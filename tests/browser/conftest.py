@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import APIRequestContext, Browser, BrowserContext, Error, Locator, Page, expect
 
-from tests.browser.bank import ROOT, chromium, running_bank, write_long_timeout_config
+from tests.browser.bank import PREFIX, ROOT, chromium, running_bank, write_long_timeout_config
 from tests.browser.controls import ControlTracker
 from tests.programs import NO_BROWSER, find_browser, require_nodejs, skip_or_fail
 
@@ -77,18 +77,17 @@ def _deliberate_clicks(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(autouse=True)
 def _paths_under_prefix(monkeypatch: pytest.MonkeyPatch) -> None:
     """Tests write paths from "/". If ``BROWSER_TEST_URL`` has a prefix, they get it here."""
-    prefix = urlsplit(os.environ.get("BROWSER_TEST_URL", "")).path.rstrip("/")
 
     def add_prefix(owner: type, name: str) -> None:
         method = getattr(owner, name)
 
         def with_prefix(self: object, url: str, **options: object) -> object:
-            lacks_prefix = url.startswith("/") and not url.startswith(f"{prefix}/")
-            return method(self, prefix + url if lacks_prefix else url, **options)
+            lacks_prefix = url.startswith("/") and not url.startswith(f"{PREFIX}/")
+            return method(self, PREFIX + url if lacks_prefix else url, **options)
 
         monkeypatch.setattr(owner, name, with_prefix)
 
-    if prefix:
+    if PREFIX:
         add_prefix(Page, "goto")
         for name in ("get", "post", "put", "delete", "fetch"):
             add_prefix(APIRequestContext, name)

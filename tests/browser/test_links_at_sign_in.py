@@ -54,7 +54,7 @@ def test_each_kind_of_link_opens_after_signing_in(visit: Visit) -> None:
         f"/testsets/{run['id']}/#set-1",
         "/benchmarks/?run=1&run=2",
     ]:
-        expect(follow_signed_out(visitor, link)).to_have_url(visitor.origin + link)
+        expect(follow_signed_out(visitor, link)).to_have_url(visitor.origin + visitor.prefix + link)
 
 
 def test_an_answer_to_an_exercise_survives_a_wrong_token_and_the_sign_in(visit: Visit) -> None:

@@ -55,7 +55,7 @@ def shard_map(visitor: Visitor) -> list[int]:
 
 
 def shown_run(visitor: Visitor) -> Any:
-    return api_get(visitor, f"/api{urlsplit(visitor.page.url).path}")
+    return api_get(visitor, f"/api{urlsplit(visitor.page.url).path.removeprefix(visitor.prefix)}")
 
 
 def shown_shares(page: Page) -> list[float]:

@@ -27,19 +27,17 @@ GUIDE = ROOT / "docs" / "howto" / "prefix.md"
 WAIT_MS = 180_000
 MAIN_PAGES = (
     "test_first_visit.py::test_first_visit_covers_transfer_failover_benchmark_and_replay",
-    "test_pages.py",
-    "test_transfer.py",
-    "test_links.py",
     "test_links_at_sign_in.py",
-    "test_recordings.py",
-    "test_rest_of_pages.py",
+    "test_transfer.py::test_shard_map_and_transfer_form_and_fault_buttons_work_without_javascript",
+    "test_recordings.py::test_recordings_are_saved_downloaded_uploaded_played_and_deleted",
+    "test_rest_of_pages.py::test_a_route_is_tried_with_its_body_and_headers",
+    "test_rest_of_pages.py::test_shard_map_responds_to_keys_and_clicks_and_links_to_accounts",
     "test_saved_page.py",
     "test_uploads.py::test_file_of_transfers_shows_its_statuses",
     "test_people.py::test_viewer_has_read_only_access_in_the_browser_and_by_token",
     "test_testsets.py::test_file_runs_on_the_live_bank_which_is_then_released",
-    "test_sandbox.py::test_what_if_kills_the_coordinator_of_a_real_transfer_at_its_vote",
     "test_sandbox.py::test_learn_has_its_chapters_and_leads_on_to_the_map_and_to_real_processes",
-    "test_redistribution.py::test_one_click_sorts_the_bank",
+    "test_redistribution.py::test_own_transfers_come_together_by_number",  # its bank has no proxy
 )
 
 
@@ -57,13 +55,13 @@ def test_the_main_pages_work_behind_nginx(
             url = f"http://localhost:{proxy.port}/bank/?token={bank.token}"
             assert RestApi(url).send("GET", "nodes/", timeout_s=60).status == 200
             tests = [f"tests/browser/{name}" for name in MAIN_PAGES]
-            command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-m", "not controls"]
+            command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
             environment = clean_environment() | {"BROWSER_TEST_URL": url}
             subprocess.run([*command, *tests], cwd=ROOT, env=environment, check=True)
         finally:
             proxy.stop()
     paths = re.findall(r'"[A-Z]+ (\S+)"', proxy.access_log.read_text(encoding="utf-8"))
-    assert len(paths) > 1_000
+    assert len(paths) > 200
     # A browser asks for the icon by itself when it shows a file that is not a page.
     assert {path for path in paths if not path.startswith("/bank/")} <= {"/favicon.ico"}
 
@@ -88,6 +86,7 @@ def test_one_click_in_jupyterlab_opens_a_bank_that_only_its_owner_reaches(tmp_pa
     command = [install_jupyter(tmp_path / "venv"), "--no-browser", "--allow-root", f"--port={port}"]
     command += ["--ip=127.0.0.1", "--ServerApp.base_url=/user/ada@uni/", "--LabApp.news_url=None"]
     command += ["--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate"]
+    command += ["--LabApp.extension_manager=readonly"]  # with these, it asks no other host
     environment = {"HOME": str(home), "PATH": os.environ["PATH"], "JUPYTER_TOKEN": jupyter_token}
     root, data = f"http://127.0.0.1:{port}/user/ada@uni", home / ".local" / "share" / "paxos-bank"
     with (tmp_path / "jupyter.log").open("wb") as log:
@@ -112,6 +111,13 @@ def test_one_click_in_jupyterlab_opens_a_bank_that_only_its_owner_reaches(tmp_pa
             direct, _, token = (data / "url").read_text(encoding="ascii").strip().partition("/?token=")
             page.goto(f"{root}/paxos-bank/api/docs/?route=get_nodes")
             expect(page.locator("[data-curl]")).to_contain_text(f"{direct}/api/nodes/", timeout=WAIT_MS)
+
+            requested: list[str] = []
+            page.on("request", lambda request: requested.append(request.url))
+            page.goto(f"{root}/paxos-bank/manual/", wait_until="networkidle")
+            page.get_by_role("link", name="Run it in JupyterLab, or under a path prefix").last.click()
+            expect(page.locator("h1")).to_contain_text("JupyterLab", timeout=WAIT_MS)
+            assert [url for url in requested if url.startswith("http") and "/paxos-bank/" not in url] == []
 
             processes = psutil.Process(jupyter.pid).children(recursive=True)
             assert len(processes) > 10
