@@ -133,7 +133,8 @@ class BatchClips:
     async def _keep(self, batch: MoveBatch, role: ClipRole, state: State) -> None:
         held = await self._held_events(_nodes_of(batch), _id_of(batch), batch.began_s - LEAD_S)
         fed = [event for event in self._fed if event["q"] > state["q"] and not _is_held_loss(event)]
-        data = await asyncio.to_thread(cut, self._row.key, batch, state, [*held, *fed])
+        events = _with_true_times([*held, *fed], self._recent_faults(batch))
+        data = await asyncio.to_thread(cut, self._row.key, batch, state, events)
         if data is not None:
             try:
                 await records.save_clip(self._row, batch.number, role, data)
@@ -173,6 +174,21 @@ def _claims_of(batch: MoveBatch) -> dict[ClipRole, Claim]:
 def _has_met(batch: MoveBatch, fault: Fault) -> bool:
     frozen_s = batch.frozen_s
     return frozen_s is not None and fault.began < frozen_s + batch.took_ms / 1_000 and frozen_s < fault.ended
+
+
+def _with_true_times(events: list[TraceEvent], faults: Iterable[Fault]) -> list[TraceEvent]:
+    """The site has dated a node's fault, and its return, when it noticed them."""
+    times_us: dict[int, int] = {}
+    for fault in (each for each in faults if len(each.nodes) == 1):
+        began_us = round(fault.began * 1e6)
+        later = [event for event in events if _reporter(event) == fault.nodes[0] and event["ts"] > began_us]
+        noticed = [event for event in later if "ns" not in event]
+        if down := next((event for event in noticed if event["k"] in FAULT_STATES), None):
+            times_us[id(down)] = began_us
+        if up := next((event for event in noticed if event["k"] == "node.up"), None):
+            signs_us = [event["ts"] for event in later if event["k"].startswith(("msg.", "paxos."))]
+            times_us[id(up)] = max(began_us + 1, min([up["ts"], *signs_us]) - 1)
+    return [event | {"ts": times_us[id(event)]} if id(event) in times_us else event for event in events]
 
 
 def _nodes_of(batch: MoveBatch) -> list[NodeId]:

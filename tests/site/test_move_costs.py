@@ -180,6 +180,13 @@ async def test_a_death_that_is_noticed_late_is_marked_before_its_election(site, 
         assert marks == [("node 1 down", -200), ("node 2 elected", 5)]
 
 
+def test_a_clip_has_a_death_and_a_restart_where_they_happened():
+    events = [{"k": "paxos.accepted", "n": 1, "ts": ts} for ts in (900_000, 2_000_000)]
+    events += [{"k": kind, "n": 1, "ts": 7_000_000} for kind in ("node.down", "node.up")]
+    dated = batch_clips._with_true_times(events, [Fault((1,), "node 1 down", 1.0)])
+    assert [event["ts"] for event in dated] == [900_000, 2_000_000, 1_000_000, 1_999_999]
+
+
 async def test_the_oldest_clips_give_way(site, monkeypatch):
     monkeypatch.setattr(records, "CLIPS_MAX", 2)
     row = plan("hand", "paused")

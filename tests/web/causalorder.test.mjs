@@ -129,6 +129,7 @@ test("a follower that was cut off from its leader has not timed out because the 
   assert.equal(lastOf({ ...timeout, since_ms: 8_000 }), death, "the cut is older than the trace");
   assert.equal(lastOf(cut, heal, timeout), timeout);
   assert.equal(lastOf({ ...cut, b: 3 }, timeout), timeout);
+  assert.equal(lastOf({ ...cut, delay: 100, loss: 0 }, timeout), timeout, "a slow link still carries heartbeats");
 });
 
 test("a node's faults and returns keep their order, however its clock differs from the site's", () => {

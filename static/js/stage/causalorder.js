@@ -158,11 +158,12 @@ function silencesIn(entries) {
   const links = new Map();
   return entries.flatMap(({ event, ts }) => {
     const { k, n, a, b, silent, since_ms: sinceMs } = event;
-    if (k.startsWith("link.")) links.set(`${a}>${b}`, { k, ts });
+    const isOnlySlow = event.delay > 0 && !event.loss;
+    if (k.startsWith("link.")) links.set(`${a}>${b}`, { isCut: k === "link.cut" && !isOnlySlow, ts });
     if (!silent || (k !== "timer.fire" && k !== "paxos.ballot")) return [];
     const since = ts - Math.ceil(1_000 * (sinceMs || 1));
     const link = links.get(`${silent}>${n}`);
-    return link?.k === "link.cut" || link?.ts > since ? [] : [{ event, ts, since }];
+    return link?.isCut || link?.ts > since ? [] : [{ event, ts, since }];
   });
 }
 
