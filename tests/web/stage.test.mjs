@@ -57,6 +57,23 @@ test("a transfer plays as a round, and the picture is never ahead of its beat", 
   assert.deepEqual(column((_, { messages }) => messages.map(({ type }) => type).join()), ["request", "accept,accept", "accepted", "", "", "reply"]);
 });
 
+test("an Accept that is sent again is told as a repetition", () => {
+  const withRepeat = (events, ts) => play([...events, ...message(1, 3, "accept", ts, ts + 10, { s: 1, b, mid: "again" })]);
+  const repeatIn = (beats) => beats.find(({ kind }) => kind === "resend").caption;
+  assert.match(repeatIn(withRepeat(ROUND, 100_000)), /had repeated its Accept .* chosen already/);
+  assert.match(repeatIn(withRepeat(ROUND.map((event) => (event.ts > 200 ? { ...event, ts: event.ts + 200_000 } : event)), 100_000)), /sends Accept for slot 1 again/);
+});
+
+test("a refusal says that nothing has changed only of a transfer that is in no log", () => {
+  const refusal = (ts, why) => ({ k: "tx.reply", n: 1, ts, tx: "t", outcome: "refused", why });
+  const told = (events) => play(events).find(({ kind }) => kind === "reply");
+  for (const why of ["in_doubt", "not_leader"]) {
+    const { caption, phase } = told([...ROUND, refusal(350, why)]);
+    assert.deepEqual([/may still commit/.test(caption), phase], [true, "Undecided"]);
+  }
+  assert.match(told([ROUND[0], refusal(105, "overloaded")]).caption, /Nothing has changed/);
+});
+
 test("neither the order of the reports nor a clock that is behind changes the beats", () => {
   const pictures = (events) => play(events).map(({ scene, caption }) => [scene, caption]);
   const frozen = structuredClone(ROUND);

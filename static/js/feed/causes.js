@@ -113,10 +113,11 @@ function whySilent(state, id, ts) {
   const linkCut = state.feed.findLast((event) =>
     event.k === "link.cut" && event.a === id && event.ts <= ts && ts - event.ts < CAUSE_WINDOW_US);
   if (linkCut) return [{ event: linkCut }, ...commandLinks(state, linkCut)];
-  // A dead process cannot report its death. The event is written when its connection closes, which may be just after
-  // the election began.
-  const lateReport = state.feed.find((event) =>
-    event.n === id && event.k in FAULTS && event.ts > ts && event.ts - ts < LATE_REPORT_US);
+  // A dead process cannot report its death. The event is written when its connection closes, which a busy site notices
+  // long after the election. Had the node lived through that, it would have reported the new ballot first.
+  const lateReport = state.feed
+    .filter((event) => event.n === id && event.ts > ts)
+    .find((event, index) => event.k in FAULTS && (index === 0 || event.ts - ts < LATE_REPORT_US));
   return lateReport ? [{ event: lateReport }, ...commandLinks(state, lateReport)] : [];
 }
 
@@ -190,7 +191,10 @@ export function whyTransaction(state, id, recent) {
 /** Explain the reason for an abort or a refusal. If a lost majority can cause it, add which nodes were down. */
 function whyRejected(state, entry, steps) {
   // If the client has given up, there is no reply, and the outcome comes from the replicas' `tx.apply` events.
-  const result = steps.findLast(({ outcome, why }) => outcome && why) ?? entry;
+  // A refusal explains neither a commit nor an abort, and `in_doubt` only says that there is no outcome yet.
+  const isDecided = ["committed", "aborted"].includes(entry?.outcome);
+  const explains = ({ outcome, why }) => outcome && why && !(outcome === "refused" && (isDecided || why === "in_doubt"));
+  const result = steps.findLast(explains) ?? entry;
   if (!result || !["aborted", "refused"].includes(result.outcome)) return [];
   const sentence = explain(result.why) || explain(result.outcome);
   const links = sentence ? [sentenceLink(result.ts, sentence)] : [];

@@ -243,16 +243,36 @@ function choiceText(moment) {
   return near.length > 0 ? ` Once n${near[0].b[1]} has it on disk too, ${areChosen(near)}.` : "";
 }
 
+/** Whether the message of `head` was sent in an earlier beat. Between clusters, an earlier leader may have sent it. */
+function isSentAgain(moment) {
+  const { head, events, done } = moment;
+  const isInside = clusterOf(moment, head.n) === clusterOf(moment, head.to);
+  const endOf = (node) => (isInside ? node : clusterOf(moment, node));
+  const keyOf = ({ m, s, b, tx, move, step, n, to }) => [m, s, b, tx, move, step, endOf(n), endOf(to)].join();
+  const isEarlier = (event) => event.m === head.m && event.mid !== head.mid && !events.includes(event);
+  return [...done].some((event) => isEarlier(event) && keyOf(event) === keyOf(head));
+}
+
+function resendAccept(moment, to) {
+  const { head, world } = moment;
+  return world.nodes[head.n].chosen >= head.s
+    ? `n${head.n} had repeated its Accept for slot ${head.s}, which leaves for ${to} only now. The slot is chosen already.`
+    : `n${head.n} has no answer from ${to} yet, and sends Accept for slot ${head.s} again.`;
+}
+
 function resend(moment) {
   const { head, heads } = moment;
+  const again = isSentAgain(moment) ? " again" : "";
   const sends = sent(moment, head.m).filter(({ n }) => n === head.n);
   const isInside = clusterOf(moment, head.n) === clusterOf(moment, head.to);
   if (isInside && isBetweenClusters(head.m)) return `${they(heads, "forward")} it to the leader, n${head.to}.`;
   if (head.move)
-    return `n${head.n} ${MOVE_NEWS[head.m] ?? `reports “${messageLabel(head, moment)}” to`} ${others(moment, sends)}.`;
+    return `n${head.n} ${MOVE_NEWS[head.m] ?? `reports “${messageLabel(head, moment)}” to`} ${others(moment, sends)}${again}.`;
   if (head.m === "tx.prepare") return `n${head.n} has no vote yet, and asks ${others(moment, sends)} for one.`;
-  if (head.m === "tx.vote") return `n${head.n} sends its cluster's vote to n${head.to}.`;
-  return `n${head.n} sends ${messageLabel(head, moment)} to ${list(sends.map(({ to }) => `n${to}`))}.`;
+  if (head.m === "tx.vote") return `n${head.n} sends its cluster's vote to n${head.to}${again}.`;
+  const to = list(sends.map((send) => `n${send.to}`));
+  if (head.m === "accept" && again) return resendAccept(moment, to);
+  return `n${head.n} sends ${messageLabel(head, moment)} to ${to}${again}.`;
 }
 
 function request(moment) {
@@ -289,11 +309,27 @@ function readReply(moment) {
   return `${reason}n${head.n} answers from its own state${afterText(moment)}: ${list((head.balances ?? []).map(count))}.`;
 }
 
+/** Whether a refusal leaves the subject open: the client has only asked for its outcome, or it is in a log already. */
+export function isLeftOpen({ head, story, done }) {
+  const earlier = [...story.own].filter((event) => done.has(event) && event.ts <= head.ts);
+  const last = earlier.findLast(({ k }) => ["paxos.accepted", "tx.lock", "tx.apply"].includes(k));
+  const isCancelled = ["migrating", "wrong_owner"].includes(head.why) || last?.outcome === "aborted";
+  return !head.read && (head.why === "in_doubt" || (Boolean(last) && !isCancelled));
+}
+
+function refusal(moment) {
+  const { head, story } = moment;
+  const what = head.read ? "read" : story.request?.bulk ? "bulk" : "transfer";
+  if (!isLeftOpen(moment)) return `n${head.n} turns the ${what} away${because(head.why)}. Nothing has changed.`;
+  return head.why === "in_doubt"
+    ? `The client asks for the outcome. n${head.n} has none yet: the ${what} may still commit or abort.`
+    : `n${head.n} cannot tell the outcome${because(head.why)}. The ${what} may still commit.`;
+}
+
 function reply(moment) {
   const { head, story } = moment;
   const isBulk = story.request?.bulk;
-  if (head.outcome === "refused")
-    return `n${head.n} turns the ${head.read ? "read" : isBulk ? "bulk" : "transfer"} away${because(head.why)}. Nothing has changed.`;
+  if (head.outcome === "refused") return refusal(moment);
   if (head.read) return readReply(moment);
   const outcome =
     isBulk && head.outcome === "committed"
@@ -320,7 +356,7 @@ function tell(moment) {
   const { head, flying } = moment;
   // The picture may not have turned to the other cluster yet, although the request has arrived there.
   const isAsking = flying.some(({ send, fate }) => send.m === "tx.prepare" && send.n === head.n && fate?.ts > head.ts);
-  const sends = `n${head.n} sends the decision to ${others(moment, sent(moment, "tx.decision"))}.`;
+  const sends = `n${head.n} sends the decision to ${others(moment, sent(moment, "tx.decision"))}${isSentAgain(moment) ? " again" : ""}.`;
   return isAsking ? `${sends} Its request for a vote has not even arrived yet.` : sends;
 }
 
@@ -425,7 +461,10 @@ const CAPTIONS = {
     if (head.k === "msg.drop") return `${messageLabel(head, moment)} from n${head.n} does not reach n${head.to}.`;
     if (head.k !== "msg.send")
       return `At n${head.n}, the transfer is ${head.outcome ?? "prepared"}${because(head.why)}.`;
-    if (head.m === "accepted") return `${they(moment.heads, "send")} Accepted to n${head.to}.`;
+    if (head.m === "accepted")
+      return isSentAgain(moment)
+        ? `${they(moment.heads, "answer")} a repeated Accept for slot ${head.s} with Accepted again.`
+        : `${they(moment.heads, "send")} Accepted to n${head.to}.`;
     if (!tellsWhatIsChosen(head)) return resend(moment);
     const told = moment.events.filter((event) => event.n === head.n && tellsWhatIsChosen(event));
     return `n${head.n} tells ${list(told.map(({ to }) => `n${to}`))} that its log is chosen up to slot ${head.w}.`;

@@ -2,7 +2,7 @@
 
 import { isZero } from "../feed/fold/tx.js";
 import { reachesMajority } from "../feed/select.js";
-import { isAborted, moveStepAt, wordAt } from "./captions.js";
+import { isAborted, isLeftOpen, moveStepAt, wordAt } from "./captions.js";
 import { clusterOf } from "./phrases.js";
 
 const PHASES = {
@@ -40,7 +40,7 @@ function phaseOfPayment(moment, previous) {
   const { kind, head, story, world } = moment;
   if (kind === "caught up" && previous === "Snapshot") return "";
   if (story.batch && (kind === "request" || kind === "reply")) return "Transfer";
-  if (head.outcome === "refused") return "Refused";
+  if (head.outcome === "refused") return isLeftOpen(moment) ? "Undecided" : "Refused";
   if (story.clusters.length > 1 && ELECTION.has(kind))
     return reachesMajority(world, world.nodes[head.n]) ? "Election" : "No majority";
   if (kind === "vote" && previous === "Late lock") return "";
