@@ -242,7 +242,9 @@ class StoredResult(Body, kw_only=True):
         example({"21": {"version": 3, "balance": 8}}),
     ]
     epoch: Annotated[int, about("The number of ownership changes known to the node that answered.")]
-    latency_ms: float
+    latency_ms: Annotated[
+        float, about("From the request to the answer; 0 if the site has learned the outcome only later.")
+    ]
     resolved_in: (
         Annotated[int, about("The incarnation that told the outcome, if it is later than the request's.")]
         | UnsetType

@@ -211,6 +211,7 @@ async def ask_bank(record: Record, deadline_s: float | None = None) -> TxResult:
 
 def _resolved(answered: StoredResult, result: TxResult) -> StoredResult:
     """Of a transaction that the restored bank knows nothing of, an abort keeps its first reason."""
+    told = replace(transaction_of(result), latency_ms=0.0)
     if result.reason != _NEVER_RAN:
-        return transaction_of(result)
-    return answered if answered.outcome == ABORTED else replace(transaction_of(result), reason=UNDONE)
+        return told
+    return answered if answered.outcome == ABORTED else replace(told, reason=UNDONE)

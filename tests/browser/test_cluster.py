@@ -137,3 +137,5 @@ def test_locks_are_explained_and_an_unknown_outcome_can_be_queried_again(visit: 
     api_post(visitor, "/api/faults/heal/")
     page.get_by_role("link", name="Ask again").click()
     expect(page.locator("#transaction")).to_contain_text(re.compile("committed|aborted"))
+    expect(page.locator("#transaction")).to_contain_text("learned later")
+    expect(page.locator("#transaction")).not_to_contain_text(" ms")

@@ -121,6 +121,7 @@ def test_after_a_lost_answer_the_outcome_comes_and_another_transfer_is_sent(visi
     lose_next_answer(page, "/transactions/")
     send_button(page).click()
     expect(page.locator("[data-result=committed]")).to_contain_text(receiver)
+    expect(page.get_by_text("cannot be reached")).to_have_count(0)
 
     fill_transfer_form(page, sender, other)
     send_button(page).click()

@@ -481,6 +481,7 @@ def _transfer_text(result: Transfer) -> str:
         parts.append(
             ", ".join(f"{account}: {value['balance']}" for account, value in result.accounts.items())
         )
-    parts.append(f"{result.latency_ms:.1f} ms")
+    if result.latency_ms:  # there is none if the outcome was learned later
+        parts.append(f"{result.latency_ms:.1f} ms")
     text = " · ".join(parts)
     return f"{text}\n  id {result.id}" if result.outcome == "unknown" else text

@@ -105,7 +105,8 @@ async function send(form) {
     isFinal = response.status < 500 && retry !== "same_key";
     const where = clusters?.length > 1 ? `across clusters ${clusters.join(" and ")}` : `within cluster ${clusters}`;
     const hasRun = outcome === "committed" || outcome === "aborted";
-    showTransfer(request, hasRun ? `${outcome} ${where}, in ${answer.latency_ms?.toFixed(1)}\u00a0ms.` : "See the answer.", hasRun ? answer : {});
+    const took = answer.latency_ms ? `, in ${answer.latency_ms.toFixed(1)}\u00a0ms` : "";
+    showTransfer(request, hasRun ? `${outcome} ${where}${took}.` : "See the answer.", hasRun ? answer : {});
     say(`${response.status} ${response.statusText}${outcome ? `: ${outcome}` : ""}`, response.ok ? (outcome && outcome !== "committed" ? "tag-warn" : "tag-good") : "tag-bad");
     for (const part of [link, details]) show(part, true);
   } catch (error) {

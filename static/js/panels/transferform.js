@@ -6,6 +6,7 @@
 import { find, findAll } from "../base/dom.js";
 import { sitePath } from "../base/site.js";
 import { withStorage } from "../base/storage.js";
+import { dropErrors } from "../shell/toasts.js";
 
 /** Banks under different prefixes of one host share the storage. */
 const STORED = `open-transfer ${sitePath()}`;
@@ -51,7 +52,11 @@ export function startTransferForm(store) {
   on("htmx:error", () => showUnanswered(sent));
   on("htmx:response:error", ({ ctx }) => ctx.response.status >= 500 && showUnanswered(sent));
   find("#transfer").addEventListener("refreshed", () => form().matches("[data-open]") || forget());
-  find("#outcome").addEventListener("refreshed", () => find("#outcome [data-result]:not([hx-get])") && forget());
+  find("#outcome").addEventListener("refreshed", () => {
+    if (!find("#outcome [data-result]:not([hx-get])")) return;
+    forget();
+    dropErrors(); // such as that of the request whose answer was lost
+  });
   document.addEventListener("recovered", dropRefusal);
 
   // A reset undoes the last transfer.
