@@ -131,3 +131,27 @@ def test_no_choice_pays_a_committed_row(title):
 def test_a_choice_that_is_probably_mistyped_is_refused(where, cause):
     with pytest.raises(TableError, match=cause):
         decision("Status,Ccy", "new,EUR|due,USD", *where)
+
+
+@pytest.mark.parametrize(("value", "is_warned"), [("cancelled", True), ("open", False)])
+def test_choosing_only_the_doubtful_rows_keeps_the_warning(value, is_warned):
+    chosen = decision("Status", "open|cancelled|cancelled", f"Status={value}")
+    assert chosen.question is None
+    assert any("despite line 3" in remark for remark in chosen.remarks) == is_warned
+
+
+@pytest.mark.parametrize(
+    ("title", "cells", "is_remarked"),
+    [
+        ("Net pay", "4|5", True),
+        ("GrossSalary", '"$1,200.50"|', True),
+        ("Nettobetrag", "4 EUR|3 EUR", True),
+        ("Net pay", "5|5", False),
+        ("Payment date", "20270108|20270109", False),
+        ("Payment id", "17|18", False),
+        ("Pay", "yes|yes", False),
+        ("Floor", "4|3", False),
+    ],
+)
+def test_another_column_of_amounts_is_named(title, cells, is_remarked):
+    assert any(f"not {title!r}" in remark for remark in decision(title, cells).remarks) == is_remarked

@@ -28,7 +28,7 @@ from bankweb.rest.problems import Problem
 from bankweb.rest.views import attachment
 from consensus.client.results import COMMITTED, UNKNOWN
 from consensus.files.marks import MAY_BE_PAID
-from consensus.files.paid_sheet import Sheet, as_csv, decode
+from consensus.files.paid_sheet import Sheet, as_csv, decode, remarks_of
 from consensus.files.payable import Choice
 
 FORM_WAIT_S: Final = 0.5
@@ -177,6 +177,7 @@ async def _result(row: Bulk, result: BulkResult) -> dict[str, Any]:
         ),
         "is_unfinished": bulks.is_unfinished(row),
         "can_continue": bulks.can_continue(row),
+        "remarks": [] if is_running else await asyncio.to_thread(remarks_of, await bulks.file_of(row)),
         "other_count": len(others),
         "unpaid_count": sum(statuses[index] != UNKNOWN for index in others),
     }

@@ -16,7 +16,7 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import bulks, clips, history, keys, references, search, sending, spent_keys
+from bankweb.ledger import bulks, clips, history, keys, references, search, sending, spent_keys, undone_bulks
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.forms import BulkForm, FilterForm, TransferForm, form_with_values, resume_url
 from bankweb.ledger.history import look_up
@@ -104,9 +104,10 @@ async def render_transactions(
     if "found" not in context:
         context = await _list_context(FilterForm({}), "", keys.owner_of(request)) | context
     defaults = {"bulk_form": BulkForm(), "kept_max": history.kept_max()}
+    ended = await bulks.newest(~UNFINISHED & Q(size__gt=0), BULKS_LISTED)
     listed = {
         "unfinished_bulks": await bulks.newest(UNFINISHED, UNFINISHED_LISTED),
-        "bulks": await bulks.newest(~UNFINISHED & Q(size__gt=0), BULKS_LISTED),
+        "bulks": list(zip(ended, await asyncio.gather(*map(undone_bulks.tag_of, ended)), strict=True)),
     }
     context = {**defaults, **context, **listed}
     return render(request, "transactions.html", context, status=status)

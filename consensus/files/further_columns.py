@@ -1,13 +1,14 @@
-"""Remarks on the columns that are not read: their statuses, currencies and references.
+"""Remarks on the columns that are not read: their statuses, currencies, references and amounts.
 
 A replay only remarks on them. :mod:`.payable` decides what they mean for a payment.
 """
 
 import re
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import Final
 
+from consensus.files.headers import CURRENCY
 from consensus.files.marks import has_currencies, is_status, names_statuses, words
 from consensus.files.rows import LISTED_MAX, joined, quote_cell, shown
 
@@ -16,6 +17,14 @@ _REFERENCE_TITLE: Final = re.compile(
     r"|invoice|hash|uetr|key)(?:code|\d)?(?!\w| date| amount)"
 )
 """It may end a word, as in "Rechnungsnummer" and "orderid", but "paid" and "yes/no" are no references."""
+_MONEY_TITLE: Final = re.compile(
+    r"\b(?:amount|amt|sum|total|value|net|gross|pay|payable|payout|payment|due|salary|wages?|\w*betrag|netto"
+    r"|brutto|montant|importe)\b"
+)
+_MONEY: Final = re.compile(
+    rf"(?:{CURRENCY}|[\s(+-])*\d[\d\s'’]*(?:[.,]\d{{3}})*(?:[.,]\d+)?(?:{CURRENCY}|[\s)])*"
+)
+_NO_MONEY_TITLE: Final = re.compile(r"\b(?:date|day|month|year|period|hours|days|grade|terms|code|count)\b")
 
 
 def may_matter(title: str, cells: Collection[str]) -> bool:
@@ -27,6 +36,16 @@ def may_matter(title: str, cells: Collection[str]) -> bool:
 
 def is_reference(title: str) -> bool:
     return "#" in title or _REFERENCE_TITLE.search(words(title)) is not None
+
+
+def may_be_the_amount(title: str, cells: Iterable[str], amounts: Iterable[str]) -> bool:
+    """Whether a column such as "Net pay" has sums of money, and others than the ``amounts`` that are read."""
+    name = words(title)
+    if not _MONEY_TITLE.search(name) or _NO_MONEY_TITLE.search(name) or is_reference(title):
+        return False
+    return any(
+        cell != amount and _MONEY.fullmatch(cell[:40]) for cell, amount in zip(cells, amounts, strict=True)
+    )
 
 
 def values_remark(title: str, counts: Counter[str], verb: str) -> str:

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from typing import Final, NamedTuple
 
 from consensus.files import marks
-from consensus.files.further_columns import is_reference, values_remark
+from consensus.files.further_columns import is_reference, may_be_the_amount, values_remark
 from consensus.files.marks import PAY, STOP
 from consensus.files.rows import LISTED_MAX, joined, quote_cell, shown
 from consensus.files.transfer_table import TableError, TransferTable
@@ -99,20 +99,25 @@ def decide(table: TransferTable, choice: Choice) -> Decision:
             f"{_name(titles, place)} is {joined(values, ' or ')}" for place, values in wanted.items()
         )
         remarks.append(f"Left out: {unchosen_count:,}. A row is paid only if {', and '.join(conditions)}.")
+    amounts = [columns[table.places[2]][index] for index in rows]
     for place in further:
-        if place in wanted or (choice.allows_copies and titles[place] == _COPY):
-            continue
         cells = {table.lines[index]: columns[place][index] for index in rows}
         question = _question_on(titles, place, columns[place], cells, choice)
-        if question and not choice.all_rows:
+        is_answered = choice.all_rows or place in wanted or (choice.allows_copies and titles[place] == _COPY)
+        if question and not is_answered:
             return Decision(rows, sorted(paid), remarks, question)
         if question:
             remarks.append(f"Paid despite line {question.line}: {question.cause}.")
-        elif not marks.is_only_own(titles[place], counts := Counter(cells.values())):
+        elif place not in wanted and not marks.is_only_own(titles[place], counts := Counter(cells.values())):
             remarks += filter(None, [values_remark(titles[place], counts, "paid")])
         if "ref" in titles[place].lower() and is_reference(titles[place]):  # nobody expects it of row numbers
             name = _name(titles, place)
             remarks.append(f"Bulks store no references, so no statement or search has the column {name}.")
+        if may_be_the_amount(titles[place], cells.values(), amounts):
+            paid_name = _name(titles, table.places[2])
+            remarks.append(
+                f"The column {paid_name} is paid, not {_name(titles, place)}, which has other amounts."
+            )
     table.check_amounts(rows)
     return Decision(rows, sorted(paid), remarks, None)
 

@@ -47,8 +47,16 @@ class Totals:
             for index, (sender, _, amount) in self._rows.items()
             if (balance := balances.get(sender)) is not None and amount > balance + self.due[sender]
         }
+        payable = self.owed.copy()
+        for index, amount in uncovered.items():
+            payable[self._rows[index][0]] -= amount
+        for account, _, balance in payers:
+            if balance is not None:  # each of its other rows may be covered, and yet not all of them
+                payable[account] = min(payable[account], balance + self.due[account])
+        is_covered = len(payers) == len(self.owed) and all(payer.covered == payer.amount for payer in payers)
         return {
-            "sum": self.owed.total() - sum(uncovered.values()),
+            "sum": payable.total(),
+            "is_covered": is_covered,
             "payer_count": len(self.owed),
             "receiver_count": len(self.due),
             "failing": {"no such account": self.strays, "its payer lacks the amount": [*uncovered]},

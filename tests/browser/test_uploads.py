@@ -96,6 +96,22 @@ def test_preview_of_a_wide_file_shows_its_amounts_and_statuses(
     expect(amount).to_be_in_viewport(ratio=0.95)
 
 
+def test_preview_and_result_say_what_is_not_paid(visit: Visit, tmp_path: Path) -> None:
+    file = tmp_path / "wages.csv"
+    rows = [f"871,{872 + index},6,5,{status}" for index, status in enumerate(["open", *["cancelled"] * 3])]
+    file.write_text("\n".join(["From,To,Amount,Net pay,Status", *rows]))
+    page = visit().open_live_page("/transactions/")
+    preview(page, file)
+    page.get_by_role("checkbox", name="open").uncheck()
+    page.get_by_role("checkbox", name="cancelled").check()
+    page.get_by_role("button", name="Ticked rows").click()
+    expect(page.locator(".answer > div").first).to_have_text(re.compile(r"at most\s*10\s*$"))
+    remarks = [re.compile(text) for text in ("Left out: 1", "not 'Net pay'", "says 'cancelled'")]
+    expect(page.locator(".remarks > li")).to_have_text(remarks)
+    page.get_by_role("button", name="Try every row").click()
+    expect(page.locator("[data-state=complete] .remarks > li")).to_have_text(remarks)
+
+
 def test_file_of_transfers_shows_its_statuses(visit: Visit, tmp_path: Path, axe: str) -> None:
     file = tmp_path / "pay.csv"
     file.write_text("from,to,amount\n851,3851,1\n852,853,1000000\n")

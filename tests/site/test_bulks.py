@@ -189,6 +189,20 @@ def restore(bank: FakeBank, slot: int, *undecided: str) -> None:
     bank.incarnation += 1
 
 
+async def test_the_list_says_what_a_restore_has_undone(site: Site, bank: FakeBank):
+    async def tags() -> list[str]:
+        return re.findall(r'by a reset or a restore">(.*?)<', (await site.get("/transactions/")).text)
+
+    bank.incarnation = 1
+    await send(site)
+    assert await tags() == []
+    bank.incarnation = 2
+    assert await tags() == ["perhaps undone"]
+    for slot, expected in ((1, ["1 undone"]), (3, []), (0, ["undone"])):
+        restore(bank, slot)
+        assert await tags() == expected
+
+
 async def test_after_a_restore_the_statuses_are_those_of_now(site: Site, bank: FakeBank):
     bank.incarnation = 1
     await send(site)
@@ -405,7 +419,7 @@ async def test_an_upload_is_paid_only_when_confirmed_and_once(clerk: Clerk, bank
     refused = await clerk.upload("1,2,7\n1,1,7\n")
     assert (refused.status, "pay.csv: line 2" in refused.text) == (422, True)
     (url,) = {(await clerk.upload("1,2,7\n1,40,7\n", key="k")).headers["location"] for _ in range(2)}
-    assert re.findall(r"<dd>\s*(\d+)", await clerk.read(url)) == ["14", "2", "1", "2"]
+    assert re.findall(r"<dd>\s*(\d+)", await clerk.read(url)) == ["10", "2", "1", "2"]  # the payer has 10
     assert (
         url not in await clerk.read("/transactions/") and (await clerk.site.get(f"/api{url}")).status == 404
     )
