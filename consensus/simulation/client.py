@@ -12,6 +12,7 @@ transaction with a new number when a lock conflict has aborted it.
 """
 
 from collections.abc import Collection, Mapping
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -96,8 +97,12 @@ class Routes:
         self._rng = rng
         self._moved_accounts: dict[AccountId, tuple[int, ClusterId]] = {}
         """(epoch, owner) of each account that is known to have moved. A later move has a higher epoch."""
+        self.last_initial = max(each.last_account for each in (cluster, *others))
+        self.born_in: dict[AccountId, ClusterId] = {}
+        self._has_births = False
 
     def reset(self) -> None:
+        self.born_in, self._has_births = {}, False
         self._moved_accounts.clear()
         for place in self.places.values():
             place.target = place.cluster.first_leader
@@ -111,11 +116,16 @@ class Routes:
         for place in self.places.values():
             if place.cluster.first_account <= account <= place.cluster.last_account:
                 return place
-        return self.home
+        if account in self.born_in:
+            return self.places[self.born_in[account]]
+        return self.place_of(self.last_initial) if self._has_births and account > 0 else self.home
 
     def learn(self, owners: tuple[int, ...]) -> None:
         """Record new owners of accounts. ``owners`` is a flat tuple of (account, cluster, epoch) triples."""
         for account, cluster, epoch in zip(owners[::3], owners[1::3], owners[2::3], strict=True):
+            if not epoch:  # a birth, whose ids follow those of the one before
+                first, self._has_births = self.last_initial + len(self.born_in) + 1, True
+                self.born_in |= dict.fromkeys(range(first, account + 1), cluster)
             known_epoch, _owner = self._moved_accounts.get(account, (0, 0))
             if epoch > known_epoch:
                 self._moved_accounts[account] = (epoch, cluster)
@@ -151,6 +161,7 @@ class PendingRead(msgspec.Struct):
     least: tuple[int, ...]
     sent_us: int
     place: Place
+    last_acknowledged: AccountId = 0
 
 
 class ClientReads:
@@ -182,6 +193,9 @@ class ClientReads:
         rng = self._rng
         self._last_request_number += 1
         accounts = tuple(dict.fromkeys(self._generator.account() for _ in range(rng.between(1, 4))))
+        last = self._home_checker.whole.last_acknowledged
+        if self._habits.openings and rng.chance(0.4):
+            accounts = (self._generator.newcomer(self._routes.last_initial, last + 2),)
         place = self._routes.place_of(accounts[0])
         # A read goes to one cluster, so drop the accounts that other clusters own.
         accounts = tuple([account for account in accounts if self._routes.place_of(account) is place])
@@ -190,7 +204,7 @@ class ClientReads:
         min_versions = self._home_checker.least_versions(accounts, level, bound_ms, now_us)
         requested_versions = min_versions if level == Level.RYW else ()
         item = ReadItem(self._last_request_number, accounts, level, bound_ms, requested_versions)
-        read = self.pending[self._last_request_number] = PendingRead(item, min_versions, now_us, place)
+        read = self.pending[self._last_request_number] = PendingRead(item, min_versions, now_us, place, last)
         return self._pick_node(read), [Read([item])]
 
     def resend_overdue(self, now_us: int, busy: Collection[ClusterId]) -> list[Frame]:
@@ -237,11 +251,17 @@ class ClientReads:
             raise Violation(
                 "versions that clients have seen are there", f"n{node} refuses {message.requests}"
             )
-        if message.reason == Refusal.WRONG_OWNER:
+        if message.reason in (Refusal.WRONG_OWNER, -Status.UNKNOWN_ACCOUNT):
             self._routes.learn(message.owners)
-            for request in message.requests:
-                self.pending.pop(request, None)
+            for read in filter(None, [self.pending.pop(request, None) for request in message.requests]):
+                if message.reason != Refusal.WRONG_OWNER:
+                    _check_unknown(read.item.accounts, read.last_acknowledged)
         return False
+
+
+def _check_unknown(accounts: tuple[AccountId, ...], last_acknowledged: AccountId) -> None:
+    if min(accounts) >= 1 and max(accounts) <= last_acknowledged:
+        raise Violation("an opened account is known", f"one of {accounts} is called unknown")
 
 
 class Transaction(msgspec.Struct):
@@ -260,6 +280,8 @@ class Transaction(msgspec.Struct):
     bulk: BulkRequest | None = None
     unanswered: int = 0
     has_strayed: bool = False
+    last_acknowledged: AccountId = 0
+    """The highest id that any client had been given when it began."""
 
 
 class SimClient:
@@ -412,6 +434,7 @@ class SimClient:
         for _ in range(self._rng.below(capacity + 1)):
             is_bulk = self.habits.bulks and self._rng.chance(self.habits.bulks)
             tx = self._new_bulk(now_us) if is_bulk else self._new_transaction(now_us)
+            tx.last_acknowledged = self.checker.whole.last_acknowledged
             self._open_by_number[tx.item.number] = tx
             if tx.place is self._home:
                 new_txs.append(tx)
@@ -427,6 +450,9 @@ class SimClient:
             generate = (
                 generator.generate_zero_transfer if self._sends_zeros else generator.generate_transaction
             )
+            if self.habits.openings and not self._sends_zeros:
+                last_initial, last = self._routes.last_initial, self.checker.whole.last_acknowledged
+                generate = partial(generator.generate_for_newcomers, last_initial=last_initial, last=last)
             item = generate(self._next_number - 1, now_us)
         return Transaction(item, now_us, now_us, self._routes.place_of(payer_of(item)))
 
@@ -434,6 +460,9 @@ class SimClient:
         """The first transfer decides where it goes, so the others may name accounts that have moved."""
         is_packed = bool(self.habits.packed) and self._rng.chance(self.habits.packed)
         transfers, self._left_out = self._left_out or self._generator.generate_transfers(is_packed), []
+        if (born := self._routes.born_in) and self._rng.chance(0.5):
+            newcomer = self._generator.newcomer(self._routes.last_initial, max(born))
+            transfers = [*transfers[:69], (self._generator.account(), newcomer, 1)]
         senders, receivers, amounts = zip(*transfers, strict=True)
         number, to = self._next_number, self._routes.place_of(receivers[0]).cluster.id
         self._next_number += 1
@@ -566,6 +595,10 @@ class SimClient:
         tx = self._open_by_number.pop(number, None)
         if tx is None:
             return
+        whole = self.checker.whole
+        whole.last_acknowledged = max([whole.last_acknowledged, *outcome.opened])
+        if outcome.status == Status.UNKNOWN_ACCOUNT and tx.bulk is None:
+            _check_unknown(tx.item.legs[::2], tx.last_acknowledged)
         if tx.bulk is not None:
             self._bulk_outcome(now_us, tx.bulk, outcome)
         elif outcome.status:  # 0 means committed

@@ -4,6 +4,7 @@ from typing import Final
 
 import msgspec
 
+from consensus.protocol.births import opening
 from consensus.protocol.messages.entries import Condition, Item
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import AMOUNT_MAX, AccountId
@@ -58,6 +59,8 @@ class Habits(msgspec.Struct, frozen=True):
     """Share of the bulks that are packed. The others are as a client of release 0.4 sends them."""
     zeros: float = 0.0
     """Share of the sessions that send zero transfers."""
+    openings: float = 0.0
+    """Share of the transactions that open accounts. Many of the others then name the newest ids."""
 
 
 class ClientRequests:
@@ -91,6 +94,25 @@ class ClientRequests:
             return item
         legs = tuple([value for account in item.legs[::2] for value in (account, 0)])
         return Item(number, legs, (), item.began_us)
+
+    def generate_for_newcomers(
+        self, number: int, now_us: int, last_initial: AccountId, last: AccountId
+    ) -> Item:
+        """An opening, or a payment with one of the ids around ``last``, or else any transaction.
+
+        No payer is unknown before the first opening, since such a transaction needs counted refusals.
+        """
+        rng = self._rng
+        if rng.chance(self._habits.openings):
+            return Item(number, *opening(last_initial, rng.between(1, 3)))
+        if rng.chance(0.5):
+            return self.generate_transaction(number, now_us)
+        parties, amount = [self.account(), self.newcomer(last_initial, last + 2)], rng.between(1, 9)
+        sender, receiver = parties[:: -1 if last > last_initial and rng.chance(0.4) else 1]
+        return Item(number, (sender, -amount, receiver, amount), (), now_us + 1)
+
+    def newcomer(self, last_initial: AccountId, last: AccountId) -> AccountId:
+        return self._rng.between(max(last_initial + 1, last - 7), last)
 
     def _cross_cluster(self, number: int, now_us: int) -> Item:
         """Generate a cross-cluster transaction.

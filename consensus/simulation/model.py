@@ -13,6 +13,7 @@ from consensus.protocol.messages.entries import (
     Abort,
     Audit,
     Batch,
+    BeginOpenings,
     Condition,
     Convoy,
     CrossItem,
@@ -25,6 +26,7 @@ from consensus.protocol.messages.entries import (
     Finish,
     Item,
     NewView,
+    OpenAccounts,
     OpenSession,
     PartDecide,
     PartPrepare,
@@ -35,6 +37,7 @@ from consensus.protocol.messages.entries import (
 )
 from consensus.protocol.messages.txn import MOVED, PrepareRow
 from consensus.protocol.types import (
+    ACCOUNTS_MAX,
     AMOUNT_MAX,
     BALANCE_MAX,
     SESSIONS_MAX,
@@ -109,6 +112,10 @@ class Bank(ModelState):
                 self._abort(entry.session, [entry.number], (entry.payer,), entry.reason)
             elif isinstance(entry, Resolve):
                 self._abort(entry.session, entry.numbers, entry.payers, Status.COORDINATOR_TIMEOUT)
+            elif isinstance(entry, BeginOpenings):
+                self.whole.begun.add(self.cluster_id)
+            elif isinstance(entry, OpenAccounts):
+                self._open(entry, changed_accounts)
             elif isinstance(entry, EvictSessions):
                 for session_id in entry.sessions:
                     self._evict(session_id)
@@ -140,6 +147,33 @@ class Bank(ModelState):
                     tx = TxId(entry.session, item.number)
                     self.whole.paid_by.setdefault(payer_of(item.legs), []).append(tx)
 
+    def _open(self, entry: OpenAccounts, changed_accounts: set[AccountId]) -> None:
+        """The ids come from the whole bank's count, so a replica that lacks births gives others."""
+        whole, session = self.whole, self._touch_session(entry.session)
+        whole.begun.add(self.cluster_id)
+        if session is None:
+            return
+        session.settle(entry.settled_below)
+        tx = TxId(entry.session, entry.number)
+        if (
+            tx.number in session.verdicts
+            or not session.accepts(tx.number)
+            or self.is_held(tx)
+            or not self.is_opener
+        ):
+            return
+        if waiting := whole.clusters - whole.begun:
+            raise ModelError(f"{tx} opens accounts, which cluster {min(waiting)} would call unknown")
+        ids = range(whole.last_account + 1, whole.last_account + entry.count + 1)
+        assert ids[-1] <= ACCOUNTS_MAX, "no simulated run opens so many"
+        for account in ids:
+            self.balances[account] = self.versions[account] = 0
+            self.history[account], self.ownership_history[account] = [(self.slot, 0)], [(self.slot, True)]
+        changed_accounts.update(ids)
+        whole.last_account = ids[-1]
+        whole.paid_by.setdefault(self.accounts_total, []).append(tx)
+        self._record_outcome(tx.session, session, tx.number, Verdict(0, self.slot, (-len(ids), ids[0])))
+
     def _abort(
         self, session_id: SessionId, numbers: list[int], payers: tuple[AccountId, ...], reason: int
     ) -> None:
@@ -168,7 +202,7 @@ class Bank(ModelState):
                 self._record_outcome(session_id, session, number, verdict)
 
     def _is_owned_elsewhere(self, payer: AccountId) -> bool:
-        return payer not in self.balances and 1 <= payer <= self.accounts_total
+        return payer not in self.balances and 1 <= payer <= self.last_possible
 
     def _record_outcome(
         self, session_id: SessionId, session: ModelSession | None, number: int, verdict: Verdict
@@ -221,7 +255,7 @@ class Bank(ModelState):
         if not _is_well_formed(item):
             return Status.INVALID
         missing_accounts = [account for account in legs if account not in self.balances]
-        if any(1 <= account <= self.accounts_total for account in missing_accounts):
+        if any(1 <= account <= self.last_possible for account in missing_accounts):
             return None  # the account exists, but in another cluster
         if any(account in self.migrating for account in legs):
             return None
@@ -291,7 +325,7 @@ class Bank(ModelState):
             is_local = destinations[receiver] == self.cluster_id
             is_misplaced = isinstance(bulk, PackedBulk) and destinations[sender] != self.cluster_id
             needed = (sender, receiver) if is_local else (sender,)
-            if not all(1 <= account <= self.accounts_total for account in (sender, receiver)):
+            if not all(1 <= account <= self.last_possible for account in (sender, receiver)):
                 statuses.append(Status.UNKNOWN_ACCOUNT)
             elif (
                 any(account not in self.balances or account in left_out for account in needed)
@@ -361,7 +395,7 @@ class Bank(ModelState):
         leg_states: tuple[int, ...] = ()
         if _is_well_formed(item) and len(item.homes) == len(item.legs) // 2:
             missing_accounts = [account for account in local_legs if account not in self.balances]
-            is_any_owned_elsewhere = any(1 <= account <= self.accounts_total for account in missing_accounts)
+            is_any_owned_elsewhere = any(1 <= account <= self.last_possible for account in missing_accounts)
             if is_any_owned_elsewhere or any(account in self.migrating for account in local_legs):
                 self.unfinished.add(tx)  # the attempt is cancelled without an outcome
                 return

@@ -17,6 +17,7 @@ from consensus.protocol.messages.entries import (
     MoveFinish,
     MoveFlip,
     MoveInstall,
+    MoveInstallBirths,
     MoveInstallOpen,
     MoveInstallUsed,
     MovePrepare,
@@ -144,6 +145,8 @@ class ModelMigration:
             if not stage and not self._is_finished(batch_id):
                 self.incoming_stages[batch_id] = "dropped" if self.is_closed else "reserved"
         elif isinstance(entry, MoveInstall):
+            if isinstance(entry, MoveInstallBirths) and entry.births:
+                self._bank.whole.begun.add(self._bank.cluster_id)
             if stage == "reserved":
                 self._install(batch_id, entry)
         elif isinstance(entry, MoveActivate):

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from consensus.protocol.messages.entries import CrossItem
 from consensus.protocol.types import (
+    ACCOUNTS_MAX,
     SESSIONS_MAX,
     AccountId,
     ClusterId,
@@ -117,7 +118,7 @@ class ModelState:
     """State of one cluster's bank, with its history.
 
     At the start, the cluster owns the accounts ``first`` to ``last``, each of which holds ``balance``.
-    ``accounts_total`` is the number of accounts in all clusters.
+    ``accounts_total`` is the number of initial accounts in all clusters.
     """
 
     def __init__(
@@ -176,6 +177,17 @@ class ModelState:
         self._snapshots: list[Snapshot] = [Snapshot.of({})]
         self._snapshot_slots: list[Slot] = [0]
         """The first slot at which each snapshot is valid."""
+
+    @property
+    def is_opener(self) -> bool:
+        return self.accounts_total in self.balances and self.accounts_total not in self.migrating
+
+    @property
+    def last_possible(self) -> AccountId:
+        """This cluster calls every higher id unknown."""
+        if self.cluster_id not in self.whole.begun:
+            return self.accounts_total
+        return self.whole.last_account if self.is_opener else ACCOUNTS_MAX
 
     def held_at(self, slot: Slot) -> Snapshot:
         return self._snapshots[bisect_right(self._snapshot_slots, slot) - 1]

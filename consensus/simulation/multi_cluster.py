@@ -21,6 +21,8 @@ FIRST_STORMY_SEED: Final = 1_001
 """From here on, the odd seeds have storms in place of a schedule."""
 FIRST_ZERO_SEED: Final = 1_501
 """From here on, one seed in five has sessions of zero transfers."""
+FIRST_OPENING_SEED: Final = 1_601
+"""From here on, two seeds in five open accounts."""
 LARGE_MOVE_ACCOUNTS: Final = 160
 """The accounts of each cluster in a run with large moves, which one in eight of those later seeds has."""
 CRASHES: Final = frozenset({"crash", "crash_leader", "crash_all"})
@@ -32,6 +34,9 @@ BATCH_BYTES_MIN: Final = 2_048
 def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
     """The configuration for ``seed``, with one or more clusters. ``schedule`` replaces the random faults."""
     config, replace = _draw_paying_run(seed, schedule), msgspec.structs.replace
+    if seed >= FIRST_OPENING_SEED and seed % 5 in (1, 2) and not config.habits.alone:
+        share = SeededRandom(seed, "openings").pick((0.01, 0.1))
+        config = replace(config, habits=replace(config.habits, openings=share))
     if seed < FIRST_ZERO_SEED or seed % 5 != 1:
         return config
     return replace(config, habits=replace(config.habits, zeros=0.5))

@@ -387,6 +387,7 @@ def other_event_counts(world: World) -> dict[str, Any]:
         "aborted": sum(client.aborted for client in clients),
         "resolved": sum(client.resolved for client in clients),
         "committed_in_bulks": sum(client.bulk_commits for client in clients),
+        "opened": world.whole.last_account - world.config.topology.accounts,
         "reads": sum(client.reads_done for client in clients),
         "slots": sum(checker.chosen_to for checker in checkers),
         "state_transfers": sum(checker.state_transfers for checker in checkers),

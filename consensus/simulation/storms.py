@@ -25,6 +25,7 @@ from typing import Any, Final, Protocol
 from msgspec.structs import replace
 
 from consensus.core.step_io import Outputs, Send
+from consensus.protocol.messages.births import BirthsMessage
 from consensus.protocol.messages.migration import MigrationMessage
 from consensus.protocol.messages.txn import TxnMessage
 from consensus.protocol.quorums import quorums_of
@@ -246,7 +247,7 @@ class Storms:
     def _lag_us(self, target: NodeId, message: Any) -> int:
         """Followers forward what other clusters send, so that is hindered for all who are awake at once."""
         rng, now_us, cluster = self._rng, self._world.now_us, self._cluster_of[target]
-        if isinstance(message, TxnMessage | MigrationMessage):
+        if isinstance(message, TxnMessage | MigrationMessage | BirthsMessage):
             key, share = (type(message), cluster, target in self._sleeps), self._weather.hinders_far
         else:
             receiver = target if self._hinders_single_nodes else 0

@@ -46,6 +46,10 @@ class WholeBank:
         self.is_strict = is_strict
         self.clusters = frozenset(cluster.id for cluster in topology.clusters)
         self.money = topology.initial_balance * topology.accounts
+        self.begun: set[ClusterId] = set()
+        """The clusters whose logs say that openings have begun."""
+        self.last_account = self.last_acknowledged = topology.accounts
+        """The highest id that a log has opened, and the highest that a client has been given."""
         self.committed = 0
         self.aborted = 0
         self.cuts = 0

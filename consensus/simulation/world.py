@@ -590,6 +590,8 @@ class World:
             if owned_accounts:
                 draws = rng.between(1, self.config.move_accounts_max)
                 accounts_to_move = {rng.pick(owned_accounts) for _ in range(draws)}
+                if self.config.habits.openings and rng.chance(0.5):
+                    accounts_to_move.add(self.config.topology.accounts)  # whose owner opens accounts
                 self.step(
                     self.nodes[member], Move(PLAN, part, destination.id, tuple(sorted(accounts_to_move)))
                 )

@@ -6,9 +6,14 @@ from itertools import count
 import pytest
 
 from consensus.client.errors import ReadError, UnknownAccountError
-from consensus.core.step_io import Move
+from consensus.core.replica.replica import Replica
+from consensus.core.step_io import Move, Persisted, Recovered, Requests, Wake
 from consensus.protocol.births import Birth
+from consensus.protocol.messages.client import Read, ReadItem, Refusal, Submit
+from consensus.protocol.messages.entries import Item
+from consensus.protocol.topology import Node
 from consensus.protocol.types import ACCOUNTS_MAX
+from tests.mutations import openings as mutations
 from tests.virtual.bank import Setup, on_virtual_bank, until
 
 N = 30
@@ -151,8 +156,12 @@ async def test_an_opening_whose_answer_is_lost_is_found_after_its_opener_has_cha
         assert (await client.open_accounts()).opened == range(35, 36)
 
 
+@pytest.mark.parametrize("mutation", [None, mutations.a_payment_from_an_unknown_payer_strays])
 @on_virtual_bank(SINGLES)
-async def test_an_abort_from_before_the_first_opening_is_not_overtaken_by_a_commit(bank):
+async def test_an_abort_from_before_the_first_opening_is_not_overtaken(bank, mutation, monkeypatch):
+    if mutation:
+        mutation(monkeypatch)
+
     async def pay():
         async with bank.client() as client:
             await client.ready()
@@ -163,8 +172,56 @@ async def test_an_abort_from_before_the_first_opening_is_not_overtaken_by_a_comm
             await client.transfer(21, 31, 5)
             return await paying
 
-    assert (await bank.process("payer").spawn(pay())).reason == "unknown_account"
-    assert state_of(bank, 3).accounts[31].balance == 5
+    result = await bank.process("payer").spawn(pay())
+    assert (result.reason, state_of(bank, 3).accounts[31].version > 1) == (
+        (None, True) if mutation else ("unknown_account", False)
+    )
+
+
+@pytest.mark.parametrize("mutation", [None, mutations.a_read_is_unknown_without_a_round])
+@on_virtual_bank(Setup(clusters=1, nodes=3, accounts=N))
+async def test_followers_that_lag_call_no_opened_account_unknown(bank, mutation, monkeypatch):
+    if mutation:
+        mutation(monkeypatch)
+    async with bank.client() as client:
+        await client.read([1], "eventual")
+        await client.open_accounts()
+        assert N + 1 not in bank.nodes[2].replica.machine.state.accounts
+        assert (await client.read([N + 1], "eventual")).reason == ("unknown_account" if mutation else None)
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_resolve_aborts_no_transaction_whose_payer_another_cluster_may_open(bank):
+    async with bank.client() as owner, bank.client() as other:
+        tx_id = owner.new_tx_id()
+        await owner.ready()
+        assert (await other.resolve(tx_id, cluster=1, payer=N + 1)).reason == "no_payer"
+        await owner.open_accounts()
+        assert (await other.resolve(tx_id, cluster=1, payer=N + 2)).outcome == "aborted"
+        await move(bank, [N], 3, 2)
+        await owner.transfer(1, (await owner.open_accounts()).opened[0], 5)
+        assert (await owner.transfer(N + 2, 1, 5, tx_id=tx_id)).reason == "coordinator_timeout"
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_busy_payer_has_only_its_payments_to_unknown_ids_aborted(bank):
+    await opened(bank, 20)
+    async with bank.client() as client:
+        results = await asyncio.gather(*(client.transfer(1, id, 1) for id in range(55, 30, -1)))
+        assert [each.reason for each in results] == ["unknown_account"] * 5 + [None] * 20
+        before = bank.counters()["convoys"]
+        await asyncio.gather(*(client.transfer(1, id, 1) for id in range(31, 51)))
+    assert bank.counters()["convoys"] > before, "cluster 1 has not learned the births"
+
+
+def test_an_added_cluster_calls_no_id_unknown():
+    topology = SINGLES.topology().with_cluster(4, (Node(4, "localhost", 1),))
+    replica = Replica(4, topology, Recovered(1, bootstrap=True, learner=False), seed=0)
+    replica.step(0, Wake())
+    replica.step(0, Persisted(replica.position))
+    payment = Submit(b"s" * 16, 0, [Item(0, (N + 1, -1, N + 2, 1))])
+    replies = replica.step(0, Requests(1, [payment, Read([ReadItem(1, (N + 1,))])])).replies
+    assert [reply.message.reason for reply in replies] == [Refusal.WRONG_OWNER] * 2
 
 
 @on_virtual_bank(Setup(1, 1, N, constants={"consensus.core.bank.openings:ACCOUNTS_MAX": 35}))

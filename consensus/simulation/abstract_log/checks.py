@@ -8,9 +8,10 @@ from typing import NamedTuple
 from consensus.core.bank import audit
 from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
+from consensus.protocol.messages.client import Status
 from consensus.protocol.types import AccountId, ClusterId
 from consensus.simulation.abstract_log.leader import Applied
-from consensus.simulation.abstract_log.scopes import ACCOUNTS, BALANCE, Transfer
+from consensus.simulation.abstract_log.scopes import ACCOUNTS, BALANCE, Scope, Transfer
 from consensus.simulation.abstract_log.world import Raised, Told
 from consensus.simulation.small_world import ViolationError
 
@@ -37,7 +38,11 @@ def check_bank(transfers: Sequence[Transfer], clusters: Sequence[Applied]) -> se
         if banks[id].cross.prepared:
             raise ViolationError(f"cluster {id} has retired, but has prepared a transaction")
     holdings = _holdings(banks, retired)
-    applied = {account: _applied_to(account, each.balance, transfers) for account, each in holdings.items()}
+    initial = dict.fromkeys(range(1, ACCOUNTS * len(banks) + 1), BALANCE)
+    applied = {
+        account: _applied_to(account, initial.get(account, 0), each.balance, transfers)
+        for account, each in holdings.items()
+    }
     committed = {transfer for each in applied.values() for transfer in each}
     for account, holding in holdings.items():
         if holding.balance < 0:
@@ -49,8 +54,8 @@ def check_bank(transfers: Sequence[Transfer], clusters: Sequence[Applied]) -> se
             )
     # No cluster has seen a message from another's future, so each state is a cut that an audit could take.
     money, _ = audit.total(each.report for each in clusters if each.machine.own not in retired)
-    if money != BALANCE * len(holdings):
-        raise ViolationError(f"an audit counts {money:,}, but the bank holds {BALANCE * len(holdings):,}")
+    if money != BALANCE * len(initial):
+        raise ViolationError(f"an audit counts {money:,}, but the bank holds {BALANCE * len(initial):,}")
     return committed
 
 
@@ -70,6 +75,22 @@ def check_replies(transfers: Sequence[Transfer], committed: set[Transfer], repli
                 raise ViolationError(f"the client is told that {_name(transfer)} {told}, but it {truth}")
 
 
+def check_openings(scope: Scope, clusters: Sequence[Applied], replies: Iterable[object]) -> None:
+    """Raises :class:`ViolationError` if an opening has run twice, or its account is called unknown.
+
+    A scope that opens accounts sends its transfers only after the first opening is answered.
+    """
+    first_id = ACCOUNTS * scope.clusters + 1
+    if max(each.machine.state.accounts_total for each in clusters) >= first_id + scope.openings:
+        raise ViolationError("an opening has run twice")
+    unknown = {
+        each.number for each in replies if isinstance(each, Told) and each.status == Status.UNKNOWN_ACCOUNT
+    }
+    for transfer in scope.transfers if unknown else ():
+        if transfer.number in unknown and max(transfer.legs[::2]) <= first_id:
+            raise ViolationError(f"the client is told that an account of {_name(transfer)} is unknown")
+
+
 def _holdings(banks: Mapping[ClusterId, BankState], retired: set[ClusterId]) -> dict[AccountId, Holding]:
     """Every account, at its owner. Between flip and activation, the destination's copy counts."""
     found: list[tuple[AccountId, Holding]] = []
@@ -81,7 +102,7 @@ def _holdings(banks: Mapping[ClusterId, BankState], retired: set[ClusterId]) -> 
             if batch.phase == Phase.FLIPPED and arriving is not None:
                 found += [(moved.id, Holding(moved.balance)) for moved in arriving.accounts]
     owners = Counter(id for id, _ in found)
-    for id in range(1, ACCOUNTS * len(banks) + 1):
+    for id in range(1, max(bank.accounts_total for bank in banks.values()) + 1):
         if owners[id] != 1:
             raise ViolationError(f"account {id} has {owners[id]} owners")
     return dict(found)
@@ -92,11 +113,13 @@ def _delta(transfer: Transfer, account: AccountId) -> int:
     return sum(delta for id, delta in zip(legs[::2], legs[1::2], strict=True) if id == account)
 
 
-def _applied_to(account: AccountId, balance: int, transfers: Sequence[Transfer]) -> set[Transfer]:
+def _applied_to(
+    account: AccountId, initial: int, balance: int, transfers: Sequence[Transfer]
+) -> set[Transfer]:
     deltas = {transfer: _delta(transfer, account) for transfer in transfers if account in transfer.legs[::2]}
     for counts in product(range(3), repeat=len(deltas)):
         runs = dict(zip(deltas, counts, strict=True))
-        if BALANCE + sum(deltas[transfer] * runs[transfer] for transfer in runs) == balance:
+        if initial + sum(deltas[transfer] * runs[transfer] for transfer in runs) == balance:
             if twice := [transfer for transfer in runs if runs[transfer] > 1]:
                 raise ViolationError(f"{_name(twice[0])} has run twice on account {account}")
             return {transfer for transfer in runs if runs[transfer]}

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from consensus.core.context import HELD_BACK_MAX
+from consensus.protocol.births import opening, opening_count
 from consensus.protocol.messages.bulk import SubmitPackedBulk
 from consensus.protocol.messages.client import ResolveRequest, Submit
 from consensus.protocol.messages.entries import Item
@@ -84,10 +85,17 @@ class Scope(msgspec.Struct, frozen=True):
     def transfers(self) -> list[Transfer]:
         return sorted({transfer for request in self.requests for transfer in transfers_of(request)})
 
+    @property
+    def openings(self) -> int:
+        """How many accounts its requests open."""
+        items = {item for request in self.requests if isinstance(request, Submit) for item in request.items}
+        return sum(opening_count(item.legs, item.conditions) for item in items)
+
     def targets_of(self, request: Request) -> list[ClusterId]:
-        payer = request.payers[0] if isinstance(request, ResolveRequest) else transfers_of(request)[0].legs[0]
+        payer = _payer_of(request)
         if not 0 < payer < BID:  # it follows no payer
             return [self.retirements[0].cluster]
+        payer = min(payer, self.clusters * ACCOUNTS)  # an opened account is born where the last one is
         moves = () if isinstance(request, SubmitPackedBulk) else self.moves
         return [home_of(payer), *[move.destination for move in moves if payer in move.accounts]]
 
@@ -96,9 +104,15 @@ def home_of(account: AccountId) -> ClusterId:
     return (account - 1) // ACCOUNTS + 1
 
 
+def _payer_of(request: Request) -> AccountId:
+    if isinstance(request, Submit):
+        return request.items[0].legs[0]
+    return request.payers[0] if isinstance(request, ResolveRequest) else request.senders[0]
+
+
 def transfers_of(request: Request) -> list[Transfer]:
     if isinstance(request, Submit):
-        return [Transfer(item.number, item.legs) for item in request.items]
+        return [Transfer(item.number, item.legs) for item in request.items if len(item.legs) > 2]
     if isinstance(request, ResolveRequest):
         return []
     rows = enumerate(zip(request.senders, request.receivers, request.amounts, strict=True))
@@ -113,6 +127,10 @@ def pay(number: int, payer: AccountId, *receivers: AccountId) -> Item:
 
 def _submit(*items: Item, settled_below: int = 0) -> Submit:
     return Submit(SESSION, settled_below, list(items))
+
+
+def _open(number: int, last_initial: AccountId, settled_below: int = 0) -> Submit:
+    return _submit(Item(number, *opening(last_initial, 1)), settled_below=settled_below)
 
 
 def _bulk(payer: AccountId, *receivers: AccountId) -> SubmitPackedBulk:
@@ -167,6 +185,31 @@ SCOPES: Final = {
         Scope("convoy", 2, (_TOGETHER, _submit(pay(1, 2, 11)), _RESOLVE), elections=1),
         Scope("payouts", 3, (_PAYOUTS, _RESOLVE), slots=1),
         Scope("overdraft", 2, (_OVERDRAFT,), slots=3, failing=1),
+        Scope(
+            "opener-moves",
+            2,
+            (_open(0, 20), _open(1, 20), ResolveRequest(SESSION, numbers=[0], payers=(20,))),
+            (Relocation((20,), 2, 1),),
+            elections=1,
+        ),
+        Scope(
+            "newcomer-is-paid",
+            2,
+            (_open(0, 20), _submit(pay(1, 1, 21), settled_below=1)),
+            (Relocation((20,), 2, 1),),
+        ),
+        Scope(
+            "payer-is-born",
+            2,
+            (
+                _open(0, 20),
+                _submit(pay(1, 22, 19), settled_below=1),
+                _open(3, 20, settled_below=1),
+                _submit(pay(2, 20, 22), settled_below=1),
+            ),
+            (Relocation((19, 20), 2, 1),),
+            slots=1,
+        ),
         Scope("giving-way", 2, (_FIRST, _submit(pay(1, 11, 1)))),
         Scope(
             "bulk", 3, (_bulk(1, 2, 11, 21),), (Relocation((21,), 3, 2),), slots=3, elections=1, timeouts=1

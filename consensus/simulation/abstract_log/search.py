@@ -8,7 +8,7 @@ search runs in rounds, each with the messages of those before it, until a round 
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from consensus.simulation.abstract_log.checks import check_bank, check_replies
+from consensus.simulation.abstract_log.checks import check_bank, check_openings, check_replies
 from consensus.simulation.abstract_log.leader import Applied, LeaderState
 from consensus.simulation.abstract_log.scopes import Scope
 from consensus.simulation.abstract_log.story import tell
@@ -133,12 +133,16 @@ class LogSearch:
         try:
             committed = check_bank(self._transfers, applied)
             check_replies(self._transfers, committed, contents)
+            check_openings(self.world.scope, applied, contents)
         except ViolationError as error:
             return str(error)
         scope, batches = self.world.scope, sum(each.machine.state.epoch for each in applied) // 2
         batches += len({id for each in applied for id in each.machine.state.retired})
         wanted = len(self._transfers) + len(scope.moves) + len(scope.retirements)
-        self._has_got_through |= len(committed) + batches + scope.failing == wanted
+        opened = max(each.machine.state.accounts_total for each in applied) - self.world.topology.accounts
+        self._has_got_through |= (
+            len(committed) + batches + scope.failing == wanted and opened == scope.openings
+        )
         return ""
 
     def _shortened(self, path: list[Step]) -> list[Step]:

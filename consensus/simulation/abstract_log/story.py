@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, assert_never
 
 from consensus.core.step_io import Move, Retire, Wake
 from consensus.protocol import vocabulary
-from consensus.protocol.messages import entries, migration, txn
+from consensus.protocol.messages import births, entries, migration, txn
 from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.client import ResolveRequest, Submit, reason_name
 from consensus.protocol.types import CONVOY_SUFFIX
@@ -182,7 +182,11 @@ def _details(content: Any) -> str:
             facts = [_list("transaction", [item.number for item in content.items])]
         case entries.Resolve():
             facts = [_list("transaction", content.numbers)]
-        case entries.Abort() | AnyBulk():
+        case entries.BeginOpenings() | births.BirthsQuery():
+            return ""
+        case births.BirthsReply():
+            facts = [f"up to account {content.births[-1].last}"]
+        case entries.Abort() | entries.OpenAccounts() | AnyBulk():
             facts = [f"transaction {content.number}"]
         case _:
             facts = list(map(_row, content.rows)) if hasattr(content, "rows") else [f"batch {content.number}"]

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from consensus.verification.checker.history import BACKUP, TRANSFER, History, Operation
+from consensus.verification.checker.openings import last_opened_before
 from consensus.verification.checker.verdict import Anomaly
 
 TORN: Final = "torn"
@@ -18,7 +19,10 @@ def check(history: History) -> list[Anomaly]:
     answered = [operation for operation in history.operations if operation.outcome == "ok"]
     transfers = [operation for operation in answered if operation.invoke.op == TRANSFER]
     backups = (operation for operation in answered if operation.invoke.op == BACKUP)
-    first_anomalies = (next(_anomalies(backup, transfers, history), None) for backup in backups)
+    last_before = last_opened_before(history)
+    first_anomalies = (
+        next(_anomalies(backup, transfers, history, last_before(backup.begin_ns)), None) for backup in backups
+    )
     return [anomaly for anomaly in first_anomalies if anomaly is not None] + [
         Anomaly("torn_backup", f"{operation.id} failed its own check")
         for operation in history.operations
@@ -26,19 +30,21 @@ def check(history: History) -> list[Anomaly]:
     ]
 
 
-def _anomalies(backup: Operation, transfers: list[Operation], history: History) -> Iterator[Anomaly]:
+def _anomalies(
+    backup: Operation, transfers: list[Operation], history: History, last_opened: int
+) -> Iterator[Anomaly]:
     saved = backup.reported_accounts
     total = sum(account.balance for account in saved.values())
     initial_total = sum(account.balance for account in history.genesis.values())
-    if saved.keys() != history.genesis.keys() or total != initial_total:
-        text = (
-            f"{backup.id} has {total} in {len(saved)} accounts, not {initial_total} in {len(history.genesis)}"
-        )
+    opened = range(max(history.genesis) + 1, max([last_opened, *saved]) + 1)
+    if saved.keys() != (expected := {*history.genesis, *opened}) or total != initial_total:
+        text = f"{backup.id} has {total} in {len(saved)} accounts, not {initial_total} in {len(expected)}"
         yield Anomaly("torn_backup", text, (backup.describe(),))
         return
     for transfer in transfers:
         has_leg = {
-            saved[account].version >= after.version for account, after in transfer.reported_accounts.items()
+            account in saved and saved[account].version >= after.version
+            for account, after in transfer.reported_accounts.items()
         }
         if len(has_leg) > 1:
             kind, text = "torn_backup", f"{backup.id} has only a part of {transfer.id}"

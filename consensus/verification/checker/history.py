@@ -19,12 +19,16 @@ TRANSFER: Final = "transfer"
 READ: Final = "read"
 AUDIT: Final = "audit"
 BACKUP: Final = "backup"
+OPEN: Final = "open"
 GENESIS: Final = "genesis"
 ACKNOWLEDGED: Final = "committed"
 """The ``reason`` of an ``info`` event if the bank acknowledged a commit but reported no account versions."""
 FOREVER_NS: Final = 2**62
 """End time of an operation without a known outcome."""
 _DELTA_MAX: Final = 2**62
+_COUNT_MAX: Final = 4_096
+_AHEAD_MAX: Final = 1
+"""A request may name the id that the next opening would give."""
 _DESCRIBED_ACCOUNTS_MAX: Final = 8
 
 
@@ -63,16 +67,17 @@ class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     Attributes:
         process: the client. It has at most one unanswered operation at a time.
         t_ns: the time, on one monotonic clock for the whole file.
-        legs: a transfer's (account, change of balance) pairs.
+        legs: a transfer's (account, change of balance) pairs. A read may name its accounts here, with 0.
         reason: why the operation failed or has no known outcome; see also :data:`ACKNOWLEDGED`.
         total: the sum of all balances that an audit counted.
         via: "rest" for a transfer that used the REST API instead of the client library.
         transfers: in the invocation of a bulk, the transfers that it ran. ``legs`` are their net changes.
+        count: in the invocation of an opening, how many accounts it asks for. Its answer lists them.
     """
 
     process: str
     type: Literal["invoke", "ok", "fail", "info"]
-    op: Literal["transfer", "read", "audit", "backup", "genesis"]
+    op: Literal["transfer", "read", "audit", "backup", "open", "genesis"]
     id: str
     t_ns: int
     legs: list[tuple[int, int]] = []
@@ -82,6 +87,7 @@ class Event(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
     total: int | None = None
     via: Literal["", "rest"] = ""
     transfers: list[BulkTransfer] = []
+    count: int = 0
 
 
 class Operation(msgspec.Struct):
@@ -141,6 +147,11 @@ class History(msgspec.Struct):
     genesis: dict[int, AccountState]
     operations: list[Operation]
 
+    def beginnings(self) -> dict[int, AccountState]:
+        """The genesis, and the empty state with which each further account of the history was opened."""
+        named = {account for each in self.operations for account in (*each.deltas, *each.reported_accounts)}
+        return dict.fromkeys(sorted(named), AccountState(0, 0)) | self.genesis
+
 
 def parse(lines: Iterable[bytes | str]) -> History:
     """Read lines of a history, skipping empty ones; raises :class:`HistoryError` as :func:`read` does."""
@@ -160,6 +171,7 @@ def collect(events: Iterable[tuple[int, Event]]) -> History:
     operations: dict[str, Operation] = {}
     # The id of each process's unanswered operation.
     pending_id_by_process: dict[str, str] = {}
+    last_initial = last_possible = 0
     for line_number, event in events:
         if event.op == GENESIS:
             if genesis is not None or event.type != "ok" or not event.accounts:
@@ -167,13 +179,22 @@ def collect(events: Iterable[tuple[int, Event]]) -> History:
                     f"line {line_number}: the genesis must be the first event, with type ok and accounts"
                 )
             genesis = event.accounts
+            last_initial = max(genesis)
+            last_possible = last_initial + _AHEAD_MAX
             continue
         if genesis is None:
             raise HistoryError(f"line {line_number}: the first event must be the genesis")
         mentioned_accounts = (*event.accounts, *(account for account, _ in event.legs))
-        unknown_accounts = [account for account in mentioned_accounts if account not in genesis]
+        last_possible += event.count
+        unknown_accounts = [
+            account
+            for account in mentioned_accounts
+            if account not in genesis and not last_initial < account <= last_possible
+        ]
         if unknown_accounts:
-            raise HistoryError(f"line {line_number}: account {unknown_accounts[0]} is not in the genesis")
+            raise HistoryError(
+                f"line {line_number}: account {unknown_accounts[0]} is not in the genesis, nor opened"
+            )
         if event.type == "invoke":
             _add_invocation(line_number, event, operations, pending_id_by_process)
         else:
@@ -192,7 +213,8 @@ def _decode(lines: Iterable[bytes | str]) -> Iterator[tuple[int, Event]]:
             event = decoder.decode(text)
         except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
             raise HistoryError(f"line {line_number}: {error}") from error
-        if not 0 <= event.t_ns < FOREVER_NS or any(abs(delta) > _DELTA_MAX for _, delta in event.legs):
+        is_in_range = 0 <= event.t_ns < FOREVER_NS and 0 <= event.count <= _COUNT_MAX
+        if not is_in_range or any(abs(delta) > _DELTA_MAX for _, delta in event.legs):
             raise HistoryError(f"line {line_number}: a number is out of range")
         yield line_number, event
 
@@ -209,6 +231,8 @@ def _add_invocation(
         )
     if event.op == TRANSFER and not event.legs:
         raise HistoryError(f"line {line_number}: a transfer needs legs")
+    if (event.op == OPEN) != (event.count > 0):
+        raise HistoryError(f"line {line_number}: an opening needs a count, and nothing else has one")
     operations[event.id] = Operation(event)
     pending_id_by_process[event.process] = event.id
 
@@ -235,6 +259,8 @@ def _add_answer(
         raise HistoryError(
             f"line {line_number}: a committed transfer must name the version of each of its accounts"
         )
+    if event.op == OPEN and event.type == "ok" and not event.accounts:
+        raise HistoryError(f"line {line_number}: a committed opening must name its accounts")
     if operation.acknowledged_ns is not None and event.type == "fail":
         operation.contradictions.append(event)
     first_answer = operation.answer

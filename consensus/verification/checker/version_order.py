@@ -142,7 +142,7 @@ class Chain:
 
 def chains_of(history: History, accounts: Iterable[int]) -> dict[int, Chain]:
     """Build the chain of each account."""
-    initial = history.genesis  # each account's state at the start of the history
+    initial = history.beginnings()  # each account's state at the start of the history
     chains = {
         account: Chain(account, initial[account].version, initial[account].balance) for account in accounts
     }
@@ -172,7 +172,7 @@ def check(history: History) -> list[Anomaly]:
     check may miss some, because it assigns no writer to a version that several unanswered transfers could
     have written.
     """
-    chains = chains_of(history, history.genesis)
+    chains = chains_of(history, history.beginnings())
     anomalies = [anomaly for chain in chains.values() for anomaly in chain.anomalies]
     cycle = _build_precedence_graph(history, chains).smallest_cycle()
     if cycle:

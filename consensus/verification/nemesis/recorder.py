@@ -13,6 +13,7 @@ from consensus.client.results import (
     REFUSED,
     STATUS_NAMES,
     UNKNOWN,
+    UNKNOWN_ACCOUNT,
     BulkResult,
     Run,
     TxResult,
@@ -22,6 +23,7 @@ from consensus.verification.checker.bank_total import INSUFFICIENT
 from consensus.verification.checker.history import (
     ACKNOWLEDGED,
     GENESIS,
+    OPEN,
     READ,
     TRANSFER,
     AccountState,
@@ -82,6 +84,22 @@ class Recorder:
         self.record_transfer_answer(str(tx_id), body)
         return result
 
+    async def open_accounts(self, client: BankClient, count: int) -> None:
+        """If the answer is lost, a resolve asks for it once."""
+        self.operation_count += 1
+        name = f"open-{self.operation_count}"
+        self.events.append(Event(name, "invoke", OPEN, name, time.monotonic_ns(), count=count))
+        result = await client.open_accounts(count)
+        if result.outcome == UNKNOWN:
+            result = await client.resolve(result.id)
+        accounts, event_type = (
+            dict.fromkeys(result.opened, AccountState(0, 0)),
+            EVENT_TYPE_BY_OUTCOME[result.outcome],
+        )
+        self.events.append(
+            Event(name, event_type, OPEN, name, time.monotonic_ns(), accounts=accounts, reason=result.reason)
+        )
+
     async def transfer_many(self, senders: list[int], receivers: list[int], amounts: list[int]) -> BulkResult:
         """Resume the call until it is complete, and then record each bulk that it ran."""
         begin_ns, progress = time.monotonic_ns(), None
@@ -104,6 +122,15 @@ class Recorder:
             ]
             if transfers:
                 self._record_bulk(run, begin_ns, transfers)
+        for row in (row for row, status in enumerate(result.statuses) if status == UNKNOWN_ACCOUNT):
+            name, legs = (
+                f"bulk-{begin_ns}-{row}",
+                [(senders[row], -amounts[row]), (receivers[row], amounts[row])],
+            )
+            self.events += [
+                Event(name, "invoke", TRANSFER, name, begin_ns, legs=legs),
+                Event(name, "fail", TRANSFER, name, time.monotonic_ns(), reason=UNKNOWN_ACCOUNT),
+            ]
         return result
 
     def _record_bulk(self, run: Run, begin_ns: int, transfers: list[BulkTransfer]) -> None:
@@ -126,7 +153,8 @@ class Recorder:
         """Read accounts of one cluster linearizably; returns whether the read was answered."""
         self.operation_count += 1
         operation_id = f"read-{self.operation_count}"
-        self.events.append(Event(operation_id, "invoke", READ, operation_id, time.monotonic_ns()))
+        asked = [(account, 0) for account in accounts]
+        self.events.append(Event(operation_id, "invoke", READ, operation_id, time.monotonic_ns(), legs=asked))
         result = await self._client.read(accounts)
         is_answered = result.outcome == "ok"
         account_states = (

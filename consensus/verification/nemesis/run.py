@@ -3,6 +3,7 @@
 Accounts move between the clusters, in small batches and large. These clients run during the faults:
 
 * Load clients send random reads and transfers, and one more sends bulks.
+* One client opens accounts, which are used at once.
 * One probe per cluster sends transfers continuously, to measure how long the cluster is unavailable.
 * Payers make payments over REST, if the run includes the Django site.
 """
@@ -30,6 +31,7 @@ from consensus.verification.checker.backups import TORN
 from consensus.verification.checker.history import AccountState, Event
 from consensus.verification.checker.verdict import Anomaly
 from consensus.verification.nemesis.faults import BACKUP, RESTORE, SITE_KINDS
+from consensus.verification.nemesis.newcomers import Newcomers
 from consensus.verification.nemesis.outcome import EVERYWHERE, Outcome, Period, Probe, RestCounters
 from consensus.verification.nemesis.payers import (
     PAYER_COUNT,
@@ -156,6 +158,8 @@ class _Run:
             movable_accounts, booked_accounts = self._shared_accounts(), self._booked_accounts()
             shared_accounts = [account for account in movable_accounts if account not in booked_accounts]
             books = Books(client, rest, booked_accounts, Random(f"{self._seed}/books"))
+            opener = await stack.enter_async_context(BankClient(topology, bank.secret, name="verify opens"))
+            newcomers = Newcomers(recorder, opener, shared_accounts, Random(f"{self._seed}/newcomers"))
             keyed_payers = [payer for payer in rest_payers if payer.has_keys]
             self._started_s = time.monotonic()
             schedule = Schedule(
@@ -170,6 +174,7 @@ class _Run:
                 )
                 group.create_task(self._move_accounts(admin, movable_accounts, Random(self._random.random())))
                 group.create_task(self._move_many(admin, movable_accounts, Random(f"{self._seed}/moves")))
+                opening = group.create_task(newcomers.run(admin, self._stop))
                 for probe in probes:
                     group.create_task(probe.run(self._stop))
                 for payer in rest_payers:
@@ -181,11 +186,11 @@ class _Run:
                     booked = group.create_task(self._send_booked_bulks(recorder, client, books))
                 await schedule.run(duration_s)
                 self._stop.set()
-                await asyncio.wait_for(bulks, SETTLE_S)
+                await asyncio.wait_for(asyncio.gather(bulks, opening), SETTLE_S)
                 if RESTORE in self._kinds:
                     await asyncio.wait_for(booked, SETTLE_S)
             await bank.wait_ready(SETTLE_S)
-            for account in all_accounts:
+            for account in range(1, await client.count_accounts(deadline_s=SETTLE_S) + 1):
                 await self._read_with_retries(recorder, account)
             is_total_conserved = await self._audit(recorder, admin)
             after_restores = []

@@ -1,0 +1,69 @@
+"""Opens accounts under the faults, uses them at once, and moves them and their opener."""
+
+import asyncio
+import itertools
+from random import Random
+from typing import Final
+
+from consensus.client.admin_client import AdminClient
+from consensus.client.bank import BankClient
+from consensus.protocol.types import AccountId
+from consensus.verification.nemesis.recorder import Recorder
+
+OPENING_INTERVAL_S: Final = 0.2
+USE_INTERVAL_S: Final = 0.02
+MOVE_INTERVAL_S: Final = 1.0
+NEWEST: Final = 6
+"""So many of the last ids are used, and the next one, which may not exist yet."""
+
+
+class Newcomers:
+    """``opener`` is another client than the recorder's, which so has an old map. ``funders`` pay first."""
+
+    def __init__(
+        self, recorder: Recorder, opener: BankClient, funders: list[AccountId], random: Random
+    ) -> None:
+        self._recorder, self._opener, self._funders, self._random = recorder, opener, funders, random
+
+    async def run(self, admin: AdminClient, stop: asyncio.Event) -> None:
+        await asyncio.gather(self._open(stop), self._use(stop), self._move(admin, stop))
+
+    def _newest(self) -> range:
+        last = self._opener.last_account
+        return range(max(self._opener.topology.accounts, last - NEWEST) + 1, last + 2)
+
+    async def _open(self, stop: asyncio.Event) -> None:
+        while not stop.is_set():
+            await asyncio.sleep(OPENING_INTERVAL_S)
+            await self._recorder.open_accounts(self._opener, self._random.randint(1, 3))
+
+    async def _use(self, stop: asyncio.Event) -> None:
+        recorder, random = self._recorder, self._random
+        while not stop.is_set():
+            funder, newcomer, amount = (
+                random.choice(self._funders),
+                random.choice(self._newest()),
+                random.randint(1, 9),
+            )
+            match random.randrange(4):
+                case 0:
+                    await recorder.transfer(funder, newcomer, amount)
+                case 1:
+                    await recorder.transfer(newcomer, funder, amount)
+                case 2:
+                    await recorder.transfer_many([funder, newcomer], [newcomer, funder], [amount, 1])
+                case _:
+                    await recorder.read([newcomer])
+            await asyncio.sleep(USE_INTERVAL_S)
+
+    async def _move(self, admin: AdminClient, stop: asyncio.Event) -> None:
+        topology, plan = self._opener.topology, self._random.randbytes(16).hex()
+        for part in itertools.count():
+            await asyncio.sleep(MOVE_INTERVAL_S)
+            if stop.is_set():
+                return
+            accounts = [topology.accounts, self._random.choice(self._newest())]
+            destination = self._random.choice(topology.clusters)
+            nodes = [node for node in topology.nodes if node not in destination.members]  # only leaders act
+            order = {"plan": plan, "part": part, "to": destination.id, "accounts": accounts}
+            await asyncio.gather(*(admin.ask_one(node, "move", **order) for node in nodes))
