@@ -82,7 +82,7 @@ export function partWords({ name, ms }, { phase, frozen_us: frozenUs }, hasEnded
   if (name !== "unsplit") return `${name} ${millis(ms)} ms`;
   const end = phase === "rolled_back" ? "rolled back" : "moved";
   return frozenUs
-    ? `frozen for ${millis(ms)} ms, then ${end}; the leader changed, so no node timed all its phases`
+    ? `frozen for ${millis(ms)} ms, then ${end}; its leader changed`
     : `${end} within ${millis(ms)} ms; no node has timed it`;
 }
 
