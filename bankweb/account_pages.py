@@ -8,15 +8,17 @@ from django import forms
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.utils.html import escape
-from django.views.decorators.http import require_safe
+from django.views.decorators.http import require_http_methods, require_safe
 
 from bankweb.ledger import history as stored_transactions
 from bankweb.ledger.account_history import chart_of, rows_of
+from bankweb.ledger.forms import OpeningForm
 from bankweb.ledger.gateway import gateway, incarnation
+from bankweb.ledger.opening_page import open_accounts
 from bankweb.ledger.replicas import replicas_of
 from bankweb.ledger.schemas import AccountReplicas, KeptTransaction
 from bankweb.ledger.statements import with_references
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration import births
 from bankweb.redistribution.account_moves import describe_placement, moves_of
 from bankweb.rest.problems import Problem
 
@@ -38,15 +40,20 @@ class DatesForm(forms.Form):
             raise forms.ValidationError("The last day must not be before the first day.")
 
 
-@require_safe
+@require_http_methods(["GET", "HEAD", "POST"])
 async def find_account(request: HttpRequest) -> HttpResponse:
-    """``/accounts/?account=7``: redirects to the account's page; with no number, to the last payer's."""
+    """``/accounts/?account=7``: redirects to the account's page; with no number, to the last payer's.
+
+    A POST opens accounts.
+    """
+    if request.method == "POST":
+        return await open_accounts(request)
     number = request.GET.get("account", "").strip()
     if number.isascii() and number.isdecimal() and len(number) < 19:  # fits in an int64
         return redirect("account", int(number))
     newest = (await stored_transactions.page({}, "", limit=2)).rows
     payer = newest[0].sender if newest else None
-    return redirect("account", payer if payer and payer <= topology().accounts else 1)
+    return redirect("account", payer if payer and payer <= births.last_account() else 1)
 
 
 @require_safe
@@ -67,8 +74,12 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
     try:
         current_state = await replicas_of(account)
     except Problem as problem:
+        if problem.code != "not_found":
+            context = {"account": account, "trouble": problem.detail}
+            return render(request, "account_unknown.html", context, status=problem.status)
+        last_account = await births.fresh_last_account()
         raise Http404(
-            f"There is no account {account}: this bank has accounts 1 to {topology().accounts:,}."
+            f"There is no account {account}: this bank has accounts 1 to {last_account:,}."
         ) from problem
     if request.GET.get("part") == "home":
         return HttpResponse(escape(await describe_placement(account)))
@@ -93,6 +104,7 @@ async def account(request: HttpRequest, account: int) -> HttpResponse:
         response["HX-Trigger"] = "account-changed, account-moved" if has_moved else "account-changed"
         return response
     context |= await _statement_context(current_state, dates, request.GET.get("cursor"))
+    context["opening_form"] = OpeningForm()
     return render(request, "account.html", context | await _owners_context(current_state))
 
 

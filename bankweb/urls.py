@@ -5,7 +5,7 @@ from django.urls import URLPattern, URLResolver, include, path
 
 from bankweb import account_pages, errors
 from bankweb.ending import end_experiment
-from bankweb.identity.roles import open_to_operators, open_to_viewers
+from bankweb.identity.roles import changed_by_tellers, open_to_operators, open_to_viewers
 from bankweb.ledger.accounts import AccountDetail
 from bankweb.manual.views import manual
 from bankweb.rest.docs import Docs, Root, Schema
@@ -31,7 +31,7 @@ urlpatterns: list[URLPattern | URLResolver] = [
     path("", include("bankweb.benchmarks.urls")),
     path("", include("bankweb.lab.urls")),
     path("", include("bankweb.identity.urls")),
-    path("accounts/", open_to_viewers(account_pages.find_account), name="accounts"),
+    path("accounts/", changed_by_tellers(account_pages.find_account), name="accounts"),
     path("accounts/<int:account>/", open_to_viewers(account_pages.account), name="account"),
     path("experiments/end/", open_to_operators(end_experiment), name="experiment-end"),
     path("manual/", open_to_viewers(manual), name="manual"),

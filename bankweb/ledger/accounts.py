@@ -1,4 +1,4 @@
-"""The REST API for accounts: list them, summarise a range, read some, compare replicas, audit all."""
+"""The REST API for accounts: open, list and read them, summarise a range, compare replicas, audit all."""
 
 import asyncio
 import re
@@ -8,30 +8,42 @@ from typing import Final
 from django.http import HttpRequest, StreamingHttpResponse
 from drf_spectacular.utils import OpenApiParameter
 
-from bankweb.ledger import schemas
+from bankweb.identity.action_log import actor_of
+from bankweb.ledger import requests, schemas
 from bankweb.ledger.gateway import gateway, has_any_account_moved
-from bankweb.ledger.replicas import owner_of, replicas_of
-from bankweb.orchestration import cuts
+from bankweb.ledger.records import Record
+from bankweb.ledger.replicas import replicas_of, require_account
+from bankweb.ledger.transactions import send_one
+from bankweb.orchestration import births, cuts
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import best_node, cluster_row
-from bankweb.rest.bodies import Answer
+from bankweb.rest.bodies import Answer, read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import INT64_MAX, Param, read_query
 from bankweb.rest.long_lists import LongList
+from bankweb.rest.parsers import read_bytes
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
 from consensus.client.reads import BOUND_MS_DEFAULT
 from consensus.client.results import VERSION_UNKNOWN, ReadValues
+from consensus.protocol.births import OPENING_MAX
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Cluster
-from consensus.protocol.types import AccountId, NodeId
+from consensus.protocol.types import ACCOUNTS_MAX, AccountId, NodeId
 from consensus.supervisor.consistent_cut import AccountRow
 from consensus.trace.words import in_words
 
 FROM: Final = Param("from", "int", "First account of the range.", default=1, least=1)
 TO: Final = Param("to", "int", "Last account of the range; by default the bank's last account.", least=1)
+AT_LEAST: Final = Param(
+    "at_least",
+    "int",
+    "Any count of at least this will do. It can be told even while the cluster that opens accounts is down.",
+    default=ACCOUNTS_MAX,
+    least=1,
+)
 IDS: Final = Param("ids", "ints", "Up to 1,000 accounts, in any clusters.", least=1, is_required=True)
 CONSISTENCY: Final = Param(
     "consistency",
@@ -70,6 +82,25 @@ type Bounds = dict[str, AccountId]
 
 class Accounts(BankView):
     @documented(
+        f"Open up to {OPENING_MAX:,} accounts",
+        body=schemas.Opening,
+        is_body_optional=True,
+        params=(requests.KEY,),
+        errors=(409, 422, 503),
+        statuses=(200, 202),
+    )
+    async def post(self, request: HttpRequest) -> Answer[schemas.Transaction]:
+        """Their ids follow the bank's last one, and their balance is 0. `opened` has the first and the last.
+
+        An opening is a transaction, so its key, `retry` and statuses are as for `POST /api/transactions/`.
+        """
+        key = await requests.key_of(request)
+        count = read_body(request, schemas.Opening).count if read_bytes(request) else 1
+        return await send_one(
+            request, Record.opening(count, "rest", actor_of(request), is_keyed=bool(key)), key
+        )
+
+    @documented(
         "List accounts",
         params=(FROM, TO, CURSOR, LIMIT),
         errors=(503,),
@@ -77,8 +108,8 @@ class Accounts(BankView):
     async def get(self, request: HttpRequest) -> schemas.AccountRowPage:
         """Lists balances from each leader's applied state. For a linearizable read, read a single account."""
         query = read_query(request, FROM, TO, CURSOR, LIMIT)
-        last_account = min(query["to"] or INT64_MAX, topology().accounts)
-        first = max(query["from"], (query["cursor"] or 0) + 1)
+        first, to = max(query["from"], (query["cursor"] or 0) + 1), query["to"] or INT64_MAX
+        last_account = min(to, await births.fresh_last_account(min(to, first + query["limit"])))
         last = min(last_account, first + query["limit"] - 1)
 
         async def read(node: NodeId, owner: Cluster, _: Bounds) -> list[schemas.AccountRow]:
@@ -121,7 +152,7 @@ async def _from_owners[Part](
         return await asyncio.gather(*(read(node, *owner) for node, owner in zip(nodes, owners, strict=True)))
 
     for attempt in range(WHOLE_ATTEMPTS):
-        may_have_moved = attempt > 0 or has_any_account_moved()
+        may_have_moved = attempt > 0 or has_any_account_moved() or last > topology().accounts
         owners = _possible_owners(first, last, may_have_moved=may_have_moved)
         spared = [owner for owner in owners if not cluster_row(owner[0]).leader]
         parts = await read_all([owner for owner in owners if owner not in spared])
@@ -146,6 +177,13 @@ def _possible_owners(
     return [(cluster, bounds) for cluster, bounds in ranges if bounds["from"] <= bounds["to"]]
 
 
+class AccountCount(BankView):
+    @documented("The number of accounts", params=(AT_LEAST,), errors=(503,))
+    async def get(self, request: HttpRequest) -> schemas.AccountCount:
+        """The accounts are numbered from 1 to `count`. It includes every opening that has been answered."""
+        return schemas.AccountCount(await gateway().count_accounts(read_query(request, AT_LEAST)["at_least"]))
+
+
 class AccountSummary(BankView):
     @documented(
         "Count, smallest, largest and total balance",
@@ -158,7 +196,8 @@ class AccountSummary(BankView):
         The clusters are read independently, so the result is not a consistent snapshot; `/api/audit/` is.
         """
         query = read_query(request, FROM, TO)
-        first, last = query["from"], min(query["to"] or INT64_MAX, topology().accounts)
+        first, to = query["from"], query["to"] or INT64_MAX
+        last = min(to, await births.fresh_last_account(to))
         parts = await _from_owners(
             first,
             last,
@@ -208,7 +247,7 @@ class AccountDetail(BankView):
         means that the account is locked by a cross-cluster transfer that was not decided in time.
         """
         query = read_query(request, CONSISTENCY, MAX_AGE)
-        owner_of(account)  # raises 404 if there is no such account
+        await require_account(account)
         level = Level[query["consistency"].upper()]
         if query["max_age_ms"] is not None and level != Level.BOUNDED:
             raise invalid("max_age_ms", "goes with consistency=bounded only")

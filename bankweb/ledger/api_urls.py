@@ -41,6 +41,7 @@ urlpatterns = [
         name="api-transaction-steps",
     ),
     path("accounts/", changed_by_tellers(accounts.Accounts.as_view()), name="api-accounts"),
+    path("accounts/count/", open_to_viewers(accounts.AccountCount.as_view()), name="api-account-count"),
     path("accounts/summary/", open_to_viewers(accounts.AccountSummary.as_view()), name="api-account-summary"),
     path("accounts/balances/", open_to_viewers(accounts.Balances.as_view()), name="api-balances"),
     path(

@@ -23,7 +23,7 @@ from bankweb.ledger.gateway import incarnation
 from bankweb.ledger.models import Bulk
 from bankweb.ledger.pages import render_transactions
 from bankweb.ledger.schemas import BulkResult
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration import births
 from bankweb.rest.problems import Problem
 from bankweb.rest.views import attachment
 from consensus.client.results import COMMITTED, UNKNOWN
@@ -203,10 +203,10 @@ async def _download(row: Bulk, statuses: list[str], *, is_unpaid_only: bool) -> 
 
 def _table_rows(sheet: Sheet, transfers: bulks.Transfers, indexes: list[int]) -> list[dict[str, Any]]:
     """A cell is its text, whether it was read, and the account that it names, if the bank has that."""
-    rows = []
+    rows, last_account = [], births.last_account()
     for index in indexes:
         pair = (transfers.senders[index], transfers.receivers[index])
-        accounts = {p: a for p, a in zip(sheet.places, pair, strict=False) if 1 <= a <= topology().accounts}
+        accounts = {p: a for p, a in zip(sheet.places, pair, strict=False) if 1 <= a <= last_account}
         cells = [(sheet.rows[index][p], p in sheet.places, accounts.get(p)) for p in sheet.shown_places()]
         rows.append({"line": sheet.lines[index], "cells": cells})
     return rows

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from bankweb.ledger.bulks import Transfers
 from bankweb.ledger.gateway import gateway
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration import births
 from bankweb.rest.problems import Problem
 from consensus.files.payment_totals import Totals
 from consensus.protocol.messages.client import Level
@@ -15,7 +15,8 @@ BALANCE_WAIT_S: Final = 0.5
 
 
 async def totals(transfers: Transfers) -> dict[str, Any]:
-    sums = await asyncio.to_thread(Totals, transfers, topology().accounts)
+    last_account = await births.fresh_last_account()
+    sums = await asyncio.to_thread(Totals, transfers, last_account)
     largest = [account for account, _ in sums.owed.most_common(PAYERS_CHECKED)]
     balances = await asyncio.gather(*map(_balance_of, largest))
     return await asyncio.to_thread(sums.figures, dict(zip(largest, balances, strict=True)))

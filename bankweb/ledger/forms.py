@@ -13,6 +13,7 @@ from bankweb.identity.request_keys import KEY_BYTES_MAX
 from bankweb.ledger.gateway import Legs
 from bankweb.orchestration.bank import topology
 from bankweb.rest.file_input import LimitedFileInput
+from consensus.protocol.births import OPENING_MAX
 from consensus.protocol.types import AMOUNT_MAX
 
 
@@ -42,21 +43,18 @@ class TransferForm(forms.Form):
             self.fields[name].initial = None if "initial" in kwargs else value
             widget = self.fields[name].widget
             widget.attrs |= {"inputmode": "numeric", "autocomplete": "off", "aria-label": self[name].label}
-        for name in ("sender", "receiver"):
-            self.fields[name].max_value = last_account
-            self.fields[name].widget.attrs["max"] = last_account
 
     def clean(self) -> dict[str, Any]:
         values = super().clean() or self.cleaned_data
         sender, receiver = values.get("sender"), values.get("receiver")
-        last_account = topology().accounts
-        for name in ("sender", "receiver"):
-            account = values.get(name)
-            if account is not None and account > last_account:
-                self.add_error(name, f"Accounts are numbered 1 to {last_account}.")
         if sender is not None and sender == receiver:
             self.add_error("receiver", "Choose an account other than the sender.")
         return values
+
+    def refuse_accounts_above(self, last_account: int) -> None:
+        for name in ("sender", "receiver"):
+            if self.cleaned_data[name] > last_account:
+                self.add_error(name, f"Accounts are numbered 1 to {last_account}.")
 
     def transfer(self) -> Legs:
         values = self.cleaned_data
@@ -66,6 +64,11 @@ class TransferForm(forms.Form):
         """The form's own, and the one for these values if others have taken that."""
         key = self.cleaned_data["key"]
         return key, key and "{key}:{sender}:{receiver}:{amount}".format(**self.cleaned_data)
+
+
+class OpeningForm(forms.Form):
+    count = forms.IntegerField(label="New accounts", min_value=1, max_value=OPENING_MAX, initial=1)
+    key = _key_field(required=True)
 
 
 class BulkForm(forms.Form):

@@ -33,8 +33,9 @@ from consensus.client.keyed_sessions import KeyedSessions
 from consensus.client.results import COMMITTED, REFUSED, ReadValues, TxResult
 from consensus.client.statement import Request, Statement
 from consensus.core.bank.origin import Origin
+from consensus.protocol.births import Births
 from consensus.protocol.messages.client import Level
-from consensus.protocol.types import KEYED_MARK, AccountId, ClusterId, TxId, payer_of
+from consensus.protocol.types import ACCOUNTS_MAX, KEYED_MARK, AccountId, ClusterId, TxId, payer_of
 
 _log = logging.getLogger(__name__)
 
@@ -137,6 +138,23 @@ class Gateway:
         """Like :meth:`owner_of`, with the coordinator first."""
         return () if self._client is None else self._client.clusters_of(legs)
 
+    @property
+    def last_account(self) -> AccountId:
+        """The highest account that the client knows to exist."""
+        return topology().accounts if self._client is None else self._client.last_account
+
+    async def count_accounts(self, at_least: AccountId) -> AccountId:
+        """A result below ``at_least`` is the bank's last account. Raises a Problem if nobody can tell."""
+        if at_least <= self.last_account:
+            return self.last_account
+        client = await self.client()
+        with _ErrorsAsProblems():
+            return await client.count_accounts(min(at_least, ACCOUNTS_MAX))
+
+    @property
+    def births(self) -> Births:
+        return () if self._client is None else self._client.directory.births
+
     async def close(self) -> None:
         client, self._client = self._client, None
         if client is not None:
@@ -177,7 +195,8 @@ class Gateway:
         self, legs: Legs, tx_id: TxId | None = None, conditions: Conditions = (), *, keep: bool = False
     ) -> TxResult:
         """Run one transaction under the reserved ``tx_id``, or under a new id."""
-        spared().note(legs[::2])
+        if len(legs) > 2:  # an opening uses no account
+            spared().note(legs[::2])
         client = await self.client()
         with _ErrorsAsProblems():
             return await client.submit(legs, conditions, tx_id=tx_id, keep=keep)

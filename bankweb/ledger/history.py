@@ -178,7 +178,7 @@ def describe(record: Record, created: datetime.datetime, now: StoredResult | Non
 
     It keeps the outcome that was answered, except for an abort that a restore has decided anew as a commit.
     """
-    answered, legs = record.result, record.leg_pairs
+    answered, legs = record.result, [] if record.is_opening else record.leg_pairs
     now = now or answered
     is_revived = answered.outcome != COMMITTED and now.outcome == COMMITTED
     is_open = answered.outcome != UNKNOWN and now.outcome == UNKNOWN  # an abort, too, may be decided anew
@@ -188,7 +188,7 @@ def describe(record: Record, created: datetime.datetime, now: StoredResult | Non
     if len(legs) == 2 and legs[0][1] < 0:
         (sender, _), (receiver, amount) = legs
         transfer = Transfer(sender=sender, receiver=receiver, amount=amount)
-    text = _outcome_sentence(answered, transfer, is_undone=bool(is_undone))
+    text = _outcome_sentence(_subject(record, transfer), answered, transfer, is_undone=bool(is_undone))
     if is_revived:
         text += " After a restore, it has committed."
     elif is_undone:
@@ -209,7 +209,9 @@ def describe(record: Record, created: datetime.datetime, now: StoredResult | Non
         resolved_in=answered.resolved_in,
         reference=record.reference or None,
         retry=_retry_without_key(Told(record, now)),
+        opened=now.opened,
         legs=legs,
+        is_opening=record.is_opening,
         sender=transfer.sender if transfer else None,
         receiver=transfer.receiver if transfer else None,
         amount=transfer.amount if transfer else None,
@@ -250,10 +252,17 @@ def _sides(result: StoredResult, transfer: Transfer | None) -> list[Side]:
     return [side for side in sides if side.position or side.accounts]
 
 
-def _outcome_sentence(result: StoredResult, transfer: Transfer | None, *, is_undone: bool) -> str:
-    subject = "The transaction"
+def _subject(record: Record, transfer: Transfer | None) -> str:
     if transfer:
-        subject = f"The transfer of {transfer.amount} from {transfer.sender} to {transfer.receiver}"
+        return f"The transfer of {transfer.amount} from {transfer.sender} to {transfer.receiver}"
+    if opened := record.result.opened:
+        return f"The opening of {opened.words}"
+    return "The opening of accounts" if record.is_opening else "The transaction"
+
+
+def _outcome_sentence(
+    subject: str, result: StoredResult, transfer: Transfer | None, *, is_undone: bool
+) -> str:
     places = [
         f"slot {each.slot} of cluster {each.cluster}, ballot ({each.ballot[0]},{each.ballot[1]})"
         for each in result.positions

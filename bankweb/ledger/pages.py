@@ -16,7 +16,18 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import bulks, clips, history, keys, references, search, sending, spent_keys, undone_bulks
+from bankweb.ledger import (
+    bulks,
+    clips,
+    history,
+    keys,
+    references,
+    requests,
+    search,
+    sending,
+    spent_keys,
+    undone_bulks,
+)
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.forms import BulkForm, FilterForm, TransferForm, form_with_values, resume_url
 from bankweb.ledger.history import look_up
@@ -124,6 +135,10 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
     if not form.is_valid():
         return render(request, template, {"form": form}, status=422)
     try:
+        highest, key = max(form.transfer()[::2]), form.cleaned_data["key"]
+        if last_account := await requests.last_account_below(highest, keys.owner_of(request), key):
+            form.refuse_accounts_above(last_account)
+            return render(request, template, {"form": form}, status=422)
         sent, is_repeated = await _pay(request, form)
     except Problem as problem:
         is_about_key = problem.code == "conflict" and problem.extra.get("reason") not in (

@@ -22,9 +22,11 @@ from bankweb.ledger import lost_keys, references, spent_keys, stored_sessions
 from bankweb.ledger.gateway import Legs, gateway, identity, incarnation
 from bankweb.ledger.models import Batch, Claim, Kept, KeptLeg, RecordRow, Span
 from bankweb.ledger.references import IDS_PER_QUERY_MAX, Announcement
-from bankweb.ledger.schemas import AccountVersion, Kind, Outcome, Position, Source, StoredResult
+from bankweb.ledger.schemas import AccountVersion, Kind, Opened, Outcome, Position, Source, StoredResult
 from bankweb.ledger.search_keys import place_key
+from bankweb.orchestration.bank import topology
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, TxResult
+from consensus.protocol.births import opening
 from consensus.protocol.types import TxId, parse_tx_id
 
 PRUNE_EVERY: Final = 250
@@ -102,6 +104,16 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
     is_keyed: bool = False
     conditions: tuple[int, ...] = ()
 
+    @classmethod
+    def opening(cls, count: int, source: Source, actor: str, *, is_keyed: bool) -> Record:
+        legs, conditions = opening(topology().accounts, count)
+        return cls(legs, source, actor, is_keyed=is_keyed, conditions=conditions)
+
+    @property
+    def is_opening(self) -> bool:
+        """Its only leg changes nothing, and names the account whose cluster opens accounts."""
+        return len(self.legs) == 2
+
     @property
     def content(self) -> object:
         """What must be the same in a repeat. Its hash is stored, so a request must keep its encoding."""
@@ -161,6 +173,8 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
 
     def places(self) -> dict[int, bytes | None]:
         """Its place among the transactions of each account; None if the version is not known."""
+        if self.is_opening:
+            return {}
         versions, is_committed = self.result.accounts, self.result.outcome == COMMITTED
         return {
             account: place_key(self.incarnation, after.version, is_committed and delta != 0)
@@ -258,6 +272,7 @@ def transaction_of(result: TxResult, reference: str = "") -> StoredResult:
         epoch=result.epoch,
         latency_ms=round(result.latency_ms, 3),
         reference=reference or UNSET,
+        opened=Opened(result.opened[0], result.opened[-1]) if result.opened else UNSET,
     )
 
 

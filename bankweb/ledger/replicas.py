@@ -3,13 +3,15 @@
 import asyncio
 from typing import Final
 
+from bankweb.ledger.gateway import gateway
 from bankweb.ledger.schemas import AccountReplica, AccountReplicas
 from bankweb.observatory.live import live_feed
-from bankweb.orchestration import hosts, processes
+from bankweb.orchestration import births, hosts, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import best_node, cluster_row, node_row
 from bankweb.rest.problems import Problem
+from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Cluster
 from consensus.protocol.types import AccountId, ClusterId, NodeId, majority
 
@@ -21,22 +23,29 @@ _NO_ANSWER_TEXTS: Final = {
 }
 
 
-def home_of(account: AccountId) -> Cluster:
-    """The cluster that owned an account initially, before any migration."""
-    home = topology().initial_owner(account)
-    if home is None:
-        detail = f"there is no account {account}; they are 1..{topology().accounts}"
-        raise Problem("not_found", detail, "account")
-    return home
+async def require_account(account: AccountId) -> None:
+    """Raises a Problem if the bank has no such account (404), or cannot tell now (503)."""
+    last_account = await gateway().count_accounts(account)
+    if not 1 <= account <= last_account:
+        raise Problem("not_found", f"there is no account {account}; they are 1..{last_account}", "account")
 
 
-def owner_of(account: AccountId) -> Cluster:
+async def home_of(account: AccountId) -> Cluster:
+    """The cluster in which an account began. Raises like :func:`require_account`."""
+    homes = ShardMap(topology())
+    homes.learn_births(births.reported())
+    if homes.owner(account) is None:
+        await require_account(account)
+        homes.learn_births(gateway().births)
+    return topology().cluster_by_id[homes.owner(account) or topology().clusters[0].id]
+
+
+def _owner_of(account: AccountId, home: Cluster) -> Cluster:
     """The cluster that owns an account, according to the nodes' latest reports.
 
     The site's bank client is not used for this, because it learns of a move only when a node refuses a
     request.
     """
-    home = home_of(account)
     owner_and_epoch = live_feed().state["owners"].get(str(account))
     if owner_and_epoch is None:
         return home
@@ -45,7 +54,8 @@ def owner_of(account: AccountId) -> Cluster:
 
 
 async def replicas_of(account: AccountId) -> AccountReplicas:
-    owner = owner_of(account)
+    home = await home_of(account)
+    owner = _owner_of(account, home)
     await processes.refresh()
     # The nodes' reports may not show the account's latest move yet. So if no running node of the reported
     # owner has the account, try the other clusters.
@@ -67,7 +77,7 @@ async def replicas_of(account: AccountId) -> AccountReplicas:
     return AccountReplicas(
         account=account,
         cluster=owner.id,
-        home=home_of(account).id,
+        home=home.id,
         balance=newest.balance,
         version=newest.version,
         epoch=newest.epoch,

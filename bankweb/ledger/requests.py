@@ -9,7 +9,9 @@ from typing import Any, Final
 from django.http import HttpRequest
 from drf_spectacular.utils import OpenApiParameter
 from msgspec import UNSET
+from msgspec.structs import replace
 
+from bankweb.identity.action_log import actor_of
 from bankweb.identity.request_keys import (
     HEADER,
     KEY_BYTES_MAX,
@@ -20,11 +22,11 @@ from bankweb.identity.request_keys import (
     is_key,
 )
 from bankweb.ledger import keys, schemas, scope, spent_keys
-from bankweb.ledger.gateway import Legs, mapped
+from bankweb.ledger.gateway import Conditions, Legs, gateway, mapped
 from bankweb.ledger.models import Bulk, Claim
 from bankweb.ledger.records import Record
-from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import checked
+from bankweb.rest.parsers import read_json
 from bankweb.rest.problems import Problem, brief, invalid
 from bankweb.store import read
 from consensus.client.arguments import check_reference
@@ -43,41 +45,31 @@ KEY: Final = OpenApiParameter(
 )
 
 
-def check_transfer(sender: Any, receiver: Any, amount: Any, where: str = "") -> Legs:
-    """Check a transfer and return its legs.
-
-    ``where`` is the transfer's path in the request body, such as ``items[3]``. Error messages include it.
-    """
-    try:
-        return transfer_legs(sender, receiver, amount, topology().accounts)
-    except TransferError as error:
-        raise invalid(f"{where}.{error.field}" if where else error.field, error.detail) from error
-
-
-def check_transaction(body: Any, source: schemas.Source, actor: str, key: str, where: str = "") -> Record:
-    """Check one transaction.
+def check_transaction(body: Any, blank: Record, last_account: int, where: str = "") -> Record:
+    """Check one transaction, and fill ``blank`` with it.
 
     ``body`` is either ``{"sender", "receiver", "amount"}`` or ``{"legs": [[account, delta], …]}``.
+    ``where`` is its path in the request body, such as ``items[3]``. Error messages include it.
+    With a ``last_account`` of 0, it does not check that the accounts exist.
     """
-    request = schemas.TRANSACTION.checked(body, where)
-    if request.reference:
-        try:
-            check_reference(request.reference)
-        except TransferError as error:
-            raise invalid(f"{where}.reference" if where else "reference", error.detail) from error
-    if isinstance(request, schemas.Transfer):
-        legs = check_transfer(request.sender, request.receiver, request.amount, where)
-    else:
-        legs = _check_and_flatten_legs(request.legs, f"{where}.legs" if where else "legs")
-    conditions = _check_and_flatten_conditions(request.conditions, legs, where) if request.conditions else ()
-    reference = request.reference or ""
-    return Record(legs, source, actor, reference=reference, is_keyed=bool(key), conditions=conditions)
+    request, prefix = schemas.TRANSACTION.checked(body, where), where and f"{where}."
+    try:
+        reference = check_reference(request.reference) if request.reference else ""
+        if isinstance(request, schemas.Transfer):
+            legs: Legs = transfer_legs(request.sender, request.receiver, request.amount, last_account)
+        else:
+            legs = _check_and_flatten_legs(request.legs, last_account, f"{prefix}legs")
+    except TransferError as error:
+        raise invalid(f"{prefix}{error.field}", error.detail) from error
+    if not request.conditions:
+        return replace(blank, legs=legs, reference=reference)
+    conditions = _check_and_flatten_conditions(request.conditions, legs, f"{prefix}conditions")
+    return replace(blank, legs=legs, reference=reference, conditions=conditions)
 
 
 def _check_and_flatten_conditions(
-    conditions: list[schemas.Condition], legs: Legs, where: str
-) -> tuple[int, ...]:
-    field_path = f"{where}.conditions" if where else "conditions"
+    conditions: list[schemas.Condition], legs: Legs, field_path: str
+) -> Conditions:
     triples: list[tuple[int, int, int]] = []
     for index, each in enumerate(conditions):
         if each.account not in legs[::2]:
@@ -93,13 +85,13 @@ def _check_and_flatten_conditions(
     return tuple(number for triple in triples for number in triple)
 
 
-def _check_and_flatten_legs(pairs: list[list[int]], field_path: str) -> Legs:
+def _check_and_flatten_legs(pairs: list[list[int]], last_account: int, field_path: str) -> Legs:
     """Make the checks that the schema cannot express, then flatten the pairs into one tuple."""
-    last_account = topology().accounts
     seen_accounts: set[int] = set()
     for index, (account, _) in enumerate(pairs):
-        if not 1 <= account <= last_account:
-            raise invalid(f"{field_path}[{index}][0]", f"must be an account 1..{last_account}, not {account}")
+        if not 1 <= account <= (last_account or account):
+            known = f"1..{last_account}" if last_account else "of 1 or more"
+            raise invalid(f"{field_path}[{index}][0]", f"must be an account {known}, not {account}")
         if account in seen_accounts:
             raise invalid(f"{field_path}[{index}][0]", f"account {account} already appears in an earlier leg")
         seen_accounts.add(account)
@@ -117,17 +109,38 @@ def _items_of(body: Any) -> list[Any]:
     return items
 
 
-async def batch_records(body: Any, actor: str, key: str) -> list[Record]:
-    """``body`` is ``[…]`` or ``{"items": […]}``."""
-
+async def _check_all(body: Any, blank: Record, last_account: int) -> list[Record]:
     def record_of(index: int, item: Any) -> Record:
         try:
-            return check_transaction(item, "batch", actor, key)
+            return check_transaction(item, blank, last_account)
         except Problem:  # only now is it worth building the path by which the error names the item
-            return check_transaction(item, "batch", actor, key, f"items[{index}]")
+            return check_transaction(item, blank, last_account, f"items[{index}]")
 
+    if not blank.is_item:
+        return [check_transaction(body, blank, last_account)]
     items = _items_of(body)
     return await mapped(record_of, range(len(items)), items)
+
+
+async def read_records(request: HttpRequest, source: schemas.Source, key: str) -> list[Record]:
+    """The transaction in the body, or those of a batch: ``[…]`` or ``{"items": […]}``."""
+    body, blank = read_json(request), Record((), source, actor_of(request), is_keyed=bool(key))
+    records = await _check_all(body, blank, last_account=0)
+    highest = max(max(record.legs[::2]) for record in records)
+    if last_account := await last_account_below(highest, keys.owner_of(request), key):
+        return await _check_all(body, blank, last_account)  # it raises the error that names the field
+    return records
+
+
+async def last_account_below(account: int, owner: str, key: str) -> int | None:
+    """The bank's last account, if a request must be refused because it names ``account``.
+
+    A repeat is never refused. It has its answer, even if a reset has taken the account away since.
+    """
+    if account <= gateway().last_account or (key and await keys.find(owner, key)):
+        return None
+    last_account = await gateway().count_accounts(account)
+    return last_account if last_account < account else None
 
 
 async def key_of(request: HttpRequest, *, is_bulk: bool = False) -> str:

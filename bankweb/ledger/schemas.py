@@ -5,9 +5,7 @@ from typing import Annotated, Any, Final, Literal
 from msgspec import UNSET, Meta, UnsetType, field
 
 from bankweb.ledger import reasons
-from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import (
-    ACCOUNT,
     OPTIONAL_BODY,
     Ballot,
     Body,
@@ -21,13 +19,14 @@ from bankweb.rest.bodies import (
 )
 from bankweb.rest.retry import RETRY_MEANING, Retry
 from consensus.client.arguments import INT_MAX, REFERENCE_MAX
+from consensus.protocol.births import OPENING_MAX
 from consensus.protocol.faults import STATES
-from consensus.protocol.types import AMOUNT_MAX, KEPT_PREFIX, LEGS_MAX, LEGS_MIN
+from consensus.protocol.types import ACCOUNTS_MAX, AMOUNT_MAX, KEPT_PREFIX, LEGS_MAX, LEGS_MIN
 
 type Outcome = Literal["committed", "aborted", "unknown", "refused"]
 type Kind = Literal["intra", "cross"]  # within one cluster, or across clusters
 type Source = Literal["form", "rest", "batch"]
-type AccountId = Annotated[int, Meta(ge=1, extra_json_schema={ACCOUNT: True})]
+type AccountId = Annotated[int, Meta(ge=1, extra_json_schema={"maximum": ACCOUNTS_MAX})]
 type Delta = Annotated[int, Meta(ge=-AMOUNT_MAX, le=AMOUNT_MAX)]
 type _AnyAccount = Annotated[int, Meta(ge=-INT_MAX, le=INT_MAX)]
 type Leg = Annotated[list[Delta], Meta(min_length=2, max_length=2)]
@@ -220,6 +219,21 @@ class AccountVersion(Body):
     balance: int
 
 
+class Opening(RequestBody):
+    count: Annotated[
+        int, Meta(ge=1, le=OPENING_MAX), about("The number of accounts to open."), example(1)
+    ] = 1
+
+
+class Opened(Body):
+    first: int
+    last: int
+
+    @property
+    def words(self) -> str:
+        return f"account {self.first}" if self.first == self.last else f"accounts {self.first} to {self.last}"
+
+
 # What the site stores of the bank's answer. Earlier releases have stored it too.
 class StoredResult(Body, kw_only=True):
     id: Annotated[str | None, about("Null if a batch item was refused before it got an id.")]
@@ -250,6 +264,10 @@ class StoredResult(Body, kw_only=True):
         | UnsetType
     ) = UNSET
     reference: str | UnsetType = UNSET
+    opened: (
+        Annotated[Opened, about("The ids of the new accounts. Only an opening that the bank holds has it.")]
+        | UnsetType
+    ) = UNSET
 
 
 class Transaction(StoredResult, kw_only=True):
@@ -274,6 +292,7 @@ class Side(Body):
 class KeptTransaction(Transaction, kw_only=True):
     id: str
     legs: Annotated[list[Leg], about("Pairs [account, delta]; empty if they are not stored.")]
+    is_opening: Annotated[bool, about("It opens accounts, and has no legs.")]
     sender: int | None
     receiver: int | None
     amount: int | None
@@ -353,6 +372,10 @@ class Account(Body):
     consistency: str  # the consistency level that the request asked for
     epoch: int  # as in ``Transaction``
     latency_ms: float
+
+
+class AccountCount(Body):
+    count: int
 
 
 class Balances(Body):
@@ -539,26 +562,22 @@ class KeptTransactionPage(Page[KeptTransaction]):
     ) = UNSET
 
 
-_INTERNAL_KEYS: Final = (ACCOUNT, "x-spec-enum-id")
+_INTERNAL_KEY: Final = "x-spec-enum-id"
 
 
 def finish(result: dict[str, Any], **_: Any) -> dict[str, Any]:
-    """Postprocessing for drf-spectacular: says which bodies are required, and bounds the accounts."""
+    """Postprocessing for drf-spectacular: says which bodies are required."""
     for operations in result["paths"].values():
         for operation in operations.values():
             if "requestBody" in operation:
                 operation["requestBody"]["required"] = not operation.pop(OPTIONAL_BODY, False)
-    document: dict[str, Any] = _with_account_bounds(result)
+    document: dict[str, Any] = _without_internal_key(result)
     return document
 
 
-def _with_account_bounds(part: Any) -> Any:
-    """Copy a part of the document, adding the maximum to account numbers and dropping internal keys."""
+def _without_internal_key(part: Any) -> Any:
     if isinstance(part, list):
-        return [_with_account_bounds(item) for item in part]
+        return [_without_internal_key(item) for item in part]
     if not isinstance(part, dict):
         return part
-    part_copy = {
-        name: _with_account_bounds(value) for name, value in part.items() if name not in _INTERNAL_KEYS
-    }
-    return {**part_copy, "maximum": topology().accounts} if ACCOUNT in part else part_copy
+    return {name: _without_internal_key(value) for name, value in part.items() if name != _INTERNAL_KEY}

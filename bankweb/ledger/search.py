@@ -12,7 +12,7 @@ from bankweb.ledger.records import TimedRecord, tx_ids_of
 from bankweb.ledger.schemas import BATCH_MAX, KeptTransaction
 from bankweb.ledger.search_keys import Tail
 from bankweb.ledger.unstored import unstored
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration import births
 from bankweb.rest.problems import Problem
 from bankweb.store import read
 from consensus.protocol.types import parse_tx_id
@@ -93,7 +93,7 @@ async def _without_stray_spaces(text: str) -> str:
 
 
 def _account_in(text: str) -> int | None:
-    is_account = text.isascii() and text.isdecimal() and 1 <= int(text) <= topology().accounts
+    is_account = text.isascii() and text.isdecimal() and 1 <= int(text) <= births.last_account()
     return int(text) if is_account else None
 
 

@@ -3,9 +3,10 @@
 import time
 from collections.abc import Iterable
 from functools import cache
+from itertools import islice
 from typing import Final
 
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration import births
 from consensus.protocol.types import AccountId
 
 SPARED_S: Final = 3_600.0
@@ -19,16 +20,17 @@ class Spared:
         """Oldest first."""
 
     def note(self, accounts: Iterable[AccountId]) -> None:
-        used_at, most = self._used_at, min(SPARED_MAX, topology().accounts // 4)
+        used_at = self._used_at
         for account in accounts:
             used_at.pop(account, None)
             used_at[account] = time.monotonic()
-            if len(used_at) > most:
+            if len(used_at) > SPARED_MAX:
                 del used_at[next(iter(used_at))]
 
     def accounts(self) -> set[AccountId]:
-        since, last = time.monotonic() - SPARED_S, topology().accounts
-        return {account for account, at in self._used_at.items() if at > since and account <= last}
+        since, last = time.monotonic() - SPARED_S, births.last_account()
+        newest = islice(reversed(self._used_at.items()), last // 4)
+        return {account for account, at in newest if at > since and account <= last}
 
 
 @cache

@@ -9,13 +9,14 @@ from bankweb.ledger.account_gaps import gaps_of
 from bankweb.ledger.ambient import ambient
 from bankweb.ledger.change_sources import gap_document, known_changes
 from bankweb.ledger.history import look_up
+from bankweb.ledger.records import Record
 from bankweb.ledger.replicas import replicas_of
 from bankweb.ledger.steps import steps
+from bankweb.orchestration import births
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import Answer, Document, read_body
 from bankweb.rest.cursors import CURSOR, LIMIT, next_url
 from bankweb.rest.fields import Param, read_query
-from bankweb.rest.parsers import read_json
 from bankweb.rest.problems import Problem, invalid
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
@@ -37,6 +38,16 @@ REFERENCE = Param(
     "Only transactions with exactly this reference, also items of batches.",
     most=REFERENCE_MAX,
 )
+
+
+async def send_one(request: HttpRequest, record: Record, key: str) -> Answer[schemas.Transaction]:
+    [told] = await sending.send([record], key, keys.owner_of(request))
+    body = told.answer(has_key=bool(key))
+    if body.outcome == UNKNOWN:
+        location = reverse("api-transaction", args=[body.id])
+        return Answer(body, 202, {"Location": location, "Retry-After": "1"})
+    position = ",".join(f"{account}={after.version}" for account, after in body.accounts.items())
+    return Answer(body, headers={"Session-Position": position} if position else {})
 
 
 class Transactions(BankView):
@@ -61,14 +72,8 @@ class Transactions(BankView):
         `Session-Position` header with that read.
         """
         key = await requests.key_of(request)
-        record = requests.check_transaction(read_json(request), "rest", actor_of(request), key)
-        [told] = await sending.send([record], key, keys.owner_of(request))
-        body = told.answer(has_key=bool(key))
-        if body.outcome == UNKNOWN:
-            location = reverse("api-transaction", args=[body.id])
-            return Answer(body, 202, {"Location": location, "Retry-After": "1"})
-        position = ",".join(f"{account}={after.version}" for account, after in body.accounts.items())
-        return Answer(body, headers={"Session-Position": position} if position else {})
+        [record] = await requests.read_records(request, "rest", key)
+        return await send_one(request, record, key)
 
     @documented(
         "List stored transactions",
@@ -89,7 +94,7 @@ class Transactions(BankView):
             raise invalid("reference", "must not be empty")
         cursor = "" if query["cursor"] is None else str(query["cursor"])
         account, version = None if query["reference"] else query["account"], None
-        if account and not cursor and account <= topology().accounts:
+        if account and not cursor and account <= await births.fresh_last_account(account):
             version = (await replicas_of(account)).version  # first, so that a new change is not a gap
         page = await history.page(query, cursor, query["limit"])
         body = schemas.KeptTransactionPage(
@@ -116,7 +121,7 @@ class TransactionBatch(BankView):
         effect.
         """
         key = await requests.key_of(request)
-        items = await requests.batch_records(read_json(request), actor_of(request), key)
+        items = await requests.read_records(request, "batch", key)
         told = await sending.send(items, key, keys.owner_of(request))
         return Answer(await outcomes.batch_answer(told, has_key=bool(key)))
 

@@ -147,8 +147,8 @@ def as_of_now(record: Record, origin_by_cluster: Origins) -> StoredResult:
     if is_held or (is_held is False and result.outcome != COMMITTED):
         return result
     if is_held is None:
-        return replace(result, outcome=UNKNOWN, reason=RESTORED, positions=[], accounts={})
-    return replace(result, outcome=ABORTED, reason=UNDONE, accounts={})
+        return replace(result, outcome=UNKNOWN, reason=RESTORED, positions=[], accounts={}, opened=UNSET)
+    return replace(result, outcome=ABORTED, reason=UNDONE, accounts={}, opened=UNSET)
 
 
 def origin_problem() -> Problem:

@@ -15,7 +15,7 @@ from django.conf import settings
 from django.http import HttpRequest
 
 from bankweb.identity.roles import Role
-from bankweb.orchestration import disks, faults
+from bankweb.orchestration import births, disks, faults
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
 
@@ -97,7 +97,8 @@ def shell(request: HttpRequest) -> dict[str, Any]:
             "id": settings.SESSION_COOKIE_NAME.rpartition("_")[2],
             "clusters": len(bank_topology.clusters),
             "nodes": len(bank_topology.nodes),
-            "accounts": bank_topology.accounts,
+            "accounts": births.last_account(),
+            "initial_accounts": bank_topology.accounts,
             "initial_balance": bank_topology.initial_balance,
         },
         "faults": faults.active(),

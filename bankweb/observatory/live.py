@@ -373,7 +373,7 @@ class LiveFeed(Listener):
             browser.offer(self.frame_number, first_sequence_number, self._numbering.last, frame)
 
 
-_PRIORITY_KINDS: Final = frozenset(("agg", "map.epoch", "map.moved", "mig.start", "mig.flip"))
+_PRIORITY_KINDS: Final = frozenset(("agg", "map.epoch", "map.moved", "map.opened", "mig.start", "mig.flip"))
 """Kinds of events that no later event repeats: exact counts, and moves of accounts between clusters."""
 _ELECTION_MESSAGES: Final = frozenset(("prevote", "prepare", "promise", "newview", "nack"))
 

@@ -120,13 +120,13 @@ async def _query_of_traffic(account: str) -> dict[str, str]:
     from consensus.redistribution.partitioner import small
 
     bank = gatherer()
+    await bank.gather()
     if account and not (
         re.fullmatch(r"[0-9]{1,9}", account) and 1 <= int(account) <= bank.placement.accounts
     ):
         raise ValueError(f"There is no account {account[:20]}.")
     if len(bank.placement.clusters) < 2:
         raise ValueError("This bank has one cluster, so there is nothing to divide.")
-    await bank.gather()
     sample, blocks = await bank.recent_transactions(), bank.placement.blocks.copy()
 
     def cut_out() -> dict[str, str]:

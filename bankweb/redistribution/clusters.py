@@ -10,7 +10,7 @@ from msgspec.structs import asdict
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from bankweb.ledger.gateway import has_any_account_moved
-from bankweb.orchestration import schemas
+from bankweb.orchestration import births, schemas
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.health import measuring
 from bankweb.orchestration.node_connections import connections
@@ -75,8 +75,8 @@ async def rows() -> dict[ClusterId, schemas.ClusterStanding]:
 
 
 def _needs_placement() -> bool:
-    """It loads NumPy, which the site of a bank that never moves an account can do without."""
-    return bool(gatherer.cache_info().currsize) or has_any_account_moved()
+    """It loads NumPy, which the site of a bank that never opens or moves an account can do without."""
+    return bool(gatherer.cache_info().currsize) or has_any_account_moved() or bool(births.reported())
 
 
 async def _sizes() -> dict[ClusterId, int]:
@@ -137,9 +137,9 @@ async def require_needless(dead: ClusterId) -> None:
 
 
 async def _doubt_about(dead: ClusterId, others: set[ClusterId]) -> str:
-    unowned = topology().accounts
+    unowned = last_account = await births.fresh_last_account()
     for other in sorted(others):
-        summary = await _ask_leader(other, "summary", **{"from": 1, "to": topology().accounts})
+        summary = await _ask_leader(other, "summary", **{"from": 1, "to": last_account})
         batches = await _ask_leader(other, "batches")
         if summary is None or batches is None:
             return f"no leader of cluster {other} answers"

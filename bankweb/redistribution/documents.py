@@ -113,13 +113,15 @@ async def shard_map(cells: int) -> schemas.ShardMap:
     """
     import numpy as np
 
+    from consensus.redistribution.partitioner.traffic import resized
+
     traffic = gatherer()
     recent_accesses = await traffic.recent_access_counts()
     placement = traffic.placement
     blocks = placement.blocks  # for each account, its block: the index of its cluster
     accounts_per_cell = max(1, math.ceil(placement.accounts / cells))
     cell_starts = np.arange(0, placement.accounts, accounts_per_cell)
-    heat = np.add.reduceat(recent_accesses, cell_starts)
+    heat = np.add.reduceat(resized(recent_accesses, placement.accounts, 0), cell_starts)
     moves_in_progress = redistributions().moving()
     account_counts = np.bincount(blocks, minlength=len(placement.clusters))
     return schemas.ShardMap(

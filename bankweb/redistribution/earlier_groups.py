@@ -23,7 +23,7 @@ async def earlier_groups(incarnation: int | None, accounts: int) -> Ids:
 def _merged(pictures: list[bytes | None], accounts: int) -> Ids:
     merged = np.full(accounts, -1, dtype=np.int32)
     for picture in map(records.unpacked, reversed(pictures)):
-        if picture and picture["accounts"] == accounts:
+        if picture and picture["accounts"] <= accounts:
             groups = np.full(accounts, -1, dtype=np.int32)
             groups[np.array(picture["dots"]) - 1] = picture["groups"]
             merged = newer_groups(groups, merged)

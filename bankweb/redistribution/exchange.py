@@ -38,10 +38,13 @@ async def read_partition(data: bytes) -> Ids:
     """Raises a Problem if it is no partition of this bank (400), or no traffic could judge it (409)."""
     from consensus.redistribution.partitioner.hgr import HmetisError, parse_partition
 
+    await gatherer().refresh_placement()
     placement = gatherer().serving()
     accounts, k = placement.accounts, len(placement.clusters)
     try:
-        blocks = await asyncio.to_thread(parse_partition, data, "file", accounts, k, bytes_max=TEXT_BYTES_MAX)
+        blocks = await asyncio.to_thread(
+            parse_partition, data, "file", accounts, k, bytes_max=TEXT_BYTES_MAX, least=placement.last_initial
+        )
     except HmetisError as error:
         detail = (
             f"{f'line {error.line}: ' if error.line else ''}{error.cause}; a partition of this bank has"

@@ -9,6 +9,7 @@ from django.urls import reverse
 
 from bankweb.decisions import write_until_stored
 from bankweb.ledger.undone import is_past
+from bankweb.orchestration import births
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import REDISTRIBUTION, Experiment, experiments
 from bankweb.orchestration.node_connections import connections
@@ -16,6 +17,7 @@ from bankweb.redistribution import records
 from bankweb.redistribution.batch_clips import BatchClips
 from bankweb.redistribution.conditions import conditions, measured_tps
 from bankweb.redistribution.costs import CostMeter
+from bankweb.redistribution.drains import drains
 from bankweb.redistribution.last_traffic import keeper
 from bankweb.redistribution.latency import watch
 from bankweb.redistribution.models import Redistribution
@@ -143,6 +145,8 @@ class Execution:
         async with self._costs.measuring(), self._clips.keeping(), asyncio.TaskGroup() as group:
             measuring_task = group.create_task(self._record_measurements())
             final_state = await mover.run()
+            if final_state == DONE and await self._add_newcomers():
+                final_state = await mover.run()
             finished_ms = now_ms()
             self._costs.end_moves()
             self.phase = "verify"
@@ -165,6 +169,33 @@ class Execution:
             examples = ", ".join(f"{account} ({why})" for account, why in list(mover.given_up.items())[:5])
             reason = f"left where they are: {len(mover.given_up)}, among them {examples}"
         await self._end(ABORTED if final_state == ABORTED else DONE, reason, **measured)
+
+    async def _add_newcomers(self) -> bool:
+        """A draining cluster opens accounts until the last initial one has left. They follow that one."""
+        if (
+            source := self.row.drained_cluster
+        ) is None or await births.fresh_last_account() == topology().accounts:
+            return False
+        await gatherer().gather(fresh_s=0.0)
+        placement, planned = gatherer().placement, {move.account for move in self._moves}
+        target = placement.owner(placement.last_initial)
+        left = ((placement.blocks == placement.block_of[source]).nonzero()[0] + 1).tolist()
+        moves = [
+            AccountMove(each, source, target)
+            for each in left
+            if each > placement.last_initial and each not in planned
+        ]
+        if not moves or target in drains().closed:
+            return False
+        plan = records.unpacked(self.row.plan)
+        plan["moves"] += [[*move, 0, 0, 0, 0] for move in moves]  # no counts explain such a move
+        await write_until_stored(
+            partial(records.change, self.row, plan=records.packed(plan), total=len(plan["moves"]))
+        )
+        self._moves += moves
+        self._clusters |= {source, target}
+        self.mover.add(moves)
+        return True
 
     async def _has_effect_to_measure(self) -> bool:
         """Measuring holds the bank for seconds, which would keep a user from the next move by hand."""

@@ -7,7 +7,7 @@ from django.conf import settings
 from django.utils.html import format_html
 from django.utils.text import capfirst
 
-from bankweb.orchestration.bank import topology
+from bankweb.orchestration import births
 from bankweb.redistribution.models import Trigger
 from bankweb.rest.file_input import FORM_OVERHEAD_BYTES, LimitedFileInput
 from consensus.files import account_ranges
@@ -65,7 +65,7 @@ class MoveForm(forms.Form):
             ranges = account_ranges.parse(self.cleaned_data["accounts"])
         except ValueError as error:
             raise forms.ValidationError(f"{capfirst(str(error))}.") from error
-        last_account = topology().accounts
+        last_account = births.last_account()
         if ranges[0][0] < 1 or ranges[-1][1] > last_account:
             raise forms.ValidationError(f"The bank has accounts 1 to {last_account}.")
         return ranges

@@ -113,8 +113,8 @@ class Keeper(Listener):
         kept, traffic = self._kept, gatherer()
         if kept is None or is_other_bank(kept.bank):
             return None
-        has_same_accounts = kept.sample.vertices == traffic.placement.accounts
-        return kept if has_same_accounts and kept.incarnation == traffic.incarnation else None
+        has_its_accounts = kept.sample.vertices <= traffic.placement.accounts
+        return kept if has_its_accounts and kept.incarnation == traffic.incarnation else None
 
     async def renewed(self) -> LastTraffic | None:
         """The sample, after replacing it if more than a few real transactions have been gathered since."""
@@ -135,7 +135,7 @@ class Keeper(Listener):
         window = await traffic.window()
         if window.count <= FEW_MAX:  # a reset or another load has just begun a new one
             return
-        if earlier is not None and self._has_groups_of(window):
+        if earlier is not None and earlier.sample.vertices == window.vertices and self._has_groups_of(window):
             grouping = replace(earlier.grouping, transactions=window.count, uses=window.uses())
         else:
             grouping = await asyncio.to_thread(grouping_of, window)
@@ -149,7 +149,11 @@ class Keeper(Listener):
                 ended_ms = fit_ms  # these few are listed as newer ones
             elif unseen.count < window.count:
                 shown = unseen
-        sample = await asyncio.to_thread(_sample_of, shown, traffic.placement.blocks.copy())
+        if traffic.incarnation != incarnation:  # the placement may have lost accounts of the window
+            return
+        sample = await asyncio.to_thread(
+            _sample_of, shown.among(window.vertices), traffic.placement.blocks.copy()
+        )
         self._kept = LastTraffic(incarnation, bank, origin, ended_ms, sample, grouping)
         records.save_only_row(await asyncio.to_thread(_to_row, self._kept))
 

@@ -8,16 +8,19 @@ It stops while a cluster is down, and if the planner has seen none of it for 20 
 """
 
 import asyncio
+import contextlib
 import secrets
 from collections.abc import Iterator
 from typing import Final
 
 from bankweb.ledger import gateway
 from bankweb.ledger.spared import spared
+from bankweb.orchestration import births
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution.traffic import GOOD_TRANSFERS_PER_ACCOUNT, gatherer, loads, now_ms
 from bankweb.runs.jobs import Jobs
 from consensus.client.bank import BankClient
+from consensus.client.errors import ClientError
 from consensus.client.results import COMMITTED, REFUSED, UNKNOWN, TxResult
 from consensus.protocol.types import AccountId
 
@@ -75,6 +78,8 @@ class OwnLoad:
         self._counted_from_ms: float | None = None
         self._committed = 0
         self._clients = self._clients_wanted = 0
+        self._accounts = births.last_account()
+        """It stays the same while the bank grows, because the communities depend on it."""
 
     @property
     def is_running(self) -> bool:
@@ -95,7 +100,7 @@ class OwnLoad:
 
     @staticmethod
     def transfers_needed() -> int:
-        return max(TRANSFERS_MIN, round(TRANSFERS_PER_TRADER * min(topology().accounts, TRADERS_MAX)))
+        return max(TRANSFERS_MIN, round(TRANSFERS_PER_TRADER * min(births.last_account(), TRADERS_MAX)))
 
     def start(self) -> None:
         if not self.is_running:
@@ -121,11 +126,14 @@ class OwnLoad:
 
     async def _send(self) -> None:
         client = gateway.client_factory()
-        sender, transfers = ZeroSender(client), _transfers(topology().accounts)
+        sender, transfers = ZeroSender(client), _transfers(self._accounts)
         now = asyncio.get_running_loop().time
         ends_at = now() + DURATION_MAX_S
         await client.start()
         try:
+            if self._accounts > topology().accounts:
+                with contextlib.suppress(ClientError):  # the client then learns of them from refusals
+                    await client.count_accounts(self._accounts)
             self.count_anew()
             self._clients, self._clients_wanted = 0, CLIENTS
             async with asyncio.TaskGroup() as group:

@@ -2,6 +2,7 @@
 
 The site can miss the events ``mig.flip`` and ``map.epoch``, for example while it is down. So, shortly after
 the last move, it reads the shard map and emits ``map.moved`` for the moves that the live state lacks.
+It emits ``map.opened`` whenever a node reports more accounts.
 """
 
 import asyncio
@@ -40,12 +41,16 @@ class OwnersWatch(Listener):
         self._last_reported: dict[NodeId, tuple[int, int]] = {}
         """The incarnation and the epoch (a count of moves) in each node's last report."""
         self._last_move_seen_at = 0.0
+        self._announced = (0, 0)
+        """The incarnation and the last account of the newest ``map.opened``."""
         self.jobs = Jobs("adding the shard map to the trace")
 
     def on_report(
         self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int
     ) -> None:
         incarnation, epoch = status.get("incarnation") or 0, status.get("epoch") or 0
+        if rows := status.get("births"):
+            self._announce(incarnation, rows)
         if (incarnation, epoch) == self._last_reported.get(node):
             return
         self._last_reported[node] = (incarnation, epoch)
@@ -54,6 +59,12 @@ class OwnersWatch(Listener):
         self._last_move_seen_at = time.monotonic()
         if not self.jobs:
             self.jobs.start(self._sync_shard_map())
+
+    def _announce(self, incarnation: int, rows: list[list[int]]) -> None:
+        if (incarnation, rows[-1][0]) > self._announced:
+            self._announced = incarnation, rows[-1][0]
+            flat_rows = [value for row in rows for value in row]
+            connections().on_event({"k": "map.opened", "n": 0, "inc": incarnation, "rows": flat_rows})
 
     async def _sync_shard_map(self) -> None:
         for _ in range(TRIES_MAX):

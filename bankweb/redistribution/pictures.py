@@ -15,7 +15,6 @@ from bankweb.redistribution.names import names
 from bankweb.redistribution.records import PLANNING
 from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import coverage_of, gatherer, loads
-from bankweb.rest.problems import Problem
 from consensus.protocol.types import AccountId, ClusterId
 
 if TYPE_CHECKING:
@@ -49,6 +48,7 @@ class _LivePicture:
                 traffic,
                 traffic.incarnation,
                 traffic.move_count,
+                placement.accounts,
                 few.count,
                 loads().began_ms,
                 placement.clusters,
@@ -90,9 +90,10 @@ class _LastPicture:
             if (last := (await map_now.subject()).last) is None:
                 return None
             placement = traffic.placement
-            subject = (last, traffic.move_count, placement.clusters)
+            subject = (last, traffic.move_count, placement.accounts, placement.clusters)
             if subject != self._subject:
-                self._document = await asyncio.to_thread(lambda: last.picture(placement, names()).document())
+                frozen = placement.frozen()
+                self._document = await asyncio.to_thread(lambda: last.picture(frozen, names()).document())
                 self._subject = subject
             return self._document
 
@@ -137,6 +138,8 @@ async def of(row: Redistribution) -> schemas.StoredPicture:
     blocks = placement.blocks.copy()
     if moves and not {cluster for move in moves for cluster in move[1:3]} <= placement.block_of.keys():
         moves = None  # those of a bank that this one has replaced
+    if moves and max(move[0] for move in moves) > placement.accounts:
+        moves = None  # a reset has taken accounts away
     for account, source, *_ in moves or ():
         blocks[account - 1] = placement.block_of[source]
     picture = Picture(Sample.of(placement.accounts, []), blocks, placement.clusters)
@@ -174,9 +177,7 @@ async def account(number: AccountId, limit: int = PARTNERS_MAX) -> schemas.Accou
     """Raises a Problem (404) if the bank has no such account."""
     traffic = gatherer()
     placement = traffic.placement
-    if not 1 <= number <= placement.accounts:
-        raise Problem("not_found", f"the bank has accounts 1 to {placement.accounts}")
-    await traffic.gather()
+    await traffic.gather_for(number)
     sample = await traffic.recent_transactions()
     partners = await asyncio.to_thread(sample.partners, number - 1, placement.accounts)
     name_of = await asyncio.to_thread(names)

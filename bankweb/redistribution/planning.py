@@ -18,7 +18,7 @@ from bankweb.redistribution.own_load import OwnLoad
 from bankweb.redistribution.records import ABORTED, PLANNED, REFUSED
 from bankweb.redistribution.traffic import FEW_MAX, coverage_of, gatherer, loads, now_ms, without_ambient
 from bankweb.rest.problems import Problem
-from consensus.redistribution.plans import PlanError, adopt, make_plan, partition_exactly
+from consensus.redistribution.plans import Placement, PlanError, adopt, make_plan, partition_exactly
 
 if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Ids, Sample
@@ -134,7 +134,8 @@ class Planning:
     async def _search(self, sample: Sample) -> dict[str, Any]:
         from consensus.redistribution.picture import Picture  # it needs NumPy
 
-        placement, taken_ms = gatherer().placement, now_ms()
+        placement, serving, taken_ms = gatherer().placement.frozen(), gatherer().serving(), now_ms()
+        sample = sample.among(placement.accounts)
         span_s = min(THROUGHPUT_SPAN_S, max(1.0, (now_ms() - loads().flowing_ms) / 1_000))
         is_flowing = without_ambient(gatherer().traffic.since(now_ms(), span_s)).count > 0
         current_tps = measured_tps(self.load, span_s) if is_flowing and self._traffic != FEW else 0.0
@@ -148,9 +149,9 @@ class Planning:
         self.picture = document
         cause = ""
         if self._given is not None:
-            plan = await self._plan_given(sample, self._given)
+            plan = await self._plan_given(sample, serving, self._given)
         elif self._traffic == FEW:
-            plan, cause = await _plan_few(sample), "together" if sample.count else "too_little"
+            plan, cause = await _plan_few(sample, serving), "together" if sample.count else "too_little"
         elif (self._traffic == AUTO or refusal_of(sample)) and (down := outage()):
             reason = f"{down}, so the traffic is not complete"
             plan, cause = _refused_plan(reason, gatherer().figures_of(sample)), "down"
@@ -158,7 +159,7 @@ class Planning:
             plan, cause = _refused_plan(refusal, gatherer().figures_of(sample)), "too_little"
         else:
             trace("hg.snapshot", self.row, vertices=coverage_of(sample).active, nets=sample.count)
-            plan = await self._plan_for(sample)
+            plan = await self._plan_for(sample, serving)
             if plan["status"] == "refused":
                 cause, plan["reason"] = _why_it_would_not_pay(plan, picture.verdict, sample)
             if picture.groups.max() >= 0 and _stays_uneven(plan, sample, self.row.options):
@@ -190,16 +191,16 @@ class Planning:
             "ended": records.now() if is_refused else None,
         }
 
-    async def _plan_for(self, sample: Sample) -> Plan:
+    async def _plan_for(self, sample: Sample, placement: Placement) -> Plan:
         from bankweb.redistribution.earlier_groups import earlier_groups  # they need NumPy
         from consensus.redistribution.partitioner.request import PRICE
         from consensus.redistribution.reservations import has_drifted, is_steady, reservations
 
-        placement, asked = gatherer().serving(), self.row.options
+        asked = self.row.options
         options = {name: asked[name] for name in PARTITIONER_OPTIONS if name in asked}
         is_made_up = self.row.own_traffic or loads().is_own
         locked = self._locked | (spared().accounts() if is_made_up else set())
-        options["locked"] = sorted(account - 1 for account in locked)
+        options["locked"] = sorted(account - 1 for account in locked if account <= placement.accounts)
         options["groups"] = (
             (await earlier_groups(self.row.incarnation, sample.vertices)).astype("<i4").tobytes()
         )
@@ -217,11 +218,9 @@ class Planning:
             plan["predicted"] |= await asyncio.to_thread(reservations, sample, target, plan, price)
         return plan
 
-    async def _plan_given(self, sample: Sample, given: Ids) -> Plan:
+    async def _plan_given(self, sample: Sample, placement: Placement, given: Ids) -> Plan:
         """Judge the given partition and ours on the transactions that neither has seen."""
-        traffic = gatherer()
-        placement = traffic.serving()
-        shown, held_back = await traffic.shown_and_held_back()
+        shown, held_back = (part.among(placement.accounts) for part in await gatherer().shown_and_held_back())
         plan = await adopt(sample, placement, given)
         ours, _ = await make_plan(shown, placement, {"period": shown.count} if refusal_of(shown) else {})
 
@@ -245,10 +244,9 @@ class Planning:
             trace(event["k"], self.row, **fields)
 
 
-async def _plan_few(sample: Sample) -> Plan:
+async def _plan_few(sample: Sample, placement: Placement) -> Plan:
     """Bring together exactly the accounts of ``sample``, as PrintReshard does."""
     traffic, transfers = gatherer(), sample.transactions()
-    placement = traffic.serving()
     if not transfers:
         reason = "there are no few transfers to plan from: either none since the last load, or too many"
         return _refused_plan(reason, traffic.figures_of(sample))

@@ -73,9 +73,7 @@ async def explain_staying(row: Redistribution, account: AccountId) -> dict[str, 
         Problem: the bank has no such account (404).
     """
     traffic = gatherer()
-    if not 1 <= account <= traffic.placement.accounts:
-        raise Problem("not_found", f"the bank has accounts 1 to {traffic.placement.accounts}, not {account}")
-    await traffic.gather(fresh_s=FRESH_S)
+    await traffic.gather_for(account, fresh_s=FRESH_S)
     sample = await traffic.recent_transactions()
     partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
     moves_to_come = documents.moves(row) if row.ended is None else []
@@ -103,18 +101,17 @@ async def cross_cluster_counts(account: AccountId) -> tuple[ClusterId, int, int]
     Returns:
         Its initial cluster, the count under the initial placement, and the count under the current one.
     """
-    bank, traffic = topology(), gatherer()
+    traffic = gatherer()
+    await traffic.gather_for(account)
     sample = await traffic.recent_transactions()
     partners = await asyncio.to_thread(sample.partners, account - 1, traffic.placement.accounts)
-    initial_cluster, current_cluster = bank.initial_owner(account), traffic.placement.owner(account)
-    assert initial_cluster is not None, "the caller has checked the account number"
-    initial_count = sum(
-        count for partner, count in partners if bank.initial_owner(partner + 1) is not initial_cluster
-    )
+    home_of = traffic.placement.home
+    initial_cluster, current_cluster = home_of(account), traffic.placement.owner(account)
+    initial_count = sum(count for partner, count in partners if home_of(partner + 1) != initial_cluster)
     current_count = sum(
         count for partner, count in partners if traffic.placement.owner(partner + 1) != current_cluster
     )
-    return initial_cluster.id, initial_count, current_count
+    return initial_cluster, initial_count, current_count
 
 
 async def _describe_partners(plan: dict[str, Any], moves: list[Move], index: int) -> list[dict[str, Any]]:

@@ -4,6 +4,7 @@ from typing import Final
 
 from msgspec import UNSET
 
+from bankweb.orchestration import births
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution.conditions import would_slow
 from bankweb.redistribution.drains import drains
@@ -70,14 +71,14 @@ def _certainty(predicted: Prediction) -> str:
 
 
 def _newcomers(predicted: Prediction) -> list[str]:
-    bank, seen = topology(), predicted.accounts_seen or 0
+    bank, accounts, seen = topology(), births.last_account(), predicted.accounts_seen or 0
     active_count = len(bank.cluster_by_id.keys() - drains().closed)
     known = f"Of the newest transfers, {predicted.unseen_pct:.0f} % had an account not seen before."
     unknown = (
-        f"The plan has seen {seen:,} of {bank.accounts:,} accounts. It cannot know the others: wherever they"
+        f"The plan has seen {seen:,} of {accounts:,} accounts. It cannot know the others: wherever they"
         f" begin to trade, about {100 - 100 / active_count:.0f} % of their transfers will cross."
     )
-    return [known, unknown] if seen < 0.95 * bank.accounts else [known]
+    return [known, unknown] if seen < 0.95 * accounts else [known]
 
 
 def _payback(predicted: Prediction, moves: int) -> str:

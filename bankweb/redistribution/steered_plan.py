@@ -34,11 +34,11 @@ async def plan_into(row: Redistribution, ranges: Sequence[tuple[AccountId, Accou
 
     ``ranges`` are the accounts of a move.
     """
-    placement, closed = gatherer().placement.without(()), drains().closed
-    sample, taken_ms = await gatherer().window(), now_ms()
+    placement, closed = gatherer().placement.frozen(), drains().closed
+    sample, taken_ms = (await gatherer().window()).among(placement.accounts), now_ms()
     earlier = None if row.purpose == MOVE else await earlier_groups(row.incarnation, placement.accounts)
     shown, _, last = await map_now.subject()
-    last = last if shown == "last_traffic" else None
+    last = last if last and shown == "last_traffic" and last.sample.vertices <= placement.accounts else None
     expected_pct = await last.expected_pct(placement.blocks) if last else None
     planner = _Planner(row, placement, closed, earlier)
     moves = await asyncio.to_thread(planner.plan, sample, ranges, taken_ms, expected_pct)
@@ -86,6 +86,8 @@ class _Planner:
         table = explained(sample, current, target, group_by_group(sample, current, target, groups))
         table[:, 0] += 1
         table[:, 1:3] = np.array(clusters)[table[:, 1:3]]
+        if row.purpose == DRAIN and self._placement.births:  # openings go where this account goes
+            table = table[np.argsort(table[:, 0] != self._placement.last_initial, kind="stable")]
         moves: list[list[int]] = table.tolist()
         row.total, row.method = len(moves), METHODS[row.purpose]
         row.digest = hashlib.sha256(table[:, :3].tobytes()).hexdigest()[:16]

@@ -15,6 +15,7 @@ from django.dispatch import receiver
 from bankweb.benchmarks.service import benchmarks, places_accounts, placing_accounts
 from bankweb.decisions import carry_out_decision
 from bankweb.identity import action_log
+from bankweb.orchestration import births
 from bankweb.orchestration.bank import topology
 from bankweb.redistribution import clusters, records
 from bankweb.redistribution.drains import drains
@@ -40,6 +41,7 @@ async def move(
     dry_run: bool = False,
 ) -> Redistribution:
     """Move ``accounts``, and those in ``ranges`` of [first, last]. Any that are in ``to`` stay."""
+    await births.fresh_last_account()
     chosen = _chosen(accounts, ranges, to)
     await _prepare()
     drains().require_open({to})
@@ -120,7 +122,7 @@ def _chosen(
 
 
 def _checked(field: str, ranges: Iterable[Sequence[AccountId]]) -> list[tuple[AccountId, AccountId]]:
-    pairs, last_account = [(first, last) for first, last in ranges], topology().accounts
+    pairs, last_account = [(first, last) for first, last in ranges], births.last_account()
     for first, last in pairs:
         if first > last:
             raise invalid(field, f"the range from {first} to {last} ends before it begins")

@@ -20,7 +20,7 @@ from django.views.decorators.http import require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.request_keys import idempotency_key, owner_of
-from bankweb.orchestration import faults, growth, processes
+from bankweb.orchestration import births, faults, growth, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.nodes import cluster_row
 from bankweb.redistribution import clusters, map_now, records, steering
@@ -66,6 +66,7 @@ def _form_view(
 
 @_form_view
 async def move(request: HttpRequest) -> Redistribution:
+    await births.fresh_last_account()
     form = MoveForm(request.POST)
     if not form.is_valid():
         raise Problem("invalid", form.first_error())
@@ -162,7 +163,7 @@ def _whose(subject: map_now.Subject) -> str:
 async def _effects(sample: Sample, ranges: list[tuple[AccountId, AccountId]]) -> tuple[float, list[Effect]]:
     """The share across of ``sample``, and the effect of each active cluster that would gain accounts."""
     standings = await clusters.standings()
-    placement = gatherer().placement.without(())
+    placement = gatherer().placement.frozen()
 
     def effect_on(cluster: ClusterId) -> Effect:
         blocks = placement.blocks.copy()
@@ -197,7 +198,7 @@ async def cluster_menu(request: HttpRequest, cluster: ClusterId) -> HttpResponse
         "standing": standing,
         "is_last": standing.state == "active" and active_count == 1,
         "is_below_share": standing.state == "active"
-        and standing.accounts < topology().accounts // active_count,
+        and standing.accounts < births.last_account() // active_count,
         "busy": redistributions().active,
         "snippets": post_snippets(request, f"api-cluster-{command}", {}, cluster),
     }

@@ -22,7 +22,7 @@ from bankweb.redistribution.schemas import AccessStats
 from bankweb.rest.problems import Problem
 from bankweb.tasks import start
 from consensus.node.clock import read_us
-from consensus.protocol.types import ClusterId, NodeId
+from consensus.protocol.types import AccountId, ClusterId, NodeId
 from consensus.redistribution import plans
 from consensus.redistribution.plans import Placement
 
@@ -106,6 +106,12 @@ class Gatherer(Listener):
             self._notice_other_traffic()
             self._gathered_at = time.monotonic()
 
+    async def gather_for(self, account: AccountId, *, fresh_s: float = FRESH_S) -> None:
+        """Like :meth:`gather`, and then the placement has ``account``. Raises a Problem (404) otherwise."""
+        await self.gather(fresh_s=fresh_s if account <= self.placement.accounts else 0.0)
+        if not 1 <= account <= self.placement.accounts:
+            raise Problem("not_found", f"the bank has accounts 1 to {self.placement.accounts}, not {account}")
+
     def _notice_other_traffic(self) -> None:
         """A program that sends after the own load has ended announces no load, yet it begins a new window."""
         last = loads()
@@ -113,7 +119,7 @@ class Gatherer(Listener):
             last.began_ms, last.is_own = last.stragglers_until_ms, False
 
     async def refresh_placement(self) -> bool:
-        """Read the shard map again if accounts have moved. Returns False if a cluster did not answer."""
+        """Read the shard map again if it has changed. Returns False if a cluster did not answer."""
         async with self._lock:
             await self._read_placement(force=False)
             return self._is_from_all
@@ -139,8 +145,9 @@ class Gatherer(Listener):
         if incarnation != self._incarnation:
             self._incarnation = incarnation
             self.placement.clear()
+            self.traffic.accounts = self.placement.accounts
         map_versions = [
-            (view.status.get("incarnation"), view.status.get("epoch"), view.connection is None)
+            (*map(view.status.get, ("incarnation", "epoch", "births")), view.connection is None)
             for view in connections().nodes.values()
         ]
         if map_versions == self._map_versions and not force:
@@ -150,6 +157,7 @@ class Gatherer(Listener):
             with contextlib.suppress(Problem):  # the cluster is read as soon as one of its nodes connects
                 nodes.append(best_node(cluster))
         all_answered = all([await self.placement.read(node, ask) for node in nodes])
+        self.traffic.accounts = self.placement.accounts
         self._map_versions = map_versions if all_answered else None
         self._is_from_all = all_answered and len(nodes) == len(self.placement.clusters)
 
@@ -198,8 +206,8 @@ class Gatherer(Listener):
         }
 
     def serving(self) -> Placement:
-        """The placement among the other clusters."""
-        return self.placement.without(emptied) if (emptied := self.emptied()) else self.placement
+        """A frozen copy of the placement, among the other clusters."""
+        return self.placement.without(self.emptied())
 
     async def window(self, seed: int = 0) -> Sample:
         """The sample of traffic for a plan. It is large, so it is computed off the event loop."""
@@ -250,7 +258,7 @@ class Gatherer(Listener):
 
         The ambient accounts never count, since the nodes may hold the transfers of an earlier site.
         """
-        is_real = _are_not_ambient_accounts(self.placement.accounts)
+        is_real = _are_not_ambient_accounts(self.traffic.accounts)
         times = self.traffic.newest_times(since_ms, is_real, FEW_MAX + 1)
         return float(times.max()) if len(times) > FEW_MAX else None
 

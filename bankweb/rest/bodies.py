@@ -26,8 +26,6 @@ type Ballot = Annotated[list[int], Meta(min_length=2, max_length=2, extra_json_s
 
 OPTIONAL_BODY: Final = "x-optional-body"
 """Marks an operation whose body may be left out, until ``ledger.schemas.finish`` has said so."""
-ACCOUNT: Final = "x-account"
-"""A schema key that marks an integer as an account number. ``ledger.schemas.finish`` adds the upper bound."""
 BY_NAME: Final[dict[str, type[Body]]] = {}
 """All structs by name; the OpenAPI document uses the same names."""
 

@@ -88,7 +88,7 @@ UPLOAD_BYTES_MAX = 192 << 20
 """The size limit of an upload, which is spooled to disk. A full automatic recording has 160 MiB."""
 UPLOAD_PATHS = ("/api/recordings/", "/recordings/upload/", "/books/")
 """The paths for which ``UPLOAD_BYTES_MAX`` applies instead of ``BODY_BYTES_MAX``."""
-PAYING_PATHS = ("/api/transactions/", "/api/transactions/batch/", "/api/transactions/bulk/")
+PAYING_PATHS = ("/api/transactions/", "/api/transactions/batch/", "/api/transactions/bulk/", "/api/accounts/")
 """Every error of a POST to one of these says how to retry, even if no view was reached."""
 KEY_HOURS = 24
 KEPT_KEYS_MAX = 5_000_000

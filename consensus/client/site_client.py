@@ -65,11 +65,12 @@ from consensus.client.results import (
 from consensus.client.session import OnDone, Session, complete_future
 from consensus.client.statement import Request, Statement, time_of
 from consensus.net import releases
+from consensus.protocol.births import Birth, opening_count
 from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Level
 from consensus.protocol.messages.entries import Condition
 from consensus.protocol.topology import Cluster, Node, Timings, Topology
-from consensus.protocol.types import SCOPED_PREFIX, AccountId, ClusterId, TxId
+from consensus.protocol.types import ACCOUNTS_MAX, SCOPED_PREFIX, AccountId, ClusterId, TxId
 
 DEADLINE_MS: Final = 6_000
 """Default deadline of a call. It is longer than the 3 s for which the site itself waits for the bank."""
@@ -207,7 +208,6 @@ class SiteClient(BankClient):
 
     def __init__(self, api: RestApi, topology: Topology, scope: str, *, name: str = "client") -> None:
         super().__init__(topology, secret="", name=name, raises=True)
-        self.accounts_per_read = min(self.accounts_per_read, QUERY_BYTES_MAX // len(f"{topology.accounts},"))
         self._api = api
         self._scope = scope
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -240,8 +240,22 @@ class SiteClient(BankClient):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
-    async def count_accounts(self, at_least: int = 0, *, deadline_s: float | None = None) -> int:
+    async def count_accounts(self, at_least: int = ACCOUNTS_MAX, *, deadline_s: float | None = None) -> int:
+        if check_integer(at_least, "at_least") <= self.last_account:
+            return self.last_account
+        self.require_running()
+        answer = await self._get(self._absolute_deadline(deadline_s), f"accounts/count/?at_least={at_least}")
+        if not isinstance(answer, Answer) or answer.status != 200:
+            raise read_error(_refused_read(*_failure(answer)))
+        self.directory.clear()  # a reset may have lowered the count
+        self._learn_of(answer.body["count"])
         return self.last_account
+
+    def _learn_of(self, account: AccountId) -> None:
+        """The site routes every request, so any cluster will do as the birthplace."""
+        if account > self.last_account:
+            initial = Birth(self.topology.accounts, 0)
+            self.directory.learn_births((initial, Birth(account, self.topology.clusters[0].id)))
 
     # --- transactions -----------------------------------------------------
 
@@ -260,6 +274,8 @@ class SiteClient(BankClient):
         """Like :meth:`BankClient.submit_nowait`, with a ``reference``."""
         self.require_running()
         legs, conditions = check_flat(legs, 2, "legs"), check_flat(conditions, 3, "conditions")
+        if count := opening_count(legs, conditions):
+            return self._post(_Posting("accounts/", {"count": count}, legs), on_done, deadline_s, tx_id)
         body: dict[str, Any] = {"legs": list(batched(legs, 2, strict=True)), "reference": reference or None}
         if conditions:
             body["conditions"] = [_condition_of(*each) for each in batched(conditions, 3, strict=True)]
@@ -426,7 +442,9 @@ class SiteClient(BankClient):
         # With ``same_key``, even an abort is not final: the site cannot rule out a restore.
         if is_result(answer) and (ends_payment(answer) or answer.body["outcome"] != ABORTED):
             self._resendable.pop(tx_id, None)  # the site has its key, so a resolve need only look it up
-            return from_json(answer.body, legs)
+            result = from_json(answer.body, legs)
+            self._learn_of(result.opened.stop - 1)
+            return result
         (reason, detail), outcome = _failure(answer), UNKNOWN
         if isinstance(answer, Answer):
             self._scope = answer.body.get("scope", self._scope)
@@ -501,7 +519,8 @@ class SiteClient(BankClient):
         if len(accounts) == 1:
             return super()._start_balance_reads(accounts, level, deadline)
         self.require_running()
-        ids, size, futures = list(accounts), self.accounts_per_read, []
+        ids, futures = list(accounts), []
+        size = min(self.accounts_per_read, QUERY_BYTES_MAX // len(f"{max(ids)},"))
         fallback = _refused_read("no_answer", "the client was closed")
         for start in range(0, len(ids), size):
             future: asyncio.Future[ReadValues] = self.loop.create_future()

@@ -13,7 +13,7 @@ import numpy as np
 
 from consensus.redistribution.partitioner.groups import connected_groups, find_groups, pairs_of
 from consensus.redistribution.partitioner.request import SETTLED_PCT, coverage
-from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
+from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample, resized
 
 DOTS_MAX: Final = 20_000
 IDLE_DOTS_MAX: Final = 4_000
@@ -127,9 +127,12 @@ class Picture:
         grouping: Grouping | None = None,
     ) -> None:
         self._names = names
+        sample = sample.among(len(blocks))
         self._sample, self._blocks, self._clusters = sample, blocks.copy(), np.array(clusters)
         grouping = grouping or grouping_of(sample, is_few=is_few)
-        self._transactions, self._uses, self.groups = grouping.transactions, grouping.uses, grouping.groups
+        self._transactions = grouping.transactions
+        self._uses = resized(grouping.uses, len(blocks), 0)
+        self.groups = resized(grouping.groups, len(blocks), -1)
         self.verdict: Verdict = FEW if is_few else verdict_of(sample, self._blocks, grouping)
         self._dots, self._per_dot, self._per_idle_dot = _choose_dots(self._uses, self.groups)
 
@@ -219,6 +222,7 @@ def taken_back(
     targets[[move[0] - 1 for move in moves]] = [move[2] for move in moves]
     return {
         **picture,
+        "accounts": len(blocks),
         "sizes": np.bincount(blocks, minlength=len(picture["clusters"])).tolist(),
         "owners": owners[dots - 1].tolist(),
         "targets": targets[dots - 1].tolist(),

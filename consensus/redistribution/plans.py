@@ -16,6 +16,7 @@ import msgspec
 
 from consensus import project
 from consensus.client.admin_client import Ask
+from consensus.protocol.births import Births, births_in
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId
@@ -78,25 +79,44 @@ class Placement(ShardMap):
     Attributes:
         clusters: ids of the clusters; a cluster's index in this list is its block number.
         block_of: block number by cluster.
-        accounts: the number of accounts.
-        blocks: block of each account; account 1 is at index 0.
+        blocks: block of each account; account 1 is at index 0. It grows as the bank opens accounts.
     """
 
     def __init__(self, topology: Topology) -> None:
-        import numpy as np
-
         super().__init__(topology)
         self.clusters: list[ClusterId] = [cluster.id for cluster in topology.clusters]
         self.block_of = {cluster: block for block, cluster in enumerate(self.clusters)}
-        self.accounts = topology.accounts
-        self.blocks: npt.NDArray[np.int32] = np.zeros(self.accounts, dtype=np.int32)
+        self.blocks: npt.NDArray[np.int32]
         self._topology = topology
         self.clear()
 
+    @property
+    def accounts(self) -> int:
+        return len(self.blocks)
+
     def clear(self) -> None:
+        import numpy as np
+
         super().clear()
-        for cluster in self._topology.first_clusters:
-            self.blocks[cluster.first_account - 1 : cluster.last_account] = self._block(cluster.id)
+        self.blocks = np.zeros(0, dtype=np.int32)
+        self._add_new_accounts()
+
+    def learn_births(self, births: Births) -> bool:
+        if has_changed := super().learn_births(births):
+            self._add_new_accounts()
+        return has_changed
+
+    def _add_new_accounts(self) -> None:
+        import numpy as np
+
+        known, blocks = self.accounts, np.resize(self.blocks, self.last_account)
+        for first, last, cluster in self.ranges():
+            blocks[max(first - 1, known) : last] = self._block(cluster)
+        self.blocks = blocks
+
+    def home(self, account: AccountId) -> ClusterId:
+        """The cluster in which ``account``, which must exist, began."""
+        return next(cluster for first, last, cluster in self.ranges() if first <= account <= last)
 
     def follow(self, topology: Topology) -> None:
         import numpy as np
@@ -111,7 +131,8 @@ class Placement(ShardMap):
         return self.block_of.get(self._topology.heir_of(cluster), 0)
 
     def update(self, account: AccountId, cluster: ClusterId, epoch: int) -> bool:
-        changed = super().update(account, cluster, epoch)
+        # A node can know of a move before it knows of the account's birth. The next read brings both.
+        changed = account <= self.accounts and super().update(account, cluster, epoch)
         if changed:
             self.blocks[account - 1] = self._block(cluster)
         return changed
@@ -130,6 +151,10 @@ class Placement(ShardMap):
         blocks[[move[0] - 1 for move in moves]] = [self.block_of[move[2]] for move in moves]
         return blocks
 
+    def frozen(self) -> Placement:
+        """A copy that later moves and openings leave alone. It must not be updated."""
+        return self.without(())
+
     def without(self, empty_clusters: Collection[ClusterId]) -> Placement:
         """A copy for a plan, in which only the other clusters have blocks. It must not be updated."""
         import numpy as np
@@ -142,12 +167,13 @@ class Placement(ShardMap):
         return others
 
     async def read(self, node: NodeId, ask: Ask) -> bool:
-        """Apply the account moves from ``node``'s shard map. Returns False if the node did not answer."""
+        """Apply the births and moves in ``node``'s shard map. Returns False if the node did not answer."""
         cursor: int | None = 0
         while cursor is not None:
             page = await ask(node, "map", after=cursor)
             if page is None:
                 return False
+            self.learn_births(births_in(page))
             for account, owner, epoch in page["rows"]:
                 self.update(account, owner, epoch)
             cursor = page["next"]
@@ -230,6 +256,10 @@ async def make_plan(
     """
     from consensus.redistribution.partitioner.request import request_of
 
+    sample = sample.among(placement.accounts)
+    if placement.births and "given" not in options:
+        # The bank can record only so many changes of the cluster that opens accounts.
+        options = {**options, "locked": sorted({*options.get("locked", ()), placement.last_initial - 1})}
     if options.get("period"):
         request = request_of(sample, placement.blocks, len(placement.clusters), **options)
         plan, _ = await _run_partitioner(_BY_PERIODS, request, environment=_INTERPRETED)
@@ -248,10 +278,14 @@ async def make_plan(
 async def adopt(sample: Sample, placement: Placement, blocks: npt.NDArray[np.int32]) -> dict[str, Any]:
     """The plan, as from :func:`make_plan`, that reaches the partition ``blocks``. It is judged on ``sample``.
 
+    Accounts that are too new for ``blocks`` stay where they are.
+
     Raises:
         PlanError: the planner's process failed.
     """
-    plan, _ = await make_plan(sample, placement, {"quick": True, "given": blocks.astype("<i4").tobytes()})
+    given = placement.blocks.astype("<i4")
+    given[: len(blocks)] = blocks[: len(given)]
+    plan, _ = await make_plan(sample, placement, {"quick": True, "given": given.tobytes()})
     return plan
 
 

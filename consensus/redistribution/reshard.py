@@ -113,7 +113,7 @@ async def logged_transactions(fleet: AdminClient) -> list[tuple[AccountId, ...]]
 async def _gather_traffic(admin: AdminClient) -> Traffic:
     from consensus.redistribution.partitioner.traffic import Traffic  # imported late, since it imports NumPy
 
-    traffic = Traffic(admin.topology.accounts)
+    traffic = Traffic((await read_placement(admin)).accounts)
     for node in admin.topology.nodes:
         await gather(traffic, node, admin.ask_one)
     return traffic

@@ -216,8 +216,10 @@ KINDS: Final[dict[str, Kind]] = {
     #   `map.epoch`: the node's cluster now owns `accounts`, whose epochs are in `epochs`.
     #   `map.moved`: the site found moves for which it saw no event. `rows` is a flat list of
     #     (account, cluster, epoch) triples.
+    #   `map.opened`: the bank has opened accounts. `rows` is a flat list of all its births.
     "map.epoch": Kind({"epoch": "int"}, {"accounts": "list"} | _EPOCHS, step=True),
     "map.moved": Kind({"rows": "list"}, step=True),
+    "map.opened": Kind({"rows": "list"}, step=True),
     "mig.plan": Kind({"plan": "text"}, {"moves": "int"}, notable=True),
     # A migration plan moves its accounts in batches. An event with `batch` is about one batch, and comes from
     # the leader of the source cluster. An event without `batch` is about the whole plan.

@@ -157,6 +157,7 @@ def _start_incarnation(draft: CopyOnWrite, incarnation: int) -> None:
         }
         state["tx"], state["moves"], state["owners"], state["epoch"] = [], [], {}, 0
         state["heat"] = []
+        state.pop("births", None)
         state["paxos"] = {key: fold_paxos.empty_cluster_state() for key in state["clusters"]}
     state["inc"] = incarnation
 
@@ -393,6 +394,7 @@ _HANDLERS: Final[dict[str, Callable[[CopyOnWrite, TraceEvent], None]]] = {
     "timer.cancel": fold_moves.on_timer_event,
     "map.epoch": fold_moves.on_map_epoch,
     "map.moved": fold_moves.on_map_moved,
+    "map.opened": fold_moves.on_map_opened,
     **dict.fromkeys(fold_moves.PLAN_STATE_AFTER, _on_migration),
     **dict.fromkeys(("hg.snapshot", "hg.level", "hg.moves", "hg.quality"), fold_moves.on_partitioner),
     "tx.submit": fold_tx.submit,

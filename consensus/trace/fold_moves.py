@@ -69,6 +69,11 @@ def on_map_moved(draft: CopyOnWrite, event: TraceEvent) -> None:
         _set_owner(draft, account, cluster, epoch)
 
 
+def on_map_opened(draft: CopyOnWrite, event: TraceEvent) -> None:
+    """Handle ``map.opened``. Only the state of a bank that has opened accounts has ``births``."""
+    draft.state["births"] = list(event["rows"])
+
+
 def _set_owners(draft: CopyOnWrite, event: TraceEvent, cluster: int) -> None:
     """Set the owner of an event's accounts to ``cluster``."""
     epochs = event.get("epochs", ())

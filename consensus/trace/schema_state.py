@@ -277,6 +277,7 @@ class StateSchema(Struct):
     moves: list[Batch] = []
     # The cluster and the epoch (number of moves) of each moved account.
     owners: dict[Digits, tuple[Int, Int]] = {}
+    births: list[Int] = []  # the rows of the last ``map.opened``
     heat: list[Heat] = []
     hg: Partitioner | None = None  # "hg" stands for hypergraph
 

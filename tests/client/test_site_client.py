@@ -66,6 +66,7 @@ def bulk_answer(state, *statuses, reason=None, incarnation=1):
 def serve_cluster_list(site: FakeSite, monkeypatch) -> None:
     monkeypatch.setattr(site_client, "DEADLINE_MS", 700)
     serve_clusters(site)
+    site.answers["/api/accounts/count/?at_least=61"] = (200, {"count": 60})
 
 
 async def test_transfer_and_balances_use_the_rest_api(site: FakeSite) -> None:
@@ -128,7 +129,7 @@ async def test_statement_raises_what_it_would_by_folder(site: FakeSite, status, 
             await bank.statement(1, limit=5)
         with pytest.raises(UnknownAccountError):
             await bank.statement(61)
-    assert raised.type is kind and len(site.received_requests) == 2
+    assert raised.type is kind and len(site.received_requests) == 3  # clusters, count, one statement
 
 
 async def test_a_statement_of_two_pages_has_the_times_of_both_its_balances(site: FakeSite) -> None:

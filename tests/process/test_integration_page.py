@@ -7,7 +7,8 @@ import re
 import signal
 import subprocess
 import sys
-from collections import Counter, defaultdict
+import threading
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -16,7 +17,7 @@ import requests
 from consensus.supervisor.served_bank import clean_environment
 from tests.process.served import ROOT, runbank, until
 
-PAYMENTS, ACCOUNTS = 1_000, 90
+RESERVES, TELLERS = 3, 6
 
 
 def blocks_of(page):
@@ -52,7 +53,7 @@ class Saboteur:
     def call(self, method, path, body=None, headers=None):
         headers = {"Authorization": f"Token {self.bank.token}", **(headers or {})}
         url = f"{self.bank.base}/api/{path}"
-        if path != "transactions/":
+        if path not in ("transactions/", "accounts/"):
             return requests.request(method, url, json=body, headers=headers, timeout=30)
         try:
             response = requests.request(method, url, json=body, headers=headers, timeout=30)
@@ -89,64 +90,86 @@ class Saboteur:
         return set()
 
     def kill_cluster(self, round_number):
-        for node in self.clusters()[round_number % 3]["nodes"]:
+        for node in self.clusters()[round_number % 2]["nodes"]:
             self.command(f"nodes/{node['id']}/kill/")
-        return {"same_key", "new_key"}
+        return {"same_key"}
 
     def kill_site(self, _):
         os.kill(self.bank.site_pid(), signal.SIGKILL)
         return {"none"}
 
     def move_accounts(self, round_number):
-        accounts = list(range(1 + round_number, ACCOUNTS, 7))
-        self.command("redistributions/move/", {"accounts": accounts, "to": 1 + round_number % 3})
+        """The last reserve is among them, so that another cluster opens accounts from now on."""
+        count = self.call("GET", "accounts/count/").json()["count"]
+        accounts = [RESERVES, *range(RESERVES + 1 + round_number, count, 3)]
+        self.command("redistributions/move/", {"accounts": accounts, "to": 1 + round_number % 2})
         return set()
 
 
-@pytest.mark.deep
-@pytest.mark.timeout(900)
-def test_the_loop_pays_exactly_once_under_kills(tmp_path, monkeypatch):
-    monkeypatch.setenv("no_proxy", "127.0.0.1")
-    page, rng = {}, random.Random(1)
-    exec(CODE, page)
-    payments = [
-        dict(zip(("sender", "receiver"), rng.sample(range(1, ACCOUNTS + 1), 2), strict=True))
-        | {"amount": rng.randint(1, 9), "reference": f"order {number}"}
-        for number in range(PAYMENTS)
-    ]
-    with (
-        runbank(tmp_path / "bank", "--accounts", str(ACCOUNTS), "--balance", "1000") as bank,
-        ThreadPoolExecutor(16) as tellers,
-    ):
-        saboteur, paying = Saboteur(bank), []
-        saboteur.heal()
-        faults = (saboteur.kill_leaders, saboteur.move_accounts, saboteur.kill_site, saboteur.kill_cluster)
-        rounds = list(itertools.product(range(2), faults))
-        portions = (payments[index :: 2 * len(rounds)] for index in range(2 * len(rounds)))
+def shop(wallet, name, others, rng):
+    """One customer's whole story."""
+    customer = wallet.sign_up(name)
+    assert wallet.deposit(f"deposit of {name}", customer, 100)
+    seller = rng.choice(others)
+    others.append(customer)
+    assert wallet.pay(f"payment of {name}", customer, seller, 9)
+    escrow = wallet.hold(f"order of {name}", customer, 50)
+    with ThreadPoolExecutor(2) as clerks:
+        tickets = [
+            clerks.submit(wallet.refund, f"ticket {n} of {name}", escrow, customer, 10) for n in (1, 2)
+        ]
+    assert sorted(ticket.result() for ticket in tickets) == [False, True]
+    assert wallet.release(f"order of {name}", escrow, seller, 40)
+    return customer, escrow
 
-        def pay_a_portion():
-            paying.extend(
-                tellers.submit(page["pay"], saboteur.call, each, each["reference"]) for each in next(portions)
+
+@pytest.mark.parametrize(
+    "rounds", [pytest.param(1, marks=pytest.mark.long), pytest.param(6, marks=pytest.mark.deep)]
+)
+@pytest.mark.timeout(900)
+def test_the_wallet_keeps_its_books_under_kills_and_moves(tmp_path, monkeypatch, rounds):
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+    page, stop = {}, threading.Event()
+    exec(CODE, page)
+    with (
+        runbank(tmp_path / "bank", "--accounts", str(RESERVES), "--balance", "1000000000") as bank,
+        ThreadPoolExecutor(TELLERS) as tellers,
+    ):
+        saboteur = Saboteur(bank)
+        saboteur.heal()
+        wallet = page["Wallet"](saboteur.call)
+        sellers = [wallet.sign_up("the first seller")]
+        opened = [wallet.fees, *sellers]
+
+        def serve(teller):
+            rng, numbers = random.Random(teller), itertools.count()
+            while not stop.is_set():
+                opened.extend(shop(wallet, f"{teller}.{next(numbers)}", sellers, rng))
+
+        def await_customers():
+            wanted = len(opened) + TELLERS
+            until(
+                lambda: len(opened) >= wanted or any(each.done() for each in serving), "customers are served"
             )
 
-        for round_number, fault in rounds:
-            until(lambda: all(each.done() for each in paying), "the earlier payments have ended")
-            before = saboteur.answers.copy()
-            pay_a_portion()
-            saboteur.await_answers(before, {"no"})
-            effects = fault(round_number)
-            pay_a_portion()
-            saboteur.await_answers(before, effects)
-            saboteur.heal()
-        answers = [each.result() for each in paying]
-        assert Counter(answer.get("outcome") for answer in answers) == {"committed": PAYMENTS}
-        books = defaultdict(Counter)
-        for payment in payments:
-            books[payment["sender"]][payment["reference"], -payment["amount"]] += 1
-            books[payment["receiver"]][payment["reference"], payment["amount"]] += 1
-        assert {account: Counter(page["booked"](saboteur.call, account)) for account in books} == books
-        for answer in answers:
-            tries = saboteur.call("GET", f"transactions/?reference={answer['reference']}&outcome=committed")
-            assert [row["id"] for row in tries.json()["results"]] == [answer["id"]]
-        assert saboteur.call("GET", "shard-map/").json()["moved"], "accounts have moved"
-    print(saboteur.answers)
+        serving = [tellers.submit(serve, teller) for teller in range(TELLERS)]
+        faults = (saboteur.kill_leaders, saboteur.move_accounts, saboteur.kill_site, saboteur.kill_cluster)
+        try:
+            for round_number, fault in itertools.product(range(rounds), faults):
+                await_customers()
+                before = saboteur.answers.copy()
+                saboteur.await_answers(before, fault(round_number))
+                saboteur.heal()
+            await_customers()
+        finally:
+            stop.set()
+        for each in serving:
+            each.result()
+        count = saboteur.call("GET", "accounts/count/").json()["count"]
+        assert sorted(opened) == list(range(RESERVES + 1, count + 1)), "no id is given twice, or skipped"
+        for account, lines in wallet.books.items():
+            assert page["statement"](saboteur.call, account) == sorted(lines.items())
+        shard_map, audit = (saboteur.call("GET", path).json() for path in ("shard-map/", "audit/"))
+        assert shard_map["moved"] and shard_map["accounts"] == len(audit["accounts"]) == count
+        assert audit["total"] == audit["expected"]
+    print(count, saboteur.answers)

@@ -109,7 +109,7 @@ def test_memory_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
         collect_records(traffic, 1, records)
     sample = traffic.since(records.started_ms, span_s=1e6)
     assert 50 - 20 < sample.count <= 50
-    assert len(traffic._sets.chunks()) <= 4, "the responses, of three entries each, are merged into chunks"
+    assert len(traffic._sets.chunks(9)) <= 4, "the responses, of three entries each, are merged into chunks"
     assert list(sample.accounts[-6:] + 1) == [6, 9] * 3, "the newest are kept"
 
 
@@ -149,3 +149,15 @@ def test_history_counts_accesses_by_age_and_account_range() -> None:
     collect_records(traffic, 1, records)
     rows = traffic.history(records.started_ms + 3_000, bucket_s=2.0, buckets=3, bins=2)
     assert rows.tolist() == [[0, 0], [3, 1], [0, 0]]
+
+
+def test_traffic_of_an_account_counts_once_the_bank_is_known_to_have_it_and_until_a_reset() -> None:
+    node, traffic = AccessRecords(), Traffic(accounts=9)
+    node.submitted([transfer(1, 1, 2), transfer(2, 1, 12)], 1_000_000)
+    collect_records(traffic, 1, node)
+    windows = []
+    for traffic.accounts in (9, 12, 9):
+        windows.append(traffic.window(node.started_ms, 0.0))
+    assert [window.transactions() for window in windows] == [[[1, 2]], [[1, 2], [1, 12]], [[1, 2]]]
+    assert windows[1].among(9).transactions() == [[1, 2]]
+    assert windows[0].figures(np.zeros(12, dtype=np.int32), 1)["window"] == 1

@@ -10,6 +10,7 @@ import secrets
 from collections import defaultdict
 from collections.abc import Callable
 from datetime import UTC, datetime
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -18,12 +19,14 @@ from django.conf import settings
 
 from consensus.client import restored
 from consensus.client.bulks import Flight, Progress, codes_of, decode_progress, encode_progress
+from consensus.client.checks import read_error
 from consensus.client.errors import ClientError, OperatorError, UnknownAccountError
 from consensus.client.keyed_sessions import KeyedSessions
 from consensus.client.results import BulkResult, ReadValues, Run, TxResult, from_outcome
 from consensus.client.statement import Line, Request, Statement
 from consensus.core.bank.origin import Ancestor, Origin
 from consensus.protocol import codec
+from consensus.protocol.births import Birth, opening_count
 from consensus.protocol.messages import control
 from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.protocol.messages.client import Level, Outcome
@@ -158,6 +161,8 @@ class FakeBank:
     def __init__(self, accounts: int, balance: int) -> None:
         self.balances = _Balances.fromkeys(range(1, accounts + 1), balance)
         self.versions = dict.fromkeys(range(1, accounts + 1), 0)
+        self._initial = accounts
+        self._opening_counts: dict[TxId, int] = {}
         self.incarnation = 0
         self.origins: dict[int, Any] = {}
         self.verdicts: list[str] = []
@@ -194,7 +199,28 @@ class FakeBank:
         self.closes += 1
 
     def cluster_of(self, account: int) -> int:
-        return self.moved.get(account, 1 if account <= len(self.balances) // 2 else 2)
+        return self.moved.get(account, 1 if account <= self._initial // 2 else 2)
+
+    @property
+    def last_account(self) -> int:
+        return len(self.balances)
+
+    @property
+    def directory(self) -> Any:
+        return SimpleNamespace(births=(Birth(self._initial, 0), Birth(self.last_account, 2)))
+
+    async def count_accounts(self, at_least: int) -> int:
+        if self.read_refusal and at_least > self.last_account:
+            raise read_error(ReadValues("refused", self.read_refusal, 2, 0, {}, 0, 1.0))
+        return self.last_account
+
+    def _open(self, tx_id: TxId, count: int) -> Outcome:
+        opened = dict.fromkeys(range(self.last_account + 1, self.last_account + 1 + count), 0)
+        self.balances.update(opened)
+        self.versions.update(opened)
+        slot, ballot = len(self.stored) + 1, self._ballot(self._initial)
+        self.stored[tx_id] = Outcome(0, slot, 0, ballot, (-count, min(opened)), (), self._initial)
+        return self.stored[tx_id]
 
     owner_of = cluster_of
 
@@ -251,6 +277,8 @@ class FakeBank:
         return Ballot(1, 1 if self.cluster_of(payer) == 1 else 4)
 
     def _apply(self, tx_id: TxId, legs: tuple[int, ...]) -> Outcome:
+        if count := self._opening_counts.get(tx_id):
+            return self._open(tx_id, count)
         deltas = list(zip(legs[::2], legs[1::2], strict=True))
         is_overdraft = any(self.balances[account] + delta < 0 for account, delta in deltas)
         for account, delta in () if is_overdraft or tx_id.session.startswith(ZERO_PREFIX) else deltas:
@@ -285,6 +313,7 @@ class FakeBank:
         self.reserved.discard(tx_id)
         self.submitted.append((tx_id, legs))
         self.conditions.append(conditions)
+        self._opening_counts[tx_id] = opening_count(legs, conditions)
         self._legs_in_flight[tx_id] = legs
         verdict = self.verdicts.pop(0) if self.verdicts else "commit"
         answer_coroutine = self._answer(tx_id, legs, self.clusters_of(legs), verdict, on_done)

@@ -72,7 +72,7 @@ class World:
         self.database.heal()  # a run that fails a check leaves its fault behind
         await end_process(self.injector)
         await store.writer().write(_empty_tables, None)
-        self.bank.balances = dict.fromkeys(self.bank.balances, 10)
+        self.bank.balances = dict.fromkeys(range(1, 61), 10)
         self.bank.keyed.clear()
         self.machines.begin()
         FakeBench.opened, FakeBench.gate = [], None

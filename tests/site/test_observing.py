@@ -137,7 +137,7 @@ async def test_the_map_of_the_present_does_not_read_older_traffic(site: Site, mo
         gatherer().traffic.add(node, traffic_report(pairs, now_ms() - 60_000))
     first = (await site.get("/api/map/now/")).json
     assert first["last_traffic"]["transactions"] > FEW_MAX and first["few"] is None
-    for chunk in gatherer().traffic._sets.chunks()[:10]:
+    for chunk in gatherer().traffic._sets.chunks(gatherer().traffic.accounts)[:10]:
         del chunk.at_ms, chunk.accounts  # reading them now fails
     assert (await site.get("/api/map/now/")).json["headline"] == first["headline"]
 

@@ -38,6 +38,7 @@ CHANGED_BY_TELLERS: Final = {
     "/transactions/",
     "/transactions/bulk/",
     "/transactions/bulk/1/",
+    "/accounts/",
     "/api/accounts/",
     *(f"/api/transactions/{path}" for path in ("", "batch/", "bulk/", "bulk/1/", "loaded/1/")),
     "/api/transactions/loaded/1/renewals/",

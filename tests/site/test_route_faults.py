@@ -52,12 +52,14 @@ class Scenario(NamedTuple):
         specs: the alternative requests for the action, such as a REST call and a form.
         log_command: its command in the action log; "" for transactions and plans, which store their actor.
         transfers: the (sender, receiver, amount) of each transfer that it makes.
+        opens: it opens account 61.
     """
 
     specs: tuple[RequestSpec, ...]
     log_command: str = ""
     setup: Setup | None = None
     transfers: tuple[tuple[int, int, int], ...] = ()
+    opens: bool = False
 
 
 class Fault(NamedTuple):
@@ -190,6 +192,14 @@ SCENARIOS = {
             RequestSpec("api-transactions", REFERENCED[0], key="k"),
         ),
         transfers=TRANSFERS[:1],
+    ),
+    "opening": Scenario(
+        (
+            RequestSpec("api-accounts", {"count": 1}),
+            RequestSpec("api-accounts", {"count": 1}, key="k"),
+            RequestSpec("accounts", {"count": 1}, key="k"),
+        ),
+        opens=True,
     ),
     "batch": Scenario(
         tuple(
@@ -455,6 +465,11 @@ async def run_scenario(
         transfer_outcomes = zip(scenario.transfers, outcomes, strict=True)
         committed_transfers = [transfer for transfer, outcome in transfer_outcomes if outcome == "committed"]
         assert world.bank.balances == balances_after(committed_transfers), f"the client was told {outcomes}"
+    if answer is not None and scenario.opens:
+        is_told = answer.status == 302
+        if spec.name == "api-accounts":
+            is_told = await world.transfer_outcomes(answer) == ["committed"]
+        assert world.bank.last_account == 60 + is_told, f"the client was told {answer.text}"
     await kill_and_restart_site(world.injector, world.machines)
     if spec is not None and spec.name in PAYING_ROUTES:
         await check_references(world, spec)
@@ -527,6 +542,9 @@ def check_run(
     scenario: Scenario, baseline: RunResult, clean_run: RunResult, fault: Fault, run: RunResult
 ) -> None:
     """Compare ``run`` with ``baseline``, which sent no request, and ``clean_run``, which had no fault."""
+    if scenario.opens:
+        assert len(run.durable["money"]) in (60, 61), "opened at most once"
+        return
     if scenario.transfers:
         subsets = [subset for count in range(3) for subset in combinations(scenario.transfers, count)]
         assert run.durable["money"] in [balances_after(subset) for subset in subsets], "paid at most once"

@@ -210,4 +210,4 @@ async def test_a_body_is_required_unless_it_may_be_left_out(document: Any) -> No
         for operation in operations.values()
         if not operation.get("requestBody", {"required": True})["required"]
     }
-    assert optional == {"/api/clusters/{cluster}/fill/", "/api/reset/"}
+    assert optional == {"/api/accounts/", "/api/clusters/{cluster}/fill/", "/api/reset/"}

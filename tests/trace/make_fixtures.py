@@ -395,6 +395,7 @@ def emit_owner_changes(trace: TraceBuilder) -> None:
     # Events as an earlier version wrote them, without `epochs`.
     trace.emit("mig.flip", 7, plan="p15", batch=52, to=2, accounts=[41, 7_000])
     trace.emit("map.epoch", 4, epoch=6, accounts=[41, 7_000])
+    trace.emit("map.opened", rows=[9_000, 0, 9_010, 3])
     trace.wait(1)
     trace.incarnation = 2  # the bank is reset
     trace.emit("mig.start", 1, plan="p16", batch=1, to=3, accounts=[60])

@@ -15,7 +15,7 @@ import { millis, rate } from "../../static/js/base/format.js";
 import { feedRows, toneOf } from "../../static/js/panels/eventlist.js";
 import { foldAll } from "../../static/js/feed/reducer.js";
 import {
-  actionsFor, activeFaults, chartSeries, clusterOf, faultOf, figures, hasMajority, isElecting, lagOf,
+  actionsFor, activeFaults, chartSeries, clusterOf, faultOf, figures, hasMajority, holdingsOf, isElecting, lagOf,
   leaderOf, leaderSentence, linkRates, percentile, rangeWords, stateWord,
 } from "../../static/js/feed/select.js";
 import { load } from "./fixtures.mjs";
@@ -222,4 +222,13 @@ test("a few transfers before a load do not push it into a corner", () => {
   const startWith = (peak) => lastStretch({ time: [1, 2, 3, 4, 5], committed: [0, 2, 0, 0, peak], aborted: [0, 0, 0, 0, 0] }).time[0];
   assert.equal(startWith(8000), 4);
   assert.equal(startWith(80), 1);
+});
+
+test("opened accounts belong to the cluster that opened them, until they move", () => {
+  const clusters = { 1: { id: 1, first: 1, last: 2 }, 2: { id: 2, first: 3, last: 3 } };
+  const state = { clusters, owners: {}, births: [3, 0, 10, 2] };
+  assert.deepEqual([4, 10, 11].map((account) => clusterOf(state, account)?.id), [2, 2, undefined]);
+  assert.deepEqual([1, 2].map((id) => rangeWords(state, clusters[id])), ["accounts 1–2", "8 accounts"]);
+  state.owners = { 9: [1, 1] };
+  assert.deepEqual([1, 2].map((id) => holdingsOf(state, clusters[id]).owned), [3, 7]);
 });

@@ -42,6 +42,7 @@ class Transfer(msgspec.Struct, frozen=True):
     positions: list[dict[str, Any]]
     accounts: dict[str, dict[str, int]]
     latency_ms: float
+    opened: dict[str, int] | None = None
 
     @classmethod
     def of(cls, result: TxResult) -> Transfer:
@@ -126,6 +127,8 @@ class Backend(Protocol):
     async def transfer(
         self, sender: AccountId, receiver: AccountId, amount: int, tx_id: str | None = None
     ) -> Transfer: ...
+
+    async def open_accounts(self, count: int, tx_id: str | None = None) -> Transfer: ...
 
     def file_record(self, name: str) -> AbstractAsyncContextManager[FileRecord]:
         """For one ``load`` of the file called ``name``."""

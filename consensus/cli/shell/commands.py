@@ -44,6 +44,7 @@ COMMANDS: Final[dict[str, Command]] = {
     "send": Command(
         "S R AMT [ID]", "move AMT from account S to account R; under an ID only once (needs --site)"
     ),
+    "open": Command("[COUNT [ID]]", "open an empty account, or COUNT; under an ID only once (needs --site)"),
     "balance": Command(
         "ID [LEVEL]",
         "read an account: linearizable (default), lease, ryw, bounded[:MS] or eventual",
@@ -147,6 +148,10 @@ class Shell:
         if result.outcome in ("committed", "aborted"):
             self._latencies_ms.append(result.latency_ms)
         self._console.print(_transfer_text(result))
+
+    async def _open(self, arguments: list[str]) -> None:
+        count = _parse_integer(arguments[0], "COUNT") if arguments else 1
+        self._console.print(_transfer_text(await self._backend.open_accounts(count, *arguments[1:])))
 
     async def _balance(self, arguments: list[str]) -> None:
         level, bound_ms = _parse_level(arguments[1] if len(arguments) > 1 else "linearizable")
@@ -477,7 +482,10 @@ def _transfer_text(result: Transfer) -> str:
     for position in result.positions:
         ballot = position["ballot"]
         parts.append(f"c{position['cluster']} slot {position['slot']} ballot ({ballot[0]},{ballot[1]})")
-    if result.outcome == "committed":
+    if result.opened:
+        first, last = result.opened["first"], result.opened["last"]
+        parts.append(f"opened account {first}" if first == last else f"opened accounts {first} to {last}")
+    elif result.outcome == "committed":
         parts.append(
             ", ".join(f"{account}: {value['balance']}" for account, value in result.accounts.items())
         )

@@ -31,7 +31,7 @@ from consensus.course.testset.report import SetReport
 from consensus.course.testset.runner import DEADLINE_S, SetRunner
 from consensus.protocol.messages.client import Level
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import AccountId, ClusterId, NodeId
+from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId, NodeId
 from consensus.redistribution.plans import PlanError
 from consensus.redistribution.reshard import Reshard, move_to, read_placement, reshard
 
@@ -66,13 +66,23 @@ class LocalBackend:
     async def transfer(
         self, sender: AccountId, receiver: AccountId, amount: int, tx_id: str | None = None
     ) -> Transfer:
-        if tx_id is not None:
-            raise BackendError("only a site remembers an ID, so it needs --site; nothing was sent")
+        _refuse_id(tx_id)
         with _backend_errors():
             result = await self._client.transfer(sender, receiver, amount)
         transfer = Transfer.of(result)
         self._seen_versions.note(transfer.accounts)
         return transfer
+
+    async def open_accounts(self, count: int, tx_id: str | None = None) -> Transfer:
+        _refuse_id(tx_id)
+        with _backend_errors():
+            return Transfer.of(await self._client.open_accounts(count))
+
+    async def _require_account(self, account: AccountId) -> None:
+        with _backend_errors():
+            last = await self._client.count_accounts(max(1, account))
+        if not 1 <= account <= last:
+            raise BackendError(f"there is no account {account}; they are 1..{last}")
 
     @asynccontextmanager
     async def file_record(self, name: str) -> AsyncIterator[FolderRecord]:
@@ -118,10 +128,11 @@ class LocalBackend:
             await self._admin.wait(nodes, is_caught_up, CATCH_UP_TIMEOUT_S)
 
     async def replicas(self, account: AccountId) -> list[Replica]:
+        await self._require_account(account)
         with _backend_errors():
             owner = await self._admin.owner(account)
         if owner is None:
-            raise BackendError(f"there is no account {account}; they are 1..{self._topology.accounts}")
+            raise BackendError(f"no node that knows account {account} answers")
         cluster = self._topology.cluster_by_id[owner]
         with _backend_errors():
             await self._wait_caught_up(cluster.members)
@@ -137,7 +148,7 @@ class LocalBackend:
         return replicas
 
     async def summary(self, first: AccountId, last: AccountId) -> Summary:
-        account_range: dict[str, Any] = {"from": first, "to": min(last, self._topology.accounts)}
+        account_range: dict[str, Any] = {"from": first, "to": min(last, ACCOUNTS_MAX)}
         cluster_summaries = []
         with _backend_errors():
             for cluster in self._topology.clusters:
@@ -215,9 +226,9 @@ class LocalBackend:
     async def move(self, accounts: Sequence[range], to: ClusterId) -> Redistribution:
         if to not in self._topology.cluster_by_id:
             raise BackendError(f"there is no cluster {to}")
-        last = self._topology.accounts
-        if missing := [end for each in accounts for end in (each[0], each[-1]) if not 1 <= end <= last]:
-            raise BackendError(f"there is no account {missing[0]}; they are 1..{last}")
+        for each in accounts:
+            await self._require_account(each[0])
+            await self._require_account(each[-1])
         with _backend_errors():
             result = await move_to(self._admin, set().union(*accounts), to)
         progress = Progress(len(result.moves), result.planned)
@@ -282,6 +293,11 @@ async def local_backend(
         BankClient(topology, secret, name="bankshell") as client,
     ):
         yield LocalBackend(topology, client, admin, secret, deadline_s, folder)
+
+
+def _refuse_id(tx_id: str | None) -> None:
+    if tx_id is not None:
+        raise BackendError("only a site remembers an ID, so it needs --site; nothing was sent")
 
 
 def log_entry(entry: dict[str, Any]) -> LogEntry:

@@ -7,7 +7,7 @@ import asyncio
 import json
 import os
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from http import HTTPStatus
 from typing import Any, Final
@@ -31,9 +31,9 @@ from consensus.cli.shell.local import LOG_ENTRIES_MAX, log_entry
 from consensus.cli.shell.site_record import SiteRecord
 from consensus.client.errors import ClientError, TransactionError, UnreachableError
 from consensus.client.rest import NoResponseError, RestApi
-from consensus.client.results import VERSION_UNKNOWN
+from consensus.client.results import VERSION_UNKNOWN, TxResult
 from consensus.client.seen_versions import SeenVersions
-from consensus.client.site_client import open_site
+from consensus.client.site_client import SiteClient, open_site
 from consensus.client.site_clusters import Clusters, ClusterState, Redistribution
 from consensus.client.statement import Statement
 from consensus.course.testset.parser import TestSet
@@ -79,9 +79,15 @@ class SiteBackend:
     async def transfer(
         self, sender: AccountId, receiver: AccountId, amount: int, tx_id: str | None = None
     ) -> Transfer:
+        return await self._transact(lambda client: client.transfer(sender, receiver, amount, tx_id=tx_id))
+
+    async def open_accounts(self, count: int, tx_id: str | None = None) -> Transfer:
+        return await self._transact(lambda client: client.open_accounts(count, tx_id=tx_id))
+
+    async def _transact(self, send: Callable[[SiteClient], Awaitable[TxResult]]) -> Transfer:
         try:
             async with await open_site(self._url, self._token, "bankshell", TIMEOUT_S) as client:
-                result = await client.transfer(sender, receiver, amount, tx_id=tx_id)
+                result = await send(client)
         except TransactionError as error:
             result = error.result
         except (ClientError, ValueError) as error:

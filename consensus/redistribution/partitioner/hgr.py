@@ -269,8 +269,12 @@ def read_rows(data: bytes, name: str) -> tuple[Ints, Ints, Ints]:
     return _parse_rows(_plain_text(data, name, None), name)
 
 
-def parse_partition(data: bytes, name: str, vertices: int, k: int, *, bytes_max: int | None = None) -> Ids:
+def parse_partition(
+    data: bytes, name: str, vertices: int, k: int, *, bytes_max: int | None = None, least: int | None = None
+) -> Ids:
     """Parse a partition: a line per vertex with its block, from 0 to ``k`` - 1.
+
+    With ``least``, the file may end after so many vertices.
 
     Raises:
         HmetisError: the number of lines is wrong, or a line is not a block.
@@ -282,7 +286,7 @@ def parse_partition(data: bytes, name: str, vertices: int, k: int, *, bytes_max:
         _fail(name, line, f"expected one block for each of {vertices} vertices")
     for row in np.flatnonzero(blocks >= k)[:1].tolist():
         _fail(name, line_numbers[row], f"expected a number from 0 to {k - 1}, not '{blocks[row]}'")
-    if len(line_numbers) < vertices:
+    if len(line_numbers) < (least or vertices):
         _fail(name, 0, f"{len(line_numbers)} blocks for {vertices} vertices")
     return blocks.astype(np.int32)
 

@@ -37,6 +37,7 @@ _MARK_PAIRS: Final = 1
 _MARK_SETS: Final = 2
 _MARK_READS: Final = 3
 MARK_INTERVAL_MS: Final = 250.0
+_NO_VERTEX: Final = 2**31 - 1
 
 type Times = npt.NDArray[np.float64]
 type Ints = npt.NDArray[np.int64]
@@ -94,6 +95,14 @@ class Sample:
             self, start=start, accounts=self.accounts[np.repeat(is_selected, lengths)], reads=reads
         )
 
+    def among(self, vertices: int) -> Sample:
+        """The same traffic in a bank that has since opened accounts, or has lost them by a reset."""
+        if vertices == self.vertices:
+            return self
+        has_lost = vertices < self.vertices and self.count
+        kept = self.select(_highest_of_each(self.start, self.accounts) < vertices) if has_lost else self
+        return replace(kept, vertices=vertices, reads=resized(kept.reads, vertices, 0))
+
     def shown_and_held_back(self) -> tuple[Sample, Sample]:
         """The older transactions, which other partitioners get, and the newest, which judge their results.
 
@@ -148,7 +157,17 @@ class Sample:
     def load(self, part: Ids, k: int) -> Ints:
         """The number of accesses to each of the ``k`` blocks."""
         transactions = np.bincount(part[self.accounts], minlength=k)
-        return transactions + np.bincount(part, weights=self.reads, minlength=k).astype(np.int64)
+        return transactions + np.bincount(part, resized(self.reads, len(part), 0), k).astype(np.int64)
+
+
+def resized[T: np.integer](values: npt.NDArray[T], vertices: int, filler: int) -> npt.NDArray[T]:
+    """A value for each of ``vertices``. Those that ``values`` lacks get ``filler``."""
+    lacking = vertices - len(values)
+    return np.pad(values, (0, lacking), constant_values=filler) if lacking > 0 else values[:vertices]
+
+
+def _highest_of_each(start: Ints, accounts: Ids) -> Ids:
+    return np.maximum.reduceat(accounts, start[:-1])
 
 
 def _imbalance_pct(weights: Ints) -> float:
@@ -174,12 +193,22 @@ class _Chunk:
     start: Ints
     accounts: Ids
     newest_ms: float = field(init=False)
+    highest: int = field(init=False)
 
     def __post_init__(self) -> None:
         self.newest_ms = float(self.at_ms.max(initial=-np.inf))
+        self.highest = int(self.accounts.max(initial=0))
 
     def __len__(self) -> int:
         return len(self.at_ms)
+
+    def among(self, vertices: int) -> _Chunk:
+        """The entries whose accounts all exist."""
+        if self.highest < vertices:
+            return self
+        exists, lengths = _highest_of_each(self.start, self.accounts) < vertices, np.diff(self.start)
+        start = np.concatenate(([0], np.cumsum(lengths[exists])))
+        return _Chunk(self.at_ms[exists], start, self.accounts[np.repeat(exists, lengths)])
 
     def followed_by(self, later: _Chunk) -> _Chunk:
         start = np.concatenate((self.start, self.start[-1] + later.start[1:]))
@@ -203,16 +232,17 @@ class _RecentEntries:
         while self._entry_count > ENTRIES_MAX:
             self._entry_count -= len(self._chunks.popleft())
 
-    def chunks(self, since_ms: float = -np.inf) -> list[_Chunk]:
+    def chunks(self, vertices: int, since_ms: float = -np.inf) -> list[_Chunk]:
         """Those with an entry since then, oldest first. Another thread may add chunks meanwhile."""
-        return [chunk for chunk in list(self._chunks) if chunk.newest_ms >= since_ms]
+        return [chunk.among(vertices) for chunk in list(self._chunks) if chunk.newest_ms >= since_ms]
 
 
 @dataclass(slots=True)
 class Traffic:
     """The traffic of a bank with accounts 1 … ``accounts``.
 
-    One thread adds entries, and other threads may read concurrently.
+    One thread adds entries, and other threads may read concurrently. That thread may also change
+    ``accounts``. An entry is left out for as long as one of its accounts is higher.
 
     Attributes:
         missed: the number of entries that nodes dropped before they could be fetched.
@@ -282,12 +312,12 @@ class Traffic:
         It is oldest first if ``in_order``, which more than doubles the work.
         ``held_back`` selects one of the parts of :meth:`Sample.shown_and_held_back`.
         """
-        rng = np.random.default_rng(seed)
+        rng, vertices = np.random.default_rng(seed), self.accounts
         starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
         accounts: list[Ids] = []
         times: list[Times] = [np.zeros(0)]
         next_start = 0
-        for chunk in self._sets.chunks():
+        for chunk in self._sets.chunks(vertices):
             is_selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
             lengths = np.diff(chunk.start)
             starts.append(next_start + np.cumsum(lengths[is_selected]))
@@ -295,25 +325,26 @@ class Traffic:
             if in_order:
                 times.append(_spread(chunk.at_ms)[is_selected])
             next_start += int(lengths[is_selected].sum())
-        reads = np.zeros(self.accounts, dtype=np.int64)
-        for chunk in self._reads.chunks():
+        reads = np.zeros(vertices, dtype=np.int64)
+        for chunk in self._reads.chunks(vertices):
             is_selected = _sampled_by_age(rng, chunk.at_ms, now_ms, half_life_s) & (chunk.at_ms >= since_ms)
-            reads += np.bincount(chunk.accounts[is_selected], minlength=self.accounts)
+            reads += np.bincount(chunk.accounts[is_selected], minlength=vertices)
         all_accounts = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
-        sample = Sample(self.accounts, np.concatenate(starts), all_accounts, reads, half_life_s)
+        sample = Sample(vertices, np.concatenate(starts), all_accounts, reads, half_life_s)
         if in_order:
             sample = sample.reordered(np.argsort(np.concatenate(times), kind="stable"))
         return sample if held_back is None else sample.shown_and_held_back()[held_back]
 
     def recent(self, now_ms: float, span_s: float, until_s: float = 0.0) -> Ints:
         """Count the accesses to each account, from ``span_s`` seconds ago to ``until_s`` seconds ago."""
-        accesses = np.zeros(self.accounts, dtype=np.int64)
+        vertices = self.accounts
+        accesses = np.zeros(vertices, dtype=np.int64)
         start_ms, end_ms = now_ms - 1_000 * span_s, now_ms - 1_000 * until_s
-        for chunk in (*self._sets.chunks(start_ms), *self._reads.chunks(start_ms)):
+        for chunk in (*self._sets.chunks(vertices, start_ms), *self._reads.chunks(vertices, start_ms)):
             is_selected = (chunk.at_ms >= start_ms) & (chunk.at_ms < end_ms)
             if is_selected.any():
                 accessed_accounts = chunk.accounts[np.repeat(is_selected, np.diff(chunk.start))]
-                accesses += np.bincount(accessed_accounts, minlength=self.accounts)
+                accesses += np.bincount(accessed_accounts, minlength=vertices)
         return accesses
 
     def history(self, now_ms: float, bucket_s: float, buckets: int, bins: int) -> Ints:
@@ -321,15 +352,15 @@ class Traffic:
 
         Each row covers ``bucket_s`` seconds, the newest first. Each column covers an equal range of accounts.
         """
-        accesses = np.zeros(buckets * bins, dtype=np.int64)
-        for chunk in (*self._sets.chunks(), *self._reads.chunks()):
+        accesses, vertices = np.zeros(buckets * bins, dtype=np.int64), self.accounts
+        for chunk in (*self._sets.chunks(vertices), *self._reads.chunks(vertices)):
             ages_in_buckets = np.floor_divide(now_ms - chunk.at_ms, 1_000 * bucket_s).astype(np.int64)
             is_selected = (ages_in_buckets >= 0) & (ages_in_buckets < buckets)
             if is_selected.any():
                 lengths = np.diff(chunk.start)
                 age_bucket = np.repeat(ages_in_buckets[is_selected], lengths[is_selected])
                 accessed_accounts = chunk.accounts[np.repeat(is_selected, lengths)].astype(np.int64)
-                account_bin = accessed_accounts * bins // self.accounts
+                account_bin = accessed_accounts * bins // vertices
                 accesses += np.bincount(age_bucket * bins + account_bin, minlength=buckets * bins)
         return accesses.reshape(buckets, bins)
 
@@ -339,8 +370,8 @@ class Traffic:
         start_ms = end_ms - 1_000 * span_s
         starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
         accounts: list[Ids] = []
-        next_start = 0
-        for chunk in self._sets.chunks(start_ms):
+        next_start, vertices = 0, self.accounts
+        for chunk in self._sets.chunks(vertices, start_ms):
             is_selected = chunk.at_ms >= start_ms
             if until_s:
                 is_selected &= chunk.at_ms < end_ms
@@ -350,9 +381,7 @@ class Traffic:
                 accounts.append(chunk.accounts[np.repeat(is_selected, lengths)])
                 next_start += int(lengths[is_selected].sum())
         all_accounts = np.concatenate(accounts) if accounts else np.zeros(0, dtype=np.int32)
-        return Sample(
-            self.accounts, np.concatenate(starts), all_accounts, np.zeros(self.accounts, dtype=np.int64)
-        )
+        return Sample(vertices, np.concatenate(starts), all_accounts, np.zeros(vertices, dtype=np.int64))
 
     def newest_times(self, since_ms: float, is_wanted: npt.NDArray[np.bool_], enough: int) -> Times:
         """The times of the transactions since ``since_ms`` that touch a wanted vertex, in no order.
@@ -360,7 +389,7 @@ class Traffic:
         It leaves out older chunks once it has ``enough``.
         """
         times = np.zeros(0)
-        for chunk in reversed(self._sets.chunks(since_ms)):
+        for chunk in reversed(self._sets.chunks(len(is_wanted), since_ms)):
             touches_wanted = np.logical_or.reduceat(is_wanted[chunk.accounts], chunk.start[:-1])
             times = np.r_[times, chunk.at_ms[touches_wanted & (chunk.at_ms >= since_ms)]]
             if len(times) >= enough:
@@ -368,18 +397,11 @@ class Traffic:
         return times
 
     def _add_entries(self, store: _RecentEntries, at_ms: Times, start: Ints, ids: npt.NDArray[Any]) -> None:
-        """Store the entries whose accounts all exist. The account ``ids`` are converted to vertices."""
-        accounts = ids.astype(np.int64)
-        if not len(at_ms):
-            return
-        is_unknown_account = (accounts < 1) | (accounts > self.accounts)
-        if is_unknown_account.any():
-            lengths = np.diff(start)
-            is_invalid_entry = np.add.reduceat(is_unknown_account, start[:-1]) > 0
-            accounts = accounts[np.repeat(~is_invalid_entry, lengths)]
-            start = np.concatenate(([0], np.cumsum(lengths[~is_invalid_entry])))
-            at_ms = at_ms[~is_invalid_entry]
-        store.add(_Chunk(at_ms, start.astype(np.int64), (accounts - 1).astype(np.int32)))
+        """The account ``ids`` become vertices. An id that no bank has becomes one that is always left out."""
+        if len(at_ms):
+            vertices = ids.astype(np.int64) - 1
+            vertices[(vertices < 0) | (vertices > _NO_VERTEX)] = _NO_VERTEX
+            store.add(_Chunk(at_ms, start.astype(np.int64), vertices.astype(np.int32)))
 
 
 def _entry_times(marks: list[list[int]], column: int, first_position: int, count: int, now_ms: int) -> Times:

@@ -104,6 +104,7 @@ function startIncarnation(draft, incarnation) {
     state.clusters = mapValues(state.clusters, freshCluster);
     state.nodes = mapValues(state.nodes, (node) => ({ ...freshNode(node.id, node.cluster), up: node.up }));
     Object.assign(state, { tx: [], moves: [], owners: {}, heat: [], epoch: 0 });
+    delete state.births;
     state.paxos = mapValues(state.clusters, paxos.emptyPaxosState);
   }
   state.inc = incarnation;
@@ -315,6 +316,7 @@ const HANDLERS = {
   "timer.cancel": moves.onTimerEvent,
   "map.epoch": moves.onMapEpoch,
   "map.moved": moves.onMapMoved,
+  "map.opened": moves.onMapOpened,
   "mig.plan": onMigration,
   "mig.start": moves.onMigration,
   "mig.chunk": moves.onMigration,

@@ -189,24 +189,39 @@ export function figures(state) {
   };
 }
 
+/** Where accounts began, as `{id, first, last}`: each cluster's initial range, and then those that were opened. */
+export function homeRanges({ clusters, births = [] }) {
+  // `births` is a flat list of pairs: last account, cluster. The first pair only ends the initial accounts.
+  const opened = [];
+  for (let at = 2; at < births.length; at += 2)
+    opened.push({ id: births[at + 1], first: births[at - 2] + 1, last: births[at] });
+  return [...Object.values(clusters), ...opened];
+}
+
+/** The id of the cluster in which an account began, given the `homeRanges`. */
+export const homeIn = (ranges, account) => ranges.find(({ first, last }) => first <= account && account <= last)?.id;
+
 /** The cluster that owns an account; undefined when there is no such account. */
 export function clusterOf(state, account) {
   // `state.owners` has [cluster id, epoch] for each account that has moved.
   const newOwner = state.clusters[state.owners?.[account]?.[0]];
-  return newOwner ?? Object.values(state.clusters).find((cluster) => cluster.first <= account && account <= cluster.last);
+  return newOwner ?? state.clusters[homeIn(homeRanges(state), account)];
 }
 
 /** How many accounts a cluster has `owned`, `movedIn` and `movedOut`; null if more have moved than the state lists. */
-export function holdingsOf(state, { id, first, last }) {
+export function holdingsOf(state, cluster) {
+  const { id } = cluster;
   const moved = Object.keys(state.owners ?? {});
   if (moved.length >= OWNERS_MAX) return null;
+  const ranges = homeRanges({ clusters: [cluster], births: state.births }).filter((range) => range.id === id);
+  const begun = ranges.reduce((sum, { first, last }) => sum + Math.max(0, last - first + 1), 0);
   let [movedIn, movedOut] = [0, 0];
   for (const account of moved) {
     const isHere = state.owners[account][0] === id;
-    if (first <= account && account <= last) movedOut += !isHere;
+    if (homeIn(ranges, account) === id) movedOut += !isHere;
     else movedIn += isHere;
   }
-  return { owned: Math.max(0, last - first + 1) - movedOut + movedIn, movedIn, movedOut };
+  return { owned: begun - movedOut + movedIn, movedIn, movedOut };
 }
 
 /** A cluster's range of accounts, or once some have moved, their number: "2,972 accounts, 12 moved in". */
@@ -215,8 +230,9 @@ export function rangeWords(state, cluster) {
   if (!holdings) return "accounts redistributed";
   const { owned, movedIn, movedOut } = holdings;
   if (owned === 0) return "no accounts";
-  if (movedOut + movedIn === 0) return `accounts ${cluster.first}–${cluster.last}`;
-  return `${count(owned)} account${owned === 1 ? "" : "s"}, ${count(movedIn)} moved in`;
+  const amount = `${count(owned)} account${owned === 1 ? "" : "s"}`;
+  if (movedOut + movedIn > 0) return `${amount}, ${count(movedIn)} moved in`;
+  return owned === cluster.last - cluster.first + 1 ? `accounts ${cluster.first}–${cluster.last}` : amount;
 }
 
 /**

@@ -4,6 +4,7 @@
  */
 
 import { OWNERS_MAX } from "../feed/fold/moves.js";
+import { homeIn, homeRanges } from "../feed/select.js";
 
 const DOTS_MAX = 20_000;
 const SAMPLED_DOTS = 12_000;
@@ -14,10 +15,10 @@ const NAME_MAX = 14;
 
 /** The owner of an account in a state of reducer.js; undefined if the state has lost count of the moves. */
 export function ownerReader(state) {
-  const clusters = Object.values(state.clusters);
+  const ranges = homeRanges(state);
   const moved = state.owners ?? {};
   const isFull = Object.keys(moved).length >= OWNERS_MAX;
-  return (account) => moved[account]?.[0] ?? (isFull ? undefined : clusters.find(({ first, last }) => first <= account && account <= last)?.id);
+  return (account) => moved[account]?.[0] ?? (isFull ? undefined : homeIn(ranges, account));
 }
 
 /** The owners of a picture's dots in `state`. Where it does not know, those of `known` count. */
@@ -28,12 +29,13 @@ export function ownersIn(state, { dots }, known) {
 
 /** The picture of a bank whose traffic is not known. */
 export function plainPicture(state) {
-  const clusters = Object.values(state.clusters);
-  const accounts = Math.max(...clusters.map(({ last }) => last));
+  const [clusters, ranges] = [Object.values(state.clusters), homeRanges(state)];
+  const accounts = Math.max(...ranges.map(({ last }) => last));
   const perDot = accounts <= DOTS_MAX ? 1 : Math.ceil(accounts / SAMPLED_DOTS);
   const dots = Array.from({ length: Math.ceil(accounts / perDot) }, (_, dot) => dot * perDot + 1);
-  const homeOf = ownerReader({ clusters, owners: {} });
-  const sizes = new Map(clusters.map(({ id, first, last }) => [id, last - first + 1]));
+  const homeOf = (account) => homeIn(ranges, account);
+  const sizes = new Map();
+  for (const { id, first, last } of ranges) sizes.set(id, (sizes.get(id) ?? 0) + last - first + 1);
   for (const [account, [owner]] of Object.entries(state.owners ?? {})) {
     const home = homeOf(Number(account));
     sizes.set(home, sizes.get(home) - 1).set(owner, sizes.get(owner) + 1);

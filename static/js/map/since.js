@@ -10,7 +10,7 @@ function presentOwners(head, picture, now) {
 }
 
 /**
- * `since` is "reset", "moved" or "". `isMovable` says whether a waiting plan can still be applied, or a result undone.
+ * `since` is "reset", "moved", "opened" or "". `isMovable` says whether a waiting plan can still be applied, or a result undone.
  * @param {object} now the body of /api/map/now/
  * @param {object} head the newest state of reducer.js
  */
@@ -21,7 +21,9 @@ export function whatBecameOf({ picture, run, batches }, now, head) {
   const owners = presentOwners(head, picture, now);
   const stays = (dot) => !owners || owners[dot] === then[dot];
   const hasSize = (cluster, index) => now.sizes[now.clusters.indexOf(cluster)] === sizes[index];
-  const since = picture.clusters.every(hasSize) && [...then.keys()].every(stays) ? "" : "moved";
+  const hasGrown = now.sizes.reduce((sum, size) => sum + size, 0) > picture.accounts;
+  const hasMoved = ![...then.keys()].every(stays) || !(hasGrown || picture.clusters.every(hasSize));
+  const since = hasMoved ? "moved" : hasGrown ? "opened" : "";
   if (run.status === "planned") return { since, isMovable: picture.order.every(stays) };
   const isSampled = picture.dots.length < picture.accounts;
   return { since, isMovable: run.progress.moved > 0 && (isSampled || flipped.some(({ dots }) => dots.some(stays))) };

@@ -11,7 +11,7 @@
  * @property {number[]} [drained] the clusters that are drained now; `down` are those without a majority
  * @property {{cluster: number, leader: number}[]} [failovers] see `failoversIn` (since.js)
  * @property {boolean} [isOld] it is told in the past
- * @property {"" | "moved" | "reset"} [since] what has become of its accounts (since.js)
+ * @property {"" | "moved" | "opened" | "reset"} [since] what has become of its accounts (since.js)
  * @property {boolean} [isMovable] it can be applied, or undone
  * @property {string} [offlineCaption] what to say in place of anything about the present
  */
@@ -39,7 +39,7 @@ const REFUSALS = {
   hubs: "Nothing moved: wherever a hub lives, most of its partners live elsewhere.",
   together: "Nothing needed to move: those who traded shared a cluster already.",
 };
-const SINCE = { moved: "Accounts have moved since.", reset: "The bank has been reset since." };
+const SINCE = { moved: "Accounts have moved since.", opened: "Accounts have been opened since.", reset: "The bank has been reset since." };
 
 const sentence = (words) => `${words[0].toUpperCase()}${words.slice(1)}${words.endsWith(".") ? "" : "."}`;
 export const isOver = (run) => run?.step === "over";

@@ -23,11 +23,16 @@ function needOf({ run, now, picture }, state) {
   if (run?.state === "traffic" && !isOver(run)) return { kind: "plain" };
   if (run)
     return { kind: "run", version: `${run.id} ${run.state === "groups"}`, path: `redistributions/${run.id}/picture/` };
+  const accounts = now.sizes.reduce((sum, size) => sum + size, 0);
   if (showsLastTraffic(now, state))
-    return { kind: "last", version: `${now.last_traffic.ended} ${now.epoch}`, path: "map/?last_traffic=true" };
+    return {
+      kind: "last",
+      version: `${now.last_traffic.ended} ${now.epoch} ${accounts}`,
+      path: "map/?last_traffic=true",
+    };
   const few = now.headline.of === "few" && now.headline.transactions;
   const needsOwners = state === "groups" || picture?.per_idle_dot > 1 || few;
-  return { kind: "recent", version: `${few} ${needsOwners && now.epoch}`, path: "map/" };
+  return { kind: "recent", version: `${few} ${needsOwners && now.epoch} ${accounts}`, path: "map/" };
 }
 
 export class MapPictures {

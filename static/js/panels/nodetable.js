@@ -15,13 +15,13 @@ export function startNodes() {
   const nodes = findAll("[data-node-row], [data-drawer]").map((element) => ({
     id: element.dataset.nodeRow ?? element.dataset.drawer, element, parts: fields(element), forms: findAll("[data-act]", element),
   }));
-  let owners = null;
+  let [owners, births] = [null, null];
   return (view) => {
     for (const { id, parts } of clusters.filter((row) => row.id in view.clusters)) {
       text(parts.leader, leaderSentence(view, view.clusters[id]));
-      if (view.owners !== owners) text(parts.range, rangeWords(view, view.clusters[id]));
+      if (view.owners !== owners || view.births !== births) text(parts.range, rangeWords(view, view.clusters[id]));
     }
-    ({ owners } = view);
+    ({ owners, births } = view);
     for (const row of nodes.filter(({ id }) => id in view.nodes)) showNode(view, view.nodes[row.id], row);
   };
 }

@@ -47,6 +47,11 @@ export function onMapMoved(draft, { rows }) {
   applyClaims(draft, Array.from({ length: Math.floor(rows.length / 3) }, (_, index) => tripleAt(index)));
 }
 
+/** Handle `map.opened`. Only the state of a bank that has opened accounts has `births`. */
+export function onMapOpened(draft, { rows }) {
+  draft.state.births = [...rows];
+}
+
 /** Record `cluster` as the owner of the accounts that an event lists. */
 function setOwner(draft, { accounts, epochs = [] }, cluster) {
   applyClaims(draft, accounts.map((account, index) => [account, cluster, epochs[index] ?? 0]));

@@ -1,0 +1,117 @@
+"""Opening accounts over REST and by the form, and what the site then says about their ids."""
+
+import asyncio
+import re
+
+import pytest
+
+from tests.site.fakes import restore_to, until
+
+URL = "/api/accounts/"
+KEY = {"Idempotency-Key": "k"}
+
+
+async def test_ids_continue_and_can_be_paid_at_once(site, bank):
+    assert (await site.post(URL)).json["opened"] == {"first": 61, "last": 61}
+    body = (await site.post(URL, {"count": 3})).json
+    assert (body["outcome"], body["retry"], body["accounts"]) == ("committed", "no", {})
+    assert body["opened"] == {"first": 62, "last": 64}
+    assert (await site.get(f"{URL}count/")).json == {"count": 64}
+    paid = await site.post("/api/transactions/", {"sender": 1, "receiver": 64, "amount": 2})
+    assert paid.json["outcome"] == "committed" and "opened" not in paid.json
+    assert (await site.get(f"{URL}64/")).json["balance"] == 2
+    assert (await site.get(f"{URL}65/")).status == 404
+    refusal = await site.post("/api/transactions/batch/", [{"legs": [[64, -1], [65, 1]]}])
+    assert refusal.json["field"] == "items[0].legs[1][0]" and "1..64" in refusal.json["detail"]
+
+
+@pytest.mark.parametrize("body", [{"count": 0}, {"count": 4097}, {"count": "1"}, {"balance": 5}, [1]])
+async def test_bad_request_opens_nothing(site, bank, body):
+    answer = await site.post(URL, body)
+    assert (answer.status, answer.json["retry"], bank.last_account) == (400, "no", 60)
+
+
+async def test_key_opens_once_and_stands_for_its_count(site, bank):
+    answers = await asyncio.gather(*(site.post(URL, {"count": 2}, headers=KEY) for _ in range(3)))
+    answers.append(await site.get("/api/transactions/by-key/?key=k"))
+    assert [answer.json["opened"] for answer in answers] == [{"first": 61, "last": 62}] * 4
+    assert (await site.post(URL, {"count": 3}, headers=KEY)).status == 422
+    assert bank.last_account == 62
+
+
+async def test_lost_answer_is_fetched_by_the_key_or_the_id(site, bank):
+    bank.verdicts = ["unknown"]
+    first = await site.post(URL, headers=KEY)
+    assert (first.status, first.json["retry"]) == (202, "same_key") and "opened" not in first.json
+    found = (await site.get(first.headers["location"])).json
+    assert (found["opened"]["first"], found["is_opening"], found["legs"]) == (61, True, [])
+    assert (await site.post(URL, headers=KEY)).json["opened"]["first"] == bank.last_account == 61
+
+
+async def test_opening_is_no_transaction_of_the_last_initial_account(site, workers):
+    await site.post(URL)
+    assert (await site.get("/api/transactions/?account=60")).json["results"] == []
+    assert re.search(r"opens <a[^>]*>account 61<", (await site.get("/transactions/")).text)
+
+
+async def test_reset_undoes_an_opening_and_the_payments_to_it(site, bank, workers):
+    bank.incarnation = 1
+    opening = (await site.post(URL, headers=KEY)).json
+
+    async def pay():
+        body = {"sender": 1, "receiver": 61, "amount": 2}
+        return (await site.post("/api/transactions/", body, headers={"Idempotency-Key": "p"})).json
+
+    await pay()
+    restore_to(bank, workers)
+    del bank.balances[61]
+    for repeat in ((await site.post(URL, headers=KEY)).json, await pay()):
+        assert (repeat["outcome"], repeat["reason"], repeat["retry"]) == ("aborted", "undone", "no")
+        assert "opened" not in repeat
+    found = (await site.get(f"/api/transactions/{opening['id']}/")).json
+    assert found["undone"] and "opened" not in found
+
+
+async def test_no_account_is_called_unknown_while_nobody_can_tell(site, bank, workers):
+    bank.read_refusal = "no_majority"
+    payment = await site.post("/api/transactions/", {"sender": 1, "receiver": 61, "amount": 2})
+    assert (payment.status, payment.json["retry"]) == (503, "same_key")
+    for path in (f"{URL}61/", f"{URL}61/replicas/", "/accounts/61/"):
+        assert (await site.get(path)).status == 503, path
+
+
+async def test_form_opens_once_however_often_it_is_sent(site, bank):
+    await site.sign_in()
+    bank.verdicts = ["unknown"]
+    unanswered = await site.form("/accounts/", count=2, key="form-1")
+    assert unanswered.status == 422 and 'value="form-1"' in unanswered.text
+    for _ in range(2):
+        assert (await site.form("/accounts/", count=2, key="form-1")).headers["location"] == "/accounts/61/"
+    assert (await site.form("/accounts/", count=0, key="form-2")).status == 422
+    assert bank.last_account == 62
+
+
+async def test_form_gets_a_new_key_after_an_abort(site, bank):
+    await site.sign_in()
+    bank.verdicts = ["lost"]
+    await site.form("/accounts/", count=1, key="form-1")
+    aborted = await site.form("/accounts/", count=1, key="form-1")
+    assert "is aborted" in aborted.text and 'value="form-1"' not in aborted.text
+
+
+async def test_pages_and_the_live_state_follow_the_reports_of_the_present_incarnation(
+    site, workers, monkeypatch
+):
+    from bankweb.observatory.live import live_feed
+    from bankweb.orchestration import births
+    from bankweb.redistribution.owners import OwnersWatch
+
+    status = workers[4].status | {"births": [[60, 0], [70, 2]]}
+    monkeypatch.setattr(type(workers[4]), "status", status)
+    await workers[4].report()
+    await until(lambda: births.last_account() == 70)
+    OwnersWatch().on_report(4, status, [], 0)
+    await until(lambda: live_feed().state.get("births") == [60, 0, 70, 2])
+    monkeypatch.setattr(type(workers[4]), "status", status | {"incarnation": 2, "births": []})
+    await workers[5].report()
+    await until(lambda: births.last_account() == 60 and "births" not in live_feed().state)
