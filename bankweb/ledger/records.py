@@ -133,7 +133,8 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
         """With the bank's answer, even if its outcome is still ``unknown``."""
         sent_in = self.incarnation or gateway().incarnation or incarnation()
         transaction = transaction_of(result, self.reference)
-        transaction.latency_ms = 0.0  # nobody has seen when it ended; the question's time is not its own
+        if self.body:  # this answers a later question, whose time is not the transaction's
+            transaction.latency_ms = 0.0
         if result.final and result.resolved_in > sent_in:  # its slot may exist only in that incarnation
             transaction.resolved_in = result.resolved_in
         record = replace(self, body=encode(transaction), incarnation=sent_in, bank=self.bank or identity())

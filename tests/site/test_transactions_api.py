@@ -18,6 +18,7 @@ async def test_committed_transfer_reports_its_log_position(site: Site, bank: Fak
     assert body["positions"] == [{"cluster": 1, "ballot": [1, 1], "slot": 1, "index": 0}]
     assert body["accounts"] == {"1": {"version": 1, "balance": 7}, "2": {"version": 1, "balance": 13}}
     assert (body["kind"], body["clusters"], body["reason"], body["epoch"]) == ("intra", [1], None, 0)
+    assert body["latency_ms"] == 1.5
     assert answer.headers["session-position"] == "1=1,2=1"
     assert bank.balances[1] == 7
 
