@@ -163,15 +163,17 @@ def _commands(bank: SweptBank) -> Iterator[Feature]:
     yield Feature("simulate 2,000 steps", simulate, is_repeatable=False)
 
 
-def _operating(bank: SweptBank) -> Iterator[Feature]:
-    def move(path: str, **body: bool) -> None:
-        state = json.loads(bank.ask(f"/api/{path}", body))
-        while not state["ended"]:
-            time.sleep(0.2)
-            state = json.loads(bank.ask(f"/api/redistributions/{state['id']}/"))
-        if state["status"] != "done":
-            raise UsageError(f"{path} is {state['status']}: {state['reason']}")
+def redistribute(bank: SweptBank, path: str, **body: Any) -> None:
+    state = json.loads(bank.ask(f"/api/{path}", body))
+    while not state["ended"]:
+        time.sleep(0.2)
+        state = json.loads(bank.ask(f"/api/redistributions/{state['id']}/"))
+    if state["status"] != "done":
+        raise UsageError(f"{path} is {state['status']}: {state['reason']}")
 
+
+def _operating(bank: SweptBank) -> Iterator[Feature]:
+    move = partial(redistribute, bank)
     count = 40_000 * bank.scale
     bank.command(f"bench --bank data --preset communities --transactions {count} --bulk 10000")
     once = partial(Feature, is_repeatable=False)
@@ -179,6 +181,19 @@ def _operating(bank: SweptBank) -> Iterator[Feature]:
     yield once("adding a cluster", partial(bank.ask, "/api/clusters/", {}))
     yield once("filling it", partial(move, "clusters/4/fill/", dry_run=False))
     yield once("draining the first", partial(move, "clusters/1/drain/"))
+
+
+def _opening(bank: SweptBank) -> Iterator[Feature]:
+    for client in ("folder", "url"):
+        for call in (
+            "open_accounts()",
+            "transfer(1, {}.open_accounts().opened[0], 1)",
+            "open_accounts(4096)",
+        ):
+            statement = f"{client}.{call.format(client)}"
+            yield Feature(
+                statement, partial(bank.python, statement), grows=False, is_repeatable="4096" not in call
+            )
 
 
 def _starting(bank: SweptBank) -> Iterator[Feature]:
@@ -189,5 +204,5 @@ def _starting(bank: SweptBank) -> Iterator[Feature]:
 
 GROUPS: Final = {
     "read": _reading, "client": _calling, "pay": _paying, "move": _operating, "command": _commands,
-    "start": _starting,
+    "open": _opening, "start": _starting,
 }  # fmt: skip

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from benchmarks import grown
 from benchmarks.features import AGED, GROUPS, KEYED, PERSONAL, give_a_past
 from benchmarks.swept_bank import Cost, SweptBank
 from consensus.cli.bench.harness import Figure, Group, Report, run_program
@@ -80,7 +81,10 @@ async def measure(
 
 async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     groups, checkout = options.only or list(GROUPS), options.checkout.resolve()
-    await measure(report, groups, options.rounds, options.duration, checkout, options.accounts)
+    if options.grown:
+        await grown.measure(report, options.rounds, checkout, options.grown)
+    else:
+        await measure(report, groups, options.rounds, options.duration, checkout, options.accounts)
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -91,6 +95,10 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument(
         "--duration", type=float, default=REPEAT_S, help="seconds to repeat a feature for (0.5)"
     )
+    parser.add_argument(
+        "--grown", type=int, nargs="?", const=grown.ACCOUNTS, metavar="ACCOUNTS",
+        help="instead, compare banks that have opened so many accounts (1,000,000) with one that began so",
+    )  # fmt: skip
     return run_program("bench-wide", parser, argv, _benchmark)
 
 

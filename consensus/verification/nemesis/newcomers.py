@@ -3,7 +3,7 @@
 import asyncio
 import itertools
 from random import Random
-from typing import Final
+from typing import Any, Final
 
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
@@ -65,5 +65,5 @@ class Newcomers:
             accounts = [topology.accounts, self._random.choice(self._newest())]
             destination = self._random.choice(topology.clusters)
             nodes = [node for node in topology.nodes if node not in destination.members]  # only leaders act
-            order = {"plan": plan, "part": part, "to": destination.id, "accounts": accounts}
+            order: dict[str, Any] = {"plan": plan, "part": part, "to": destination.id, "accounts": accounts}
             await asyncio.gather(*(admin.ask_one(node, "move", **order) for node in nodes))
