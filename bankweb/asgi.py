@@ -42,7 +42,7 @@ from bankweb.ledger.ambient import ambient
 from bankweb.ledger.visits import Visits
 from bankweb.observatory.consumers import LiveConsumer
 from bankweb.observatory.live import live_feed
-from bankweb.orchestration import growth, start_over
+from bankweb.orchestration import start_over
 from bankweb.orchestration.actions import LinkFaultsAtConnection, SealsLeftBehind
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.consumers import WorkerConsumer
@@ -52,7 +52,6 @@ from bankweb.redistribution.last_traffic import keeper
 from bankweb.redistribution.partitions import partitions
 from bankweb.redistribution.partitions import records as partition_records
 from bankweb.redistribution.service import redistributions
-from bankweb.redistribution.traffic import gatherer
 from bankweb.redistribution.trigger import trigger
 from bankweb.rest.body_limit import BodyLimit
 from bankweb.sockets import Paced
@@ -131,7 +130,6 @@ keeper()
 connections().listeners.append(LinkFaultsAtConnection())
 connections().listeners.append(SealsLeftBehind())
 gateway.bulk_hindrance = lost_keys.hindrance
-growth.before_restarts.append(lambda: gatherer().gather(fresh_s=0))  # the traffic, for the plan that fills
 start_over.background_work |= {
     "a benchmark": lambda: benchmarks().running,
     "a scenario or a verification": lambda: lab().running,

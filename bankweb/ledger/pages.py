@@ -77,7 +77,7 @@ async def cluster(request: HttpRequest) -> HttpResponse:
         "exposed": hosts.exposed_nodes(),
         "waiting": hosts.waiting_nodes(),
         "sealed": hosts.sealed_nodes(),
-        "conflict": hosts.topology_conflict(),
+        "change": hosts.unfinished_change(),
     }
     return render(request, "cluster.html", context)
 

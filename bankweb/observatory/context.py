@@ -96,6 +96,7 @@ def shell(request: HttpRequest) -> dict[str, Any]:
             # The name of the session cookie ends with the bank's id.
             "id": settings.SESSION_COOKIE_NAME.rpartition("_")[2],
             "clusters": len(bank_topology.clusters),
+            "cluster_ids": ",".join(map(str, sorted(bank_topology.cluster_by_id))),
             "nodes": len(bank_topology.nodes),
             "accounts": births.last_account(),
             "initial_accounts": bank_topology.accounts,

@@ -83,7 +83,7 @@ def contents(path: Path) -> Contents:
     label = read(path)
     if label.contents is not None and label.stamp == stamp and label.fault_times is not None:
         return label.contents
-    clusters = [cluster["nodes"] for cluster in recording.header["topology"]["clusters"]]
+    clusters = [cluster["nodes"] for cluster in recording.whole_header()["topology"]["clusters"]]
     outages = islice(recording.between(0, END_OF_TIME_US, FAULT_KINDS), NOTABLE_EVENTS_MAX)
     faults = [event for event in outages if not event.get("planned")]
     hit = sorted({event["n"] for event in faults if event["k"].startswith("node.")})

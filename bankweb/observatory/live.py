@@ -1,7 +1,7 @@
 """The live feed: merges the trace events of all nodes into one stream and one state, for browsers to show.
 
 The feed is divided into *runs*, each with a separate recording. A new run begins when the site starts, when
-the bank is rolled back or gains a cluster, and when recording resumes after a full disk.
+the bank is rolled back, and when recording resumes after a full disk.
 
 The site sends these JSON text messages to browsers on ``/ws/live/``:
 
@@ -37,6 +37,7 @@ message.
 * ``agg`` (a periodic summary) with the node number 0: its ``nodes`` holds the node statuses that have
   changed. These events are added at most once per tick, the interval between two frames.
 * ``node.up`` and ``node.down`` without ``inc``: a node's control connection has opened or closed.
+* ``cluster.add`` and ``cluster.remove``: the bank's list of clusters has changed.
 * ``ctl``: an action of a user of this site (actor, cmd, args, result).
 """
 
@@ -55,7 +56,7 @@ from bankweb.observatory import bank_identity, checks
 from bankweb.observatory.always_on import AlwaysOn
 from bankweb.observatory.backpressure import Backpressure
 from bankweb.observatory.browser import Browser
-from bankweb.orchestration import disks, growth, processes
+from bankweb.orchestration import disks, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.clocks import clocks
 from bankweb.orchestration.experiments import experiments
@@ -84,8 +85,6 @@ AHEAD_MAX_US: Final = 10_000_000
 """No event is dated further ahead of the site's clock, since a recording's time never goes back."""
 _TIME_KEYS: Final = ("ts", "series", "links", "heat")
 """The parts of the displayed state that are ordered or aged by time."""
-_TOPOLOGY_KEYS: Final = ("clusters", "paxos", "nodes")
-"""The parts of the displayed state that have an entry for each cluster or node."""
 _SITE_STATE_KEYS: Final = ("cuts", "checks", "experiments", "ambient")
 """The parts of the displayed state that come from the site and not from the nodes."""
 
@@ -207,19 +206,17 @@ class LiveFeed(Listener):
         # A paused process loses its connection because it answers no pings, but it does not count as down.
         if processes.state(node) == "paused":
             return
-        event = {"k": "node.down", "n": node, "why": connections().nodes[node].disconnect_reason}
-        if growth.progress() and processes.state(node) != "killed":
-            event |= {"why": "it restarts while a cluster is added", "planned": True}
-        self.on_event(event)
+        self.on_event({"k": "node.down", "n": node, "why": connections().nodes[node].disconnect_reason})
 
     def on_topology(self) -> None:
-        """Begin a new run, because a recording has one topology. Only the added clusters start empty."""
         self.tick()
-        fresh_state = fold.begin(_new_run()[1])
-        added = [cluster for cluster in fresh_state["clusters"] if cluster not in self.state["clusters"]]
-        self._begin_run(self.state | {name: fresh_state[name] | self.state[name] for name in _TOPOLOGY_KEYS})
-        for cluster in added:
-            self.on_event({"k": "mark", "text": f"Cluster {cluster} has joined the bank, without accounts."})
+        shown, serving = self.state["clusters"], events.plain_topology(topology().clusters)["clusters"]
+        for id in [int(id) for id in shown if int(id) not in topology().cluster_by_id]:
+            heir = topology().heir_of(id)
+            self.on_event({"k": "cluster.remove", "id": id} | ({"heir": heir} if heir != id else {}))
+        for cluster in serving:
+            if str(cluster["id"]) not in shown:
+                self.on_event({"k": "cluster.add", **cluster})
 
     def on_event(self, event: dict[str, Any]) -> None:
         self._add({"ts": now_us(), **event})

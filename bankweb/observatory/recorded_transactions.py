@@ -45,8 +45,9 @@ def _read_rows(path: Path, recording: Recording) -> transactions.Rows:
         # An automatic recording (a folder) changes by gaining newer events, so its cached rows are extended.
         # A saved recording (a file) that has changed is read again from the start.
         if rows is None or (cached_stamp != stamp and not path.is_dir()):
-            rows = transactions.Rows(transactions.clusters_of(recording.header))
+            rows = transactions.Rows({})
         if cached_stamp != stamp:
+            rows.cluster_by_node |= transactions.clusters_of(recording.whole_header())
             events = recording.events_containing(TX_EVENT_MARKER, after=rows.last)
             rows.add_events(event for event in events if event["k"] in transactions.KINDS)
         _rows_cache[path] = (stamp, rows)
@@ -93,7 +94,7 @@ def transaction_steps(path: Path, tx: str) -> schemas.RecordedSteps | None:
     reported = sorted(transactions.with_convoy(steps_of(tx), steps_of), key=lambda event: event["q"])
     steps = transactions.without_replays(reported)
     nodes_by_cluster = {
-        cluster["id"]: cluster["nodes"] for cluster in recording.header["topology"]["clusters"]
+        cluster["id"]: cluster["nodes"] for cluster in recording.whole_header()["topology"]["clusters"]
     }
     clusters = [schemas.RecordedCluster(id, nodes_by_cluster[id]) for id in transaction.clusters]
     shared: dict[str, Any] = asdict(transaction_summary(transaction)) | {"clusters": clusters}

@@ -64,7 +64,7 @@ def export_pieces(path: Path, form: str, first: int | None, last: int | None) ->
     state = state_before(recording, first)
     events = recording.between(first, end if last is None else last)
     piece = bytearray()
-    for line in EXPORT_FORMATS[form].export(recording.header, state, events):
+    for line in EXPORT_FORMATS[form].export(recording.whole_header(), state, events):
         piece += line.encode()
         if len(piece) >= PIECE_BYTES:
             yield bytes(piece)

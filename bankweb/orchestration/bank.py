@@ -1,64 +1,59 @@
-"""The topology of the bank that this site serves. While the site runs, it can only gain clusters."""
+"""The topology of the bank that this site serves: its file, and then the bank's own list of clusters."""
 
-import logging
-from functools import cache, lru_cache
+from functools import cache
 from pathlib import Path
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 
+from consensus.client.admin_client import AdminClient
+from consensus.client.connection import BankIdentity
 from consensus.protocol import topology_file
 from consensus.protocol.topology import Topology
-from consensus.supervisor.folder import has_grown
 
-_log = logging.getLogger(__name__)
+
+class _Bank:
+    def __init__(self, file: Topology) -> None:
+        self.topology = file
+        self.admin = AdminClient(file, settings.BANK_SECRET)
 
 
 @cache
+def _bank() -> _Bank:
+    try:
+        return _Bank(_load())
+    except topology_file.TopologyError as error:
+        raise ImproperlyConfigured(f"topology {error}") from error
+
+
+forget = _bank.cache_clear
+
+
 def topology() -> Topology:
     """The bank's topology. Whoever keeps a part of it must also listen to ``Listener.on_topology``.
 
     Raises:
         ImproperlyConfigured: the file cannot be read; the message names the file and the invalid key.
     """
-    try:
-        return _load()
-    except topology_file.TopologyError as error:
-        raise ImproperlyConfigured(f"topology {error}") from error
+    return _bank().topology
 
 
-def topology_in_file() -> Topology:
-    """The file's present topology if clusters were added to it, and otherwise :func:`topology`."""
-    try:
-        in_file = _load()
-    except topology_file.TopologyError as error:
-        _log.warning("the site keeps its topology: %s", error)
-        return topology()
-    return in_file if has_grown(topology(), in_file) else topology()
+async def look_up(identity: BankIdentity) -> bool:
+    """Ask the nodes for their list. Returns whether :func:`topology` has changed.
 
-
-def take_added_clusters() -> bool:
-    """Let :func:`topology` return :func:`topology_in_file`. Returns whether that is a change."""
-    if topology_in_file() is topology():
-        return False
-    topology.cache_clear()
-    topology()
-    return True
+    The site dials them for it, since a node of any bank could dial the site.
+    """
+    bank = _bank()
+    async with bank.admin as admin:
+        await admin.follow()
+    former = bank.topology
+    if not identity.excludes(admin.bank):
+        bank.topology = admin.topology
+    return bank.topology != former
 
 
 def _load() -> Topology:
     file_in_data_folder = Path(settings.BANK_DATA) / "nodes.yaml"
     bundled_file = Path(settings.BASE_DIR) / "config" / "nodes.yaml"
     default_file = file_in_data_folder if file_in_data_folder.exists() else bundled_file
-    path = Path(settings.BANK_TOPOLOGY or default_file)
-    try:
-        content = path.read_bytes()
-    except OSError:
-        return topology_file.load(path)  # it explains the error
-    return _parsed(path, content)
-
-
-@lru_cache(maxsize=1)
-def _parsed(path: Path, _content: bytes) -> Topology:
-    """Nodes that the site does not know dial several times a second, and parsing is slow."""
-    return topology_file.load(path)
+    return topology_file.load(Path(settings.BANK_TOPOLOGY or default_file))

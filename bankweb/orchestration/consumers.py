@@ -10,7 +10,7 @@ import logging
 from typing import Any, Final
 
 from bankweb.authorization import has_bank_secret
-from bankweb.orchestration.bank import topology_in_file
+from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import Connection, connections
 from bankweb.sockets import BusySocket
 from consensus.net import releases
@@ -100,13 +100,13 @@ class WorkerConsumer(BusySocket):
         if not isinstance(message, Hello):
             await self._refuse(CLOSE_BAD_HELLO, f"{type(message).__name__} came before a hello")
             return False
-        if message.node not in connections().nodes and message.node in topology_in_file().nodes:
-            # Until it is formed, an added cluster would only make the bank look broken. Its nodes dial again.
-            if not message.incarnation:
-                await self._close_if_open(CLOSE_BAD_HELLO)
-                return False
-            connections().follow_topology()
-        if message.role != Role.OPERATOR or message.node not in connections().nodes:
+        if message.role == Role.OPERATOR and message.node not in connections().nodes:
+            # Its cluster is retired, or about to be added. The node dials again.
+            if message.incarnation and message.node not in topology().listed_nodes:
+                connections().follow_topology_soon()
+            await self._close_if_open(CLOSE_BAD_HELLO)
+            return False
+        if message.role != Role.OPERATOR:
             hello_summary = f"role {message.role!r}, node {message.node}"
             await self._refuse(CLOSE_BAD_HELLO, f"the hello is not acceptable ({hello_summary})")
             return False

@@ -1,11 +1,7 @@
-"""Adds a cluster to the live bank. The supervisor does the work, so that it goes on if the site dies.
-
-The site takes up the cluster when its nodes report as formed (:mod:`bankweb.orchestration.consumers`).
-"""
+"""Adds a cluster to the live bank. The supervisor does the work, so that it goes on if the site dies."""
 
 import asyncio
 import hashlib
-from collections.abc import Awaitable, Callable
 from typing import Final
 
 from django.http import HttpRequest
@@ -24,14 +20,13 @@ from bankweb.orchestration import processes
 from bankweb.orchestration.actions import run_logged
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
-from bankweb.orchestration.nodes import state_of
 from bankweb.rest.problems import Problem
 from consensus.protocol.types import ClusterId, NodeId
 from consensus.supervisor.growth import commands_for_hosts
 
 POLL_S: Final = 0.2
 REPORTS_WAIT_S: Final = 5.0
-"""How long the answer waits for restarted nodes to report to the site again."""
+"""How long the answer waits for the new nodes to report to the site."""
 KEY: Final = OpenApiParameter(
     "Idempotency-Key",
     {"type": "string", "minLength": 1, "maxLength": KEY_BYTES_MAX, "pattern": r"^[ -~]+$"},
@@ -44,9 +39,6 @@ _ON_KUBERNETES: Final = (
     "`helm upgrade bank config/kubernetes/chart --values values.yaml`, `kubectl rollout status deploy/site`, "
     "`kubectl exec deploy/site -- pod init` and `sh config/kubernetes/rollout.sh resume`"
 )
-
-before_restarts: list[Callable[[], Awaitable[None]]] = []
-"""Each of these saves something that the nodes keep only in memory."""
 
 
 def refusal() -> str:
@@ -69,13 +61,13 @@ def unfinished() -> ClusterId:
     return status.cluster if status else 0
 
 
-async def add_for(request: HttpRequest) -> ClusterId:
+async def add_for(request: HttpRequest, size: int = 0) -> ClusterId:
     if is_doubled(key := idempotency_key(header_of(request))):
         raise doubled_problem(key)
-    return await add_cluster(actor_of(request), key, owner_of(request))
+    return await add_cluster(actor_of(request), key, owner_of(request), size)
 
 
-async def add_cluster(actor: str, key: str = "", owner: str = "") -> ClusterId:
+async def add_cluster(actor: str, key: str = "", owner: str = "", size: int = 0) -> ClusterId:
     """Add a cluster, or complete the one that is half added. ``key`` is an Idempotency-Key of ``owner``."""
     hashed_key = hashlib.sha256(f"{owner}\n{key}".encode()).hexdigest()[:32] if key else ""
     arguments: dict[str, ClusterId] = {}
@@ -83,9 +75,7 @@ async def add_cluster(actor: str, key: str = "", owner: str = "") -> ClusterId:
     async def add() -> None:
         if not processes.has_supervisor():
             raise Problem("conflict", refusal())
-        for save in before_restarts:
-            await save()
-        arguments["cluster"] = await processes.ask_supervisor("grow", key=hashed_key)
+        arguments["cluster"] = await processes.ask_supervisor("grow", key=hashed_key, size=size)
         await _wait_until_complete(arguments["cluster"])
 
     await run_logged(actor, "add-cluster", arguments, add)
@@ -103,13 +93,13 @@ async def _wait_until_complete(cluster: ClusterId) -> None:
         if status.failure:
             raise Problem("unconfirmed", status.failure)
         await asyncio.sleep(POLL_S)
-    connections().follow_topology()
+    await connections().follow_topology()
     for _ in range(round(REPORTS_WAIT_S / POLL_S)):
-        if all(map(_has_reported, connections().nodes)):
+        if all(map(_has_reported, topology().listed_by_id[cluster].members)):
             return
         await asyncio.sleep(POLL_S)
 
 
 def _has_reported(node: NodeId) -> bool:
-    status = connections().nodes[node].status
-    return state_of(node) != "down" and "role" in status and status["clusters"] == len(topology().clusters)
+    view = connections().nodes.get(node)
+    return view is None or "role" in view.status

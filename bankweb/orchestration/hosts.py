@@ -40,7 +40,7 @@ def exposed_nodes() -> list[NodeId]:
 
 def waiting_nodes() -> list[NodeId]:
     """The nodes that wait for the operator's ``init``. A supervisor forms the cluster that it adds."""
-    if _unfinished_adding():
+    if unfinished_change():
         return []
     return [node for node, view in connections().nodes.items() if view.status.get("formed") is False]
 
@@ -51,24 +51,8 @@ def sealed_nodes() -> dict[NodeId, str]:
     return {node: each["sealed"] for node, each in statuses.items() if each.get("sealed") and each["formed"]}
 
 
-def topology_conflict() -> str:
-    """Advice for the operator if the site and a node disagree on the number of clusters; otherwise ""."""
-    if adding := _unfinished_adding():
-        return adding
-    site_cluster_count = len(topology().clusters)
-    cluster_counts = {
-        node: view.status.get("clusters", site_cluster_count) for node, view in connections().nodes.items()
-    }
-    if max(cluster_counts.values()) > site_cluster_count:
-        return "a cluster was added that this site lacks; restart the site with the new topology file"
-    outdated_nodes = [node for node, count in cluster_counts.items() if count < site_cluster_count]
-    if outdated_nodes:
-        names = ", ".join(f"n{node}" for node in outdated_nodes)
-        return f"a cluster is missing in the topology of {names}; copy the new file there and run rollout"
-    return ""
-
-
-def _unfinished_adding() -> str:
+def unfinished_change() -> str:
+    """What the supervisor does to the clusters, or why that has stopped; otherwise ""."""
     status = processes.growth()
     if status is None or not status.cluster:
         return ""

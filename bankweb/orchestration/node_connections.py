@@ -14,7 +14,7 @@ from functools import cache
 from typing import Any, Final
 
 from bankweb.orchestration import processes
-from bankweb.orchestration.bank import take_added_clusters, topology
+from bankweb.orchestration.bank import look_up, topology
 from bankweb.orchestration.liveness import CHECK_INTERVAL_S, SILENT_S, WATCHED_SILENT_S, Pulse, UnblockedClock
 from bankweb.rest.problems import Problem, Unanswered
 from bankweb.tasks import start
@@ -33,9 +33,11 @@ ASK_DEADLINE_S: Final = 1.0
 OUTSTANDING_MAX: Final = 256
 IDLE_HZ: Final = 1.0
 LIVE_HZ: Final = 10.0
+LOOK_UP_PAUSE_S: Final = 0.5
+CLOSE_RETIRED: Final = 4404
 CLOSE_REPLACED: Final = 4409
 CLOSE_SILENT: Final = 4410
-"""Websocket close codes: the node has opened a newer connection, or it has stopped reporting."""
+"""Websocket close codes: the node has left the bank, has opened a newer connection, or is silent."""
 _DEFAULT_DETACH_REASON: Final = "its control connection ended"
 
 type Send = Callable[[bytes], Awaitable[None]]
@@ -59,7 +61,7 @@ class Listener:
         """The site itself has emitted a trace event. The event has no sequence number yet."""
 
     def on_topology(self) -> None:
-        """The site's topology has just gained a cluster."""
+        """The site's topology has just changed."""
 
 
 class Connection:
@@ -106,18 +108,35 @@ class NodeConnections:
         self.audit_cut_lock = asyncio.Lock()
         self.silence_clock = UnblockedClock()
         self._liveness_task: asyncio.Task[None] | None = None
+        self._look_up_task: asyncio.Task[None] | None = None
+        self._look_up_lock = asyncio.Lock()
         self._member_steps = MemberSteps()
         self._report_hz = IDLE_HZ
         self._detail: dict[str, int] = {"level": 0}
 
-    def follow_topology(self) -> None:
-        """Take up the clusters that were added to the topology file since the site has read it."""
-        if not take_added_clusters():
-            return
-        # A new dictionary, since a task may be waiting in the middle of a loop over the old one.
-        self.nodes = {node: self.nodes.get(node) or NodeView(node) for node in topology().nodes}
-        for listener in self.listeners:
-            listener.on_topology()
+    async def follow_topology(self) -> None:
+        """Take up the bank's present list of clusters, and the addresses of replaced nodes."""
+        async with self._look_up_lock:
+            if not await look_up(self.identity):
+                return
+            for node, view in self.nodes.items():
+                if node not in topology().nodes and view.connection is not None:
+                    view.connection.commands.fail(_connection_lost(node))
+                    start(view.connection.close(CLOSE_RETIRED))
+            # A new dictionary, since a task may be waiting in the middle of a loop over the old one.
+            self.nodes = {node: self.nodes.get(node) or NodeView(node) for node in topology().nodes}
+            for listener in self.listeners:
+                listener.on_topology()
+
+    def follow_topology_soon(self) -> None:
+        """A node has said something that the site's topology does not explain."""
+
+        async def follow() -> None:
+            await self.follow_topology()
+            await asyncio.sleep(LOOK_UP_PAUSE_S)
+
+        if self._look_up_task is None or self._look_up_task.done():
+            self._look_up_task = start(follow())
 
     # --- connections, as opened and closed by the websocket consumer --------
 
@@ -139,9 +158,9 @@ class NodeConnections:
         start(self._send_report_settings(connection.node))
 
     def detach(self, connection: Connection, why: str = _DEFAULT_DETACH_REASON) -> None:
-        view = self.nodes[connection.node]
+        view = self.nodes.get(connection.node)
         connection.commands.fail(_connection_lost(connection.node))
-        if view.connection is connection:
+        if view is not None and view.connection is connection:
             view.connection, view.disconnect_reason = None, why
             for listener in self.listeners:
                 listener.on_disconnect(connection.node)
@@ -152,10 +171,10 @@ class NodeConnections:
         return max(int(view.status.get("incarnation") or 0) for view in self.nodes.values())
 
     def is_up(self, node: NodeId) -> bool:
-        view = self.nodes[node]
-        return view.connection is not None and not view.pulse.is_silent(
-            self.silence_clock.seconds(), self._silent_s
-        )
+        view = self.nodes.get(node)
+        if view is None or view.connection is None:
+            return False
+        return not view.pulse.is_silent(self.silence_clock.seconds(), self._silent_s)
 
     @property
     def _silent_s(self) -> float:
@@ -169,7 +188,7 @@ class NodeConnections:
             silent_nodes = [node for node in self.connected() if not self.is_up(node)]
             if silent_nodes:
                 await processes.refresh()
-            for node in silent_nodes:
+            for node in self.nodes.keys() & silent_nodes:
                 self._close_if_silent(node)
 
     def _close_if_silent(self, node: NodeId) -> None:
@@ -185,6 +204,8 @@ class NodeConnections:
 
     def handle_message(self, connection: Connection, message: Any) -> bool:
         """Handle a message from a node. Return False if its type is not one that nodes may send."""
+        if connection.node not in self.nodes:
+            return True  # its connection is being closed
         self.nodes[connection.node].pulse.beat(self.silence_clock.seconds(), self._silent_s)
         if isinstance(message, CommandReply):
             connection.commands.on_reply(message)
@@ -192,6 +213,8 @@ class NodeConnections:
         if isinstance(message, Telemetry):
             view = self.nodes[connection.node]
             view.status = message.status
+            if _has_news(view):
+                self.follow_topology_soon()
             view.reported_at = time.monotonic()
             view.reports += 1
             view.dropped += message.dropped
@@ -257,6 +280,13 @@ class NodeConnections:
     def on_event(self, event: dict[str, Any]) -> None:
         for listener in self.listeners:
             listener.on_event(event)
+
+
+def _has_news(view: NodeView) -> bool:
+    serving = topology().cluster_by_id.keys()
+    return (
+        view.life > topology().nodes[view.node].life or set(view.status.get("serving") or serving) != serving
+    )
 
 
 def _connection_lost(node: NodeId) -> Problem:

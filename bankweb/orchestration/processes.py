@@ -134,9 +134,9 @@ async def act(operation: str, node: NodeId) -> None:
     _update(node, status)
 
 
-async def ask_supervisor(operation: str, node: NodeId | None = None, *, key: str = "") -> Any:
+async def ask_supervisor(operation: str, node: NodeId | None = None, *, key: str = "", **more: int) -> Any:
     try:
-        return await control_socket.ask(_socket_path(), operation, node, key=key)
+        return await control_socket.ask(_socket_path(), operation, node, key=key, **more)
     except control_socket.NoResponseError as error:
         if isinstance(error.__cause__, FileNotFoundError | ConnectionRefusedError):
             raise Problem("unavailable", str(error)) from error

@@ -25,15 +25,23 @@ class Clusters(BankView):
         rows = list((await clusters.rows()).values())
         return ClusterPage(results=rows, next=None, scope=await scope.of(owner_of(request)))
 
-    @documented("Add a cluster", params=(growth.KEY,), errors=(409, 503), statuses=(201,))
+    @documented(
+        "Add a cluster",
+        body=schemas.NewCluster,
+        is_body_optional=True,
+        params=(growth.KEY,),
+        errors=(409, 503),
+        statuses=(201,),
+    )
     async def post(self, request: HttpRequest) -> Answer[ClusterStanding]:
-        """Starts and forms a cluster like the first, without accounts, and restarts the other nodes in turn.
+        """Starts and forms a cluster without accounts. The body may be left out.
 
-        It needs an admin, and takes about a second for each node. If an earlier adding was interrupted, the
-        request completes that one instead. 409 says why nothing was done: a node is down, an experiment runs,
-        or the bank is at its limit of nodes. For a bank with its own topology file, it gives the commands.
+        It needs an admin, and restarts no node. If an earlier adding was interrupted, the request completes
+        that one instead. 409 says why nothing was done: an experiment runs, or the bank is at its limit of
+        nodes. For a bank with its own topology file, it gives the commands.
         """
-        cluster = await growth.add_for(request)
+        options = read_body(request, schemas.NewCluster) if read_bytes(request) else schemas.NewCluster()
+        cluster = await growth.add_for(request, options.nodes or 0)
         return Answer((await clusters.rows())[cluster], status=201)
 
 

@@ -66,6 +66,12 @@ class FillOptions(RequestBody):
     dry_run: Annotated[bool, about("Only make the plan, which `apply/` carries out."), example(True)] = False
 
 
+class NewCluster(RequestBody):
+    nodes: (
+        Annotated[int, Meta(ge=1, le=30), about("By default, as many as the first cluster has.")] | UnsetType
+    ) = UNSET
+
+
 class AccountsToMove(FillOptions, kw_only=True):
     """Name accounts in `accounts`, in `ranges`, or in both."""
 

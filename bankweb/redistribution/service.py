@@ -18,7 +18,7 @@ from bankweb.ledger.gateway import incarnation
 from bankweb.ledger.undone import hear_of
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import experiments
-from bankweb.orchestration.hosts import topology_conflict
+from bankweb.orchestration.hosts import unfinished_change
 from bankweb.orchestration.node_connections import run_at_first_connection
 from bankweb.redistribution import exchange, records
 from bankweb.redistribution.conditions import would_slow
@@ -340,8 +340,8 @@ class Redistributions:
         row = self.active
         if row is not None and not (self.resting and unless_resting and row.key == unless_resting.key):
             raise self.refusal_during(row)
-        if conflict := topology_conflict():
-            raise Problem("conflict", conflict)
+        if change := unfinished_change():
+            raise Problem("conflict", change)
 
     def refusal_during(self, row: Redistribution, code: str = "conflict") -> Problem:
         detail = f"redistribution {row.key} is {row.status}"

@@ -53,7 +53,6 @@ def main(options: dict[str, Any]) -> int:
     steps = (
         "Start the new nodes.",
         f"On a host, form the new cluster: {project.command('init')} --topology FILE",
-        f"Restart the nodes with the new file: {project.command('rollout')} --topology FILE",
         "Fill the new cluster with accounts, on the site's map.",
     )
     instructions = topology_edit.next_steps(path, topology, steps)

@@ -202,6 +202,7 @@ async def _status(options: dict[str, Any]) -> int:
         raise command.UsageError("--position: goes with FILE, not with --status")
     async with AdminClient(*target_bank.locate(options)) as admin:
         try:
+            await admin.follow()
             await check_files(admin)
             is_checked = True
         except TimeoutError, ConnectionError:

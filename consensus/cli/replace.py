@@ -59,10 +59,7 @@ def main(options: dict[str, Any]) -> int:
         sys.stdout.write(
             f"{path}: node {node} is at {replacement.host}:{replacement.port}, life {replacement.life}\n"
         )
-    steps = (
-        "Start these nodes with empty data folders. The other nodes keep running.",
-        "Restart every site.",
-    )
+    steps = ("Start these nodes with empty data folders. The other nodes and the sites keep running.",)
     sys.stdout.write(topology_edit.next_steps(path, topology, steps))
     return 0
 

@@ -21,7 +21,7 @@ from consensus.sandbox.boards.commit_search import NAME as TWO_PHASE_COMMIT_SCOP
 from consensus.sandbox.boards.counterexample import StepBefore, create_search, step_before
 from consensus.sandbox.boards.failed_run import FailedRun, failed_run
 from consensus.sandbox.boards.rules import RULES, switched_off
-from consensus.simulation import exhaustive, seal_search
+from consensus.simulation import exhaustive, list_search, seal_search
 from consensus.simulation.abstract_log import waiting
 from consensus.simulation.abstract_log.scopes import SCOPES as LOG_SCOPES
 from consensus.simulation.abstract_log.search import LogSearch
@@ -37,10 +37,17 @@ RANDOM_START_MAX = 10**9
 SCOPE_GROUPS = {
     "abstract-log": [*LOG_SCOPES],
     "waiting": [*waiting.SCOPES],
-    "seals": [*seal_search.SCOPES],
+    "seals": [*seal_search.SCOPES, *list_search.SCOPES],
     # ``ballots`` comes last, since nobody has seen it end.
     "all": sorted(
-        [*LOG_SCOPES, *waiting.SCOPES, *seal_search.SCOPES, *exhaustive.SCOPES, TWO_PHASE_COMMIT_SCOPE],
+        [
+            *LOG_SCOPES,
+            *waiting.SCOPES,
+            *seal_search.SCOPES,
+            *list_search.SCOPES,
+            *exhaustive.SCOPES,
+            TWO_PHASE_COMMIT_SCOPE,
+        ],
         key="ballots".__eq__,
     ),
 }
@@ -103,6 +110,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
             *LOG_SCOPES,
             *waiting.SCOPES,
             *seal_search.SCOPES,
+            *list_search.SCOPES,
             *SCOPE_GROUPS,
         ),
         help="search every interleaving of a small bank, without seeds",
@@ -222,6 +230,8 @@ def _search(scope: str, disabled_rule: str) -> tuple[Found, StepBefore | None]:
     """The site's board has no abstract log and no seals, so a violation there gets no link."""
     if scope in seal_search.SCOPES:
         return seal_search.SealSearch(scope, _print_search_progress).run(), None
+    if scope in list_search.SCOPES:
+        return list_search.ListSearch(scope, _print_search_progress).run(), None
     with switched_off(disabled_rule):
         if scope in waiting.SCOPES:
             return waiting.WaitingSearch(scope).run(), None

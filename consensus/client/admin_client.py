@@ -19,10 +19,12 @@ from consensus.client.outage import SECRET_REFUSED
 from consensus.client.sealing import Sealing
 from consensus.net.releases import is_mismatch
 from consensus.protocol.births import births_in
+from consensus.protocol.cluster_list import HeardList
 from consensus.protocol.faults import ENDING
+from consensus.protocol.messages.control import Welcome
 from consensus.protocol.seals import next_number
 from consensus.protocol.shard_map import ShardMap
-from consensus.protocol.topology import Topology
+from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId, NodeId
 from consensus.wording import numbered
 
@@ -41,13 +43,22 @@ It returns the body of the reply, or None if no reply came.
 
 
 class AdminClient:
-    """Sends operator commands to the nodes. The connection to each node is opened on first use."""
+    """Sends operator commands to the nodes. The connection to each node is opened on first use.
+
+    ``topology`` follows the lists of clusters that these connections bring.
+    """
 
     def __init__(self, topology: Topology, secret: str) -> None:
         self.topology = topology
-        self._operators = {
-            node.id: Operator(node.host, node.port, secret, tls=node.tls) for node in topology.nodes.values()
-        }
+        self.bank = ""
+        """The identity that most nodes have named. Only the lists of that bank count."""
+        self._secret = secret
+        self._heard = HeardList(topology)
+        self._welcomes: dict[NodeId, Welcome] = {}
+        self._operators: dict[NodeId, Operator] = {}
+        self._nodes: dict[NodeId, Node] = {}
+        """Those of the file and of the list, without the retired ones."""
+        self._follow(topology)
         self._claim = Claim(partial(self.ask_one, timeout_s=CLAIM_TIMEOUT_S))
 
     async def __aenter__(self) -> Self:
@@ -58,6 +69,51 @@ class AdminClient:
 
     async def close(self) -> None:
         await asyncio.gather(*(operator.close() for operator in self._operators.values()))
+        self._welcomes.clear()
+
+    def _on_welcome(self, node: NodeId, welcome: Welcome) -> None:
+        self._welcomes[node] = welcome
+        present = [each for id, each in self._welcomes.items() if not self._operators[id].failure]
+        banks = [each.affiliation.bank for each in present if each.clusters]
+        if (bank := max([self.bank, *banks], key=banks.count)) != self.bank:
+            if self.bank:
+                self._heard.forget()
+            self.bank = bank
+        for each in present:
+            if each.affiliation.bank == bank and self._heard.hear(
+                each.incarnation, each.clusters, each.places
+            ):
+                self._follow(self._heard.topology)
+
+    def _follow(self, topology: Topology) -> None:
+        self.topology = topology
+        for id, node in topology.listed_nodes.items():
+            if id in self._operators:
+                self._operators[id].move(node.host, node.port)
+            else:
+                hear = partial(self._on_welcome, id)
+                self._operators[id] = Operator(
+                    node.host, node.port, self._secret, on_welcome=hear, tls=node.tls
+                )
+            self._nodes.pop(id, None)
+        self._nodes |= topology.nodes
+
+    async def follow(self, timeout_s: float = CLAIM_TIMEOUT_S) -> Topology:
+        """Connect to every node that the file or a node names, and return the bank's present topology."""
+        tried: set[NodeId] = set()
+        while nodes := self._nodes.keys() - tried:
+            tried |= nodes
+            await asyncio.gather(*(self._operators[node].answers(timeout_s) for node in nodes))
+        return self.topology
+
+    async def _ask_all(self, name: str, timeout_s: float, **args: Any) -> dict[NodeId, Any]:
+        """Like :meth:`ask`, for the nodes that serve. The first ones to answer may name further ones."""
+        asked = set(self._nodes)
+        replies = await self.ask(self._nodes, name, timeout_s=timeout_s, **args)
+        while nodes := self._nodes.keys() - asked:
+            asked |= nodes
+            replies |= await self.ask(nodes, name, timeout_s=timeout_s, **args)
+        return {node: reply for node, reply in replies.items() if node in self.topology.nodes}
 
     def operator(self, node: NodeId) -> Operator:
         """The connection to one node, which this client will close."""
@@ -120,15 +176,17 @@ class AdminClient:
             OperatorError: no node answers, and one has another protocol.
         """
         title = f"{title} (process {os.getpid()} on {socket.gethostname()})"
-        async with self._claim.held(self._operators, title) as incarnation:
-            self._require_same_protocol(self._operators)
+        async with self._claim.held(self._nodes, title) as incarnation:
+            self._require_same_protocol(self._nodes)
             yield incarnation
 
     async def statuses(
         self, nodes: Iterable[NodeId] | None = None, timeout_s: float = 1.0
     ) -> dict[NodeId, Status]:
         """The status of every node (or of ``nodes``) that replies."""
-        return await self.ask(self._operators if nodes is None else nodes, "status", timeout_s=timeout_s)
+        if nodes is None:
+            return await self._ask_all("status", timeout_s)
+        return await self.ask(nodes, "status", timeout_s=timeout_s)
 
     async def owner(self, account: AccountId) -> ClusterId | None:
         """The cluster that owns an account now; None when there is no such account.
@@ -140,7 +198,7 @@ class AdminClient:
             return None
         # A node's shard map has a row (account, cluster, epoch) for each account that has moved. Ask every
         # node for the one row that could be this account's, and merge the rows.
-        replies = await self.ask(self._operators, "map", timeout_s=ASK_TIMEOUT_S, after=account - 1, limit=1)
+        replies = await self._ask_all("map", ASK_TIMEOUT_S, after=account - 1, limit=1)
         shard_map = ShardMap(self.topology)
         for reply in replies.values():
             shard_map.learn_births(births_in(reply))
@@ -223,12 +281,12 @@ class AdminClient:
             TimeoutError: the bank was reset, but a cluster has no leader.
             OperatorError: too few nodes answer, or another operator's command is using the bank.
         """
-        sealing = Sealing(self.topology, self.call, "A reset", timeout_s / 3)
         async with self.exclusive("A reset"):
+            sealing = Sealing(self.topology, self.call, "A reset", timeout_s / 3)
             answers = await sealing.ask()
             if not answers:
                 await self.statuses()  # raises if the secret or the release is the cause
-            if hold_s and (silent := sorted(self._operators.keys() - answers.keys())):
+            if hold_s and (silent := sorted(self.topology.nodes.keys() - answers.keys())):
                 raise OperatorError(
                     f"this reset needs every node; no reply came from {numbered('node', silent)}"
                 )

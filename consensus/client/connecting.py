@@ -136,7 +136,7 @@ class _FolderClient(BankClient):
         except topology_file.TopologyError, OSError:
             return False
         node = self._topology_in_folder[1].nodes.get(link.node.id)
-        replacement = self.dispatcher.links.new_addresses.get(link.node.id)
+        replacement = self.topology.nodes.get(link.node.id)
         if (
             node is None
             or (node.host, node.port) == link.address

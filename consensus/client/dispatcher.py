@@ -35,6 +35,7 @@ from consensus.client.results import (
 from consensus.client.routing import Directory
 from consensus.client.session import Pending, Session, Sessions, Unsettled, complete_future
 from consensus.client.settling import Settling
+from consensus.protocol.cluster_list import HeardList
 from consensus.protocol.messages.client import (
     Leads,
     Open,
@@ -46,8 +47,8 @@ from consensus.protocol.messages.client import (
     Replies,
     Settled,
 )
-from consensus.protocol.messages.control import Place, Welcome
-from consensus.protocol.topology import Node, Topology
+from consensus.protocol.messages.control import Welcome
+from consensus.protocol.topology import Topology
 from consensus.protocol.types import ZERO_PREFIX, AccountId, ClusterId, SessionId, TxId, payer_of
 
 TICK_S: Final = 0.05
@@ -75,6 +76,7 @@ class Dispatcher:
         outage_message: Callable[[ClusterId], str],
     ) -> None:
         self.topology = topology
+        self._heard = HeardList(topology)
         self.incarnation = 0
         self.directory = Directory(topology)
         self.owner_of = self.directory.owner
@@ -451,29 +453,30 @@ class Dispatcher:
     # --- changes of the bank ----------------------------------------------
 
     def _update_members(self, welcome: Welcome) -> None:
-        for cluster, places in welcome.added.items():
-            if cluster not in self.channels:
-                self._add_cluster(cluster, places)
-            elif self._bank != self.identity.first_name:  # the new bank may have added it at other ports
-                self.links.follow_places(places)
-        self.links.follow_replacements(welcome.places)
+        if self._heard.hear(welcome.incarnation, welcome.clusters, welcome.places):
+            self._follow(self._heard.topology)
 
-    def _add_cluster(self, cluster: ClusterId, places: Iterable[Place]) -> None:
-        tls = self.topology.tls
-        nodes = tuple(Node(place.node, place.host, place.port, "", tls, place.life) for place in places)
-        self.topology = self.topology.with_cluster(cluster, nodes)
-        self.directory.follow(self.topology)
-        # A client that opens its sessions in advance in all clusters does so in the new cluster, too.
-        if self._eager_clusters == self.channels.keys():
-            self._eager_clusters.add(cluster)
-        channel = self.channels[cluster] = ClusterChannel(self.topology.cluster_by_id[cluster], self)
-        self._channel_by_node |= {node.id: channel for node in nodes}
+    def _follow(self, topology: Topology) -> None:
+        """A cluster that leaves the list keeps its channel, in which requests may still wait."""
+        is_eager_everywhere = self._eager_clusters >= self.topology.cluster_by_id.keys()
+        self.topology = topology
+        self.links.follow(topology)
+        self.directory.follow(topology)
+        for cluster in topology.clusters:
+            channel = self.channels.get(cluster.id)
+            if channel is None or channel.leadership.cluster.members != cluster.members:
+                channel = self.channels[cluster.id] = ClusterChannel(cluster, self)
+                self._channel_by_node |= dict.fromkeys(cluster.members, channel)
+        serving = topology.cluster_by_id.keys()
+        self._eager_clusters = set(serving) if is_eager_everywhere else serving & self._eager_clusters
+        self._readiness_changed.set()
 
     def _follow_identity(self) -> None:
         """Start over in a bank that was formed anew, so that it gets nothing meant for the former one."""
         former, self._bank = self._bank, self.identity.name
         if former and former != self._bank:
             self.incarnation = 0  # each bank counts its own
+            self._heard.forget()
             self._reset()
 
     def _adopt_incarnation(self, incarnation: int) -> bool:

@@ -6,7 +6,7 @@ A node drops a claim with the connection that made it, so a killed command leave
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -27,8 +27,10 @@ class Claim:
         self._titles: list[str] = []
 
     @asynccontextmanager
-    async def held(self, nodes: Iterable[NodeId], title: str) -> AsyncIterator[int]:
+    async def held(self, nodes: Collection[NodeId], title: str) -> AsyncIterator[int]:
         """Claim ``nodes`` within the block. A nested block renews the claim, as a restarted node needs.
+
+        ``nodes`` may grow while they answer.
 
         The block gets the highest incarnation among the nodes that replied, or 0.
 
@@ -36,13 +38,14 @@ class Claim:
             BankBusyError: a node is claimed by somebody else.
             OperatorError: the nodes are not all of one bank.
         """
-        node_ids = list(nodes)
+        node_ids: list[NodeId] = []
         self._titles.append(title)
         try:
             incarnation = 0
             banks: set[str] = set()
             # The first node decides a tie. Otherwise two commands could each get some nodes and give up.
-            for group in (node_ids[:1], node_ids[1:]):
+            while group := [node for node in nodes if node not in node_ids][: None if node_ids else 1]:
+                node_ids += group
                 for reply in filter(None, await self._ask_all(group, "claim", title=self._titles[0])):
                     if not reply["granted"]:
                         raise BankBusyError(f"{reply['title']} is using the bank; nothing was done")

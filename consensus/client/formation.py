@@ -1,20 +1,38 @@
-"""Forms a new bank, or the clusters that were added to one, for ``paxos-bank init``.
+"""Forms a new bank, or the clusters that its file has gained, for ``paxos-bank init``.
 
 A node without data cannot tell whether it is new or has lost its disk. If it had lost its disk and voted like
-a new node, the cluster could forget a chosen value. So it waits until :mod:`~consensus.client.sealing` has
-found every member of its cluster empty. Formation can be interrupted at any point and repeated.
+a new node, the cluster could forget a chosen value. So it waits for a seal. A new bank gets one if every node
+is empty. An added cluster gets one only while the bank's list lacks it (docs/protocol/cluster-list.md):
+
+1. *Seal* its nodes, which gives them the bank's identity.
+2. Have the registrar log ``Enrol``, which names that seal.
+3. Once that counts, *begin* the nodes that hold the seal.
+
+The nodes' answers say which step is next, so formation can be interrupted at any point and repeated.
 """
 
+import asyncio
+import secrets
+import time
+from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
+import msgspec
+from msgspec.structs import replace
+
 from consensus import project
-from consensus.client.admin_client import AdminClient
+from consensus.client.admin_client import AdminClient, leaders_in
 from consensus.client.errors import OperatorError
 from consensus.client.sealing import Answers, NoQuorumError, Sealing, UnconfirmedError
 from consensus.protocol import seals, topology_hosts
+from consensus.protocol.cluster_list import is_unused, merged
+from consensus.protocol.seals import Seal
 from consensus.protocol.topology import Cluster, Topology
 from consensus.wording import numbered
 
+POLL_S: Final = 0.05
+RETRY_S: Final = 1.0
+LEADER_WAIT_S: Final = 30.0
 REPLY_TIMEOUT_S: Final = 10.0
 
 
@@ -30,8 +48,12 @@ class NodesMissingError(FormationError):
         self.nodes = nodes
 
 
-async def form(topology: Topology, secret: str) -> bool:
+async def form(
+    topology: Topology, secret: str, wait_s: float = 0.0, report: Callable[[str], None] = lambda _: None
+) -> bool:
     """Form the bank, or the clusters that were added to it. Returns False if they exist already.
+
+    It waits up to ``wait_s`` for missing nodes, and tells ``report`` which.
 
     Raises:
         FormationError: a node does not answer, has another topology, or was restarted during formation; or a
@@ -41,6 +63,36 @@ async def form(topology: Topology, secret: str) -> bool:
         raise FormationError(
             "the topology has no `init: true`, so its nodes start on their own, with --bootstrap"
         )
+    deadline, missing = time.monotonic() + wait_s, ""
+    while True:
+        try:
+            return await _try_to_form(topology, secret)
+        except NodesMissingError as error:
+            if time.monotonic() >= deadline:
+                raise
+            if error.nodes != missing:
+                report(f"waiting for {(missing := error.nodes)}")
+        await asyncio.sleep(RETRY_S)
+
+
+async def wait_for_leaders(topology: Topology, secret: str, clusters: Collection[Cluster]) -> None:
+    """Raises TimeoutError if one of these clusters stays without a leader."""
+    async with AdminClient(topology, secret) as admin:
+        try:
+            async with asyncio.timeout(LEADER_WAIT_S):
+                while True:
+                    leaders = leaders_in(await admin.statuses())
+                    if all(admin.topology.heir_of(cluster.id) in leaders for cluster in clusters):
+                        return
+                    await asyncio.sleep(POLL_S)
+        except TimeoutError:
+            raise TimeoutError(
+                f"the bank is formed, but a cluster has had no leader for {LEADER_WAIT_S:g} s; "
+                "the nodes' logs have the reason"
+            ) from None
+
+
+async def _try_to_form(topology: Topology, secret: str) -> bool:
     async with AdminClient(topology, secret) as admin:
         try:
             return await _form(topology, Sealing(topology, admin.call, _title(), REPLY_TIMEOUT_S))
@@ -56,51 +108,99 @@ def _title() -> str:
     return f"`{project.command('init')}`"
 
 
-async def _form(topology: Topology, sealing: Sealing) -> bool:
+async def _form(file: Topology, sealing: Sealing) -> bool:
     answers = await sealing.ask()
-    exists = any(answer.incarnation for answer in answers.values())
-    clusters = _added_clusters(topology, answers) if exists else list(topology.clusters)
-    if not clusters:
-        return False
-    sealing.require_quorums(answers, clusters)
-    fingerprint = topology_hosts.fingerprint(topology)
+    if not any(answer.incarnation for answer in answers.values()):
+        sealing.require_quorums(answers)
+        _require_same_file(file, file.clusters, answers)
+        await sealing.begin(answers, seals.next_number(answers.values()))
+        return True
+    is_changed = False
+    while cluster := _unformed_cluster(file, sealing, answers):
+        deadline, is_changed = time.monotonic() + REPLY_TIMEOUT_S, True
+        while _unformed_cluster(file, sealing, answers) == cluster:
+            awaited = await _take_next_step(file, cluster, sealing, answers)
+            if time.monotonic() > deadline:
+                raise NodesMissingError(
+                    awaited,
+                    f"cluster {cluster.id} waits for {awaited}; start what is missing, and repeat this",
+                )
+            await asyncio.sleep(POLL_S)
+            answers = await sealing.ask()
+    return is_changed
+
+
+def _require_same_file(file: Topology, clusters: Iterable[Cluster], answers: Answers) -> None:
+    fingerprint = topology_hosts.fingerprint(file)
     if others := [node for each in clusters for node in each.members if answers[node].members != fingerprint]:
         raise FormationError(
             f"{numbered('node', others)} started with another topology; copy the same file to "
             "every host and restart these nodes"
         )
-    if not exists:
-        await sealing.begin(answers, seals.next_number(answers.values()))
-        return True
-    # Any cluster that began with accounts has taken part in every reset, so its quorum knows the latest.
-    witnesses = [each for each in topology.first_clusters if seals.is_quorum(each.members, answers)]
-    sealing.require_quorums(answers, witnesses or topology.first_clusters)
-    number = seals.number_to_join(answers.values())
+
+
+def _unformed_cluster(file: Topology, sealing: Sealing, answers: Answers) -> Cluster | None:
+    """A cluster that has yet to begin: one of the list, or else one that only the file has.
+
+    Raises:
+        FormationError: a cluster has lost its data, or the file gives an id that the bank has used.
+    """
+    bank = sealing.topology
+    for cluster in bank.clusters:
+        own = [answers[node] for node in cluster.members if node in answers]
+        if any(answer.incarnation for answer in own) or not (own or cluster.enrolled_by):
+            continue
+        sealing.require_quorums(answers, [cluster])
+        if 2 * sum(bool(answer.seal(cluster.enrolled_by)) for answer in own) > len(own):
+            return cluster
+        if not any(not seal.joins for answer in own for seal in answer.seals):  # they would follow the others
+            raise FormationError(
+                f"the nodes of cluster {cluster.id} have no data, but the bank exists: restore a backup"
+            )
+    for cluster in file.clusters:
+        if is_unused(cluster, bank.listed):
+            return cluster
+        if cluster.members != bank.listed_by_id.get(cluster.id, replace(cluster, nodes=())).members:
+            raise FormationError(
+                f"the bank has used the id of cluster {cluster.id}, or that of one of its nodes. In the "
+                f"file, give it an id above {max(bank.listed_by_id)}, and its nodes ids above "
+                f"{max(bank.listed_nodes)}"
+            )
+    return None
+
+
+async def _take_next_step(file: Topology, cluster: Cluster, sealing: Sealing, answers: Answers) -> str:
+    """Returns what the next step waits for, in words."""
+    registrar, number = sealing.topology.registrar, seals.number_to_join(answers.values())
+    sealing.require_quorums(answers, [registrar, cluster])
     if number is None:
         raise FormationError(
             f"a reset or a restore has sealed nodes; if it has ended, run `{project.command('unseal')}` first"
         )
-    await sealing.begin(answers, number, joining=clusters)
-    return True
-
-
-def _added_clusters(topology: Topology, answers: Answers) -> list[Cluster]:
-    """The clusters that are new to an existing bank: those in which no node is known to have data.
-
-    Raises:
-        FormationError: a cluster without data owns accounts, which means that it has lost its data.
-    """
-    with_accounts = {cluster.id for cluster in topology.clusters if not cluster.begins_empty}
-    with_accounts.update(*(answer.destinations for answer in answers.values()))
-    added_clusters = []
-    for cluster in topology.clusters:
-        own = [answers[node] for node in cluster.members if node in answers]
-        if any(answer.incarnation for answer in own):
-            continue
-        if cluster.id not in with_accounts:
-            added_clusters.append(cluster)
-        elif own and not all(answer.seals for answer in own):  # sealed nodes are about to follow the others
-            raise FormationError(
-                f"the nodes of cluster {cluster.id} have no data, but the bank exists: restore a backup"
-            )
-    return added_clusters
+    if cluster.enrolled_by:
+        if not seals.counts(cluster, registrar.members, answers):
+            return f"a majority of cluster {registrar.id} to store it"
+        await sealing.send("begin", {node: {"id": cluster.enrolled_by} for node in cluster.members})
+        return "its nodes to begin"
+    if with_data := [node for node in cluster.members if answers[node].incarnation]:
+        raise FormationError(
+            f"the bank does not list cluster {cluster.id}; empty {numbered('node', with_data)}"
+        )
+    _require_same_file(file, [cluster], answers)
+    for seal in answers[cluster.first_leader].seals:
+        enrolled = replace(cluster.shared, enrolled_by=seal.id)
+        if (
+            seal.number == number
+            and enrolled in seal.listed
+            and all(answers[n].seal(seal.id) for n in cluster.members)
+        ):
+            enrolment = {"incarnation": number, "cluster": msgspec.to_builtins(enrolled)}
+            await sealing.send("enrol", {node: enrolment for node in registrar.members if node in answers})
+            return f"a leader of cluster {registrar.id}"
+    if not (identity := max(answer.bank for answer in answers.values())):
+        return "the bank's identity, on which all its nodes must agree once"
+    id = secrets.token_hex(8)
+    listed = merged(sealing.topology.listed, [replace(cluster, enrolled_by=id)])
+    seal = Seal(number, id, _title(), joins=True, clusters=(cluster.id,), listed=listed, bank=identity)
+    await sealing.put_seal(seal, {node: answers[node] for node in cluster.members})
+    return "its nodes to take their seal"

@@ -1,13 +1,13 @@
 """A client's connections to the nodes, and the addresses at which the nodes are now."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Protocol
 
 from consensus.client.connection import BankIdentity, LinkOwner, NodeLink
 from consensus.client.operator import Operator
-from consensus.protocol.messages.control import Place, Role
-from consensus.protocol.topology import Topology
+from consensus.protocol.messages.control import Role
+from consensus.protocol.topology import Node, Topology
 from consensus.protocol.types import NodeId
 
 
@@ -24,31 +24,29 @@ class Links:
     def __init__(self, owner: Owner, secret: str, name: str, is_own_node: Callable[[NodeLink], bool]) -> None:
         self.identity = BankIdentity()
         self.is_open = False
-        self.new_addresses: dict[NodeId, Place] = {}
-        """Current addresses of replaced nodes."""
         self._owner = owner
         self._secret = secret
         self._name = name
         self._is_own_node = is_own_node
         self._links: dict[NodeId, NodeLink] = {}
+        self._nodes: dict[NodeId, Node] = {}
+        self._added: set[NodeId] = set()
+        self.follow(owner.topology)
 
     def to(self, node: NodeId) -> NodeLink:
         link = self._links.get(node)
         if link is None:
-            address = self._owner.topology.nodes[node]
             link = NodeLink(
-                address,
+                self._nodes[node],
                 self._secret,
                 Role.CLIENT,
                 self._owner,
                 name=self._name,
                 is_wanted=self._is_own_node,
                 identity=self.identity,
-                is_added=self._owner.topology.cluster_by_node[node].begins_empty,
+                is_added=node in self._added,
             )
             self._links[node] = link
-            if node in self.new_addresses:
-                link.move(self.new_addresses[node].host, self.new_addresses[node].port)
             if self.is_open:
                 link.open()
         return link
@@ -56,20 +54,13 @@ class Links:
     def operator(self, node: NodeId) -> Operator:
         return Operator(*self.to(node).address, self._secret, name=self._name, tls=self._owner.topology.tls)
 
-    def follow_places(self, places: Iterable[Place]) -> None:
-        for place in places:
-            if place.node in self._owner.topology.nodes and place.node not in self.new_addresses:
-                link = self.to(place.node)
-                if link.address != (place.host, place.port):
-                    link.move(place.host, place.port)
-
-    def follow_replacements(self, places: Iterable[Place]) -> None:
-        for place in places:
-            known_address = self.new_addresses.get(place.node) or self._owner.topology.nodes.get(place.node)
-            if known_address is not None and place.life > known_address.life:
-                self.new_addresses[place.node] = place
-                if place.node in self._links:
-                    self._links[place.node].move(place.host, place.port)
+    def follow(self, topology: Topology) -> None:
+        """A node that leaves the list stays known, since a request may still wait for it."""
+        for node in topology.listed_nodes.values():
+            if node.id in self._links and node != self._nodes[node.id]:
+                self._links[node.id].move(node.host, node.port)
+        self._nodes |= topology.listed_nodes
+        self._added |= {node for each in topology.listed if each.begins_empty for node in each.members}
 
     @property
     def is_any_up(self) -> bool:

@@ -6,11 +6,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final, Self
 
+from msgspec.structs import replace
+
 from consensus.client.connection import NodeLink
 from consensus.client.errors import OperatorError, SecretError
 from consensus.client.outage import SECRET_REFUSED
 from consensus.client.pending_commands import PendingCommands
-from consensus.protocol.messages.control import CommandReply, Role, Telemetry
+from consensus.protocol.messages.control import CommandReply, Role, Telemetry, Welcome
 from consensus.protocol.topology import Node
 
 CALL_TIMEOUT_S: Final = 5.0
@@ -29,6 +31,7 @@ class Operator:
         host, port: the node's address.
         secret: the cluster secret.
         on_telemetry: called with each :class:`Telemetry` after a ``watch`` command.
+        on_welcome: called with each :class:`Welcome`.
         name: the operator's name, shown in the node's log.
         tls: the folder of the certificates; "" for a plain socket.
     """
@@ -40,6 +43,7 @@ class Operator:
         secret: str,
         *,
         on_telemetry: Callable[[Telemetry], None] | None = None,
+        on_welcome: Callable[[Welcome], None] = lambda _: None,
         name: str = "operator",
         tls: str = "",
     ) -> None:
@@ -51,6 +55,7 @@ class Operator:
         self._secret = secret
         self._name = name
         self._on_telemetry = on_telemetry
+        self._on_welcome = on_welcome
         self._link: NodeLink | None = None
         self._link_changed = asyncio.Event()
         self._commands = PendingCommands()
@@ -110,6 +115,11 @@ class Operator:
             self._link_changed.clear()
             await self._link_changed.wait()
 
+    def move(self, host: str, port: int) -> None:
+        self._node = replace(self._node, host=host, port=port)
+        if self._link is not None:
+            self._link.move(host, port)
+
     async def close(self) -> None:
         """Close the connection; calls that still wait for a reply fail."""
         if self._link is not None:
@@ -139,6 +149,8 @@ class Operator:
     # --- connection.LinkOwner ---------------------------------------------
 
     def link_up(self, link: NodeLink, incarnation: int) -> None:
+        assert link.welcome is not None
+        self._on_welcome(link.welcome)
         self._link_changed.set()
 
     def link_refused(self, link: NodeLink) -> None:
@@ -152,5 +164,7 @@ class Operator:
             if isinstance(message, CommandReply):
                 self.answered_in = incarnation
                 self._commands.on_reply(message)
+            elif isinstance(message, Welcome):
+                self._on_welcome(message)
             elif isinstance(message, Telemetry) and self._on_telemetry is not None:
                 self._on_telemetry(message)

@@ -1,4 +1,4 @@
-"""Restarts the nodes of a running bank one by one, to roll out a new program version or topology.
+"""Restarts the nodes of a running bank one by one, to roll out a new program version or new settings.
 
 This module only stops nodes; a service manager or the local supervisor must start them again. The next node
 is stopped only when the previous one votes again and its cluster has a leader, so each cluster keeps its
@@ -7,7 +7,7 @@ majority. Leaders are restarted last, so each cluster changes its leader only on
 
 import asyncio
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Final
 
 from consensus.client.admin_client import AdminClient, Status, leaders_in
@@ -35,10 +35,8 @@ async def rollout(
     admin: AdminClient,
     report: Callable[[str], None],
     restart_timeout_s: float = RESTART_TIMEOUT_S,
-    *,
-    only: Collection[NodeId] | None = None,
 ) -> None:
-    """Restart every node, or ``only`` these. After a failure, it is safe to call this function again.
+    """Restart every node. After a failure, it is safe to call this function again.
 
     ``report`` is called with a line of progress before each restart.
 
@@ -47,15 +45,13 @@ async def rollout(
         BankBusyError: another operator's command is using the bank.
     """
     async with admin.exclusive(TITLE):
-        await _restart_all(admin, admin.topology.nodes if only is None else only, report, restart_timeout_s)
+        await _restart_all(admin, report, restart_timeout_s)
 
 
-async def _restart_all(
-    admin: AdminClient, nodes: Collection[NodeId], report: Callable[[str], None], restart_timeout_s: float
-) -> None:
+async def _restart_all(admin: AdminClient, report: Callable[[str], None], restart_timeout_s: float) -> None:
     statuses = await _require_all_voting(admin)
     leaders = set(leaders_in(statuses).values())
-    restart_order = sorted(nodes, key=lambda node: (node in leaders, node))
+    restart_order = sorted(statuses, key=lambda node: (node in leaders, node))
     for number, node in enumerate(restart_order, 1):
         await _require_all_voting(admin)
         report(f"node {node} restarts ({number} of {len(restart_order)})")

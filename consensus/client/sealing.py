@@ -17,10 +17,11 @@ import msgspec
 from consensus import project
 from consensus.client.errors import ClientError, OperatorError
 from consensus.protocol import seals
+from consensus.protocol.cluster_list import HeardList, merged
 from consensus.protocol.seals import Seal, Standing
 from consensus.protocol.shape import difference, shape_of
 from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import ClusterId, NodeId, majority
+from consensus.protocol.types import NodeId, majority
 from consensus.wording import numbered
 
 ASK_TIMEOUT_S: Final = 5.0
@@ -47,11 +48,10 @@ class Answer(Standing, frozen=True, kw_only=True):
 
     ticket: str
     lives: dict[NodeId, int]
-    clusters: int
+    bank: str
     members: str
     shape: dict[str, str]
     lease_ms: float
-    destinations: list[ClusterId]
 
 
 type Answers = Mapping[NodeId, Answer]
@@ -68,15 +68,17 @@ class Sealing:
         """Those that have answered every round so far."""
         self.when_sealed: Callable[[], Awaitable[None]] | None = None
         """A last check, while the bank stands still. If it raises OperatorError, the seal is withdrawn."""
-        self._topology, self._call, self._title, self._ask_timeout_s = topology, call, title, ask_timeout_s
+        self.topology = self._file = topology
+        """With the bank's own list, once nodes have answered. The seal carries it."""
+        self._heard, self._asked = HeardList(topology), set(self.nodes)
+        self._call, self._title, self._ask_timeout_s = call, title, ask_timeout_s
         self._lives = {node.id: node.life for node in topology.nodes.values() if node.life}
         self._reasons: dict[NodeId, str] = {}
 
     async def ask(self) -> dict[NodeId, Answer]:
-        """Raises OperatorError if a node's topology differs, other than by lacking an added cluster."""
-        replies = await self._send("formation", self._ask_timeout_s, {node: {} for node in self.nodes})
-        answers = {node: msgspec.convert(each, Answer, str_keys=True) for node, each in replies.items()}
-        shape = shape_of(self._topology)
+        """Raises OperatorError if a node's topology differs, or if the nodes are of two banks."""
+        answers = await self._ask_until_nothing_is_new()
+        shape = shape_of(self._file) | shape_of(self.topology)  # the file may have clusters to add
         if misfits := [node for node, answer in answers.items() if difference(answer.shape, shape)]:
             raise OperatorError(
                 f"{numbered('node', misfits)} started with another topology than this command "
@@ -91,6 +93,25 @@ class Sealing:
         self.nodes = list(answers)
         return answers
 
+    async def _ask_until_nothing_is_new(self) -> dict[NodeId, Answer]:
+        """A cluster that was added may know of further changes, since it may have decided them."""
+        answers: dict[NodeId, Answer] = {}
+        nodes = self.nodes
+        while nodes:
+            replies = await self._send("formation", self._ask_timeout_s, {node: {} for node in nodes})
+            answers |= {node: msgspec.convert(each, Answer, str_keys=True) for node, each in replies.items()}
+            if len(banks := {answer.bank for answer in answers.values()} - {""}) > 1:
+                raise OperatorError(
+                    f"nodes of the banks {' and '.join(sorted(banks))} answer; nothing was done"
+                )
+            for answer in answers.values():
+                if self._heard.hear(answer.incarnation, answer.listed):
+                    self.topology = self._heard.topology
+            nodes = [node for node in self.topology.nodes if node not in self._asked]
+            self._asked.update(nodes)
+        retired = {node for cluster in self.topology.retired for node in cluster.members}
+        return {node: answer for node, answer in answers.items() if node not in retired}
+
     def _life_of(self, node: NodeId) -> int:
         return self._lives.get(node, 0)
 
@@ -98,7 +119,7 @@ class Sealing:
         """Raises NoQuorumError unless these nodes can stop each of ``clusters``, by default all."""
         lacking = [
             cluster
-            for cluster in (self._topology.clusters if clusters is None else clusters)
+            for cluster in (self.topology.clusters if clusters is None else clusters)
             if not seals.is_quorum(cluster.members, answers)
         ]
         if lacking:
@@ -111,7 +132,7 @@ class Sealing:
             )
 
     def _describe(self, missing: list[NodeId]) -> str:
-        first = self._topology.nodes[missing[0]]
+        first = self.topology.nodes[missing[0]]
         reason = self._reasons.get(first.id, "it has restarted, or another command came between")
         return f"{numbered('node', missing)} cannot take part (node {first.id} on {first.host}: {reason})"
 
@@ -120,7 +141,6 @@ class Sealing:
         answers: Answers,
         number: int,
         *,
-        joining: Collection[Cluster] = (),
         has_upload: bool = False,
         hold_s: float = 0.0,
         counted: Collection[NodeId] | None = None,
@@ -128,7 +148,6 @@ class Sealing:
         """Seal the nodes that have just given ``answers``, and begin incarnation ``number``.
 
         Args:
-            joining: the clusters that are added to the bank; the others are then left alone.
             has_upload: whether the nodes begin with what was uploaded under :attr:`id`.
             hold_s: for how long the new incarnation holds no election.
             counted: the nodes among which the quorums must be, if not among all.
@@ -136,14 +155,12 @@ class Sealing:
         Raises:
             NoQuorumError, UnconfirmedError, and OperatorError as in :meth:`ask`
         """
-        clusters = joining or self._topology.clusters
+        clusters = self.topology.clusters
         self.require_quorums(answers, clusters)
         asked = [node for cluster in clusters for node in cluster.members if node in answers]
         lives, ids = tuple(self._lives.items()), tuple(cluster.id for cluster in clusters)
-        seal = Seal(number, self.id, self._title, has_upload, bool(joining), lives, ids)
-        document = msgspec.to_builtins(seal)
-        tickets = {node: {"seal": document, "ticket": answers[node].ticket} for node in asked}
-        self.nodes = list(await self._send("seal", WRITE_TIMEOUT_S, tickets))
+        seal = Seal(number, self.id, self._title, has_upload, False, lives, ids, merged(self.topology.listed))
+        self.nodes = await self.put_seal(seal, {node: answers[node] for node in asked})
         try:
             if self.when_sealed is not None:
                 await self.when_sealed()
@@ -161,7 +178,7 @@ class Sealing:
         if len(holders) < sum(len(cluster.members) for cluster in clusters):  # a leader may have a lease
             await asyncio.sleep(max(answer.lease_ms for answer in holders.values()) / 1e3)
         start = {"id": self.id, "hold_ms": 1_000 * hold_s}
-        begun = await self._send("begin", WRITE_TIMEOUT_S, dict.fromkeys(holders, start))
+        begun = await self.send("begin", dict.fromkeys(holders, start))
         for cluster in clusters:
             missing = [node for node in cluster.members if node not in begun]
             if len(cluster.members) - len(missing) < majority(len(cluster.members)):
@@ -169,6 +186,16 @@ class Sealing:
                     f"cluster {cluster.id} may or may not have begun anew: {self._describe(missing)}. "
                     "Start what is missing and repeat the command"
                 )
+
+    async def put_seal(self, seal: Seal, answers: Answers) -> list[NodeId]:
+        """Returns the nodes that have taken it."""
+        document = msgspec.to_builtins(seal)
+        tickets = {node: {"seal": document, "ticket": answer.ticket} for node, answer in answers.items()}
+        return list(await self.send("seal", tickets))
+
+    async def send(self, name: str, arguments: Mapping[NodeId, Mapping[str, Any]]) -> dict[NodeId, Any]:
+        """Send a command that may write to the disk. Returns the replies."""
+        return await self._send(name, WRITE_TIMEOUT_S, arguments)
 
     async def _confirm(self) -> Answers:
         """Those that still hold the seal all held it at one moment, before this round.
@@ -191,7 +218,7 @@ class Sealing:
         seen, answers = await self._find_seals()
         if seen and seen[-1].title == self._title:
             holders = {node: answer for node, answer in answers.items() if answer.seal(seen[-1].id)}
-            if all(seals.is_quorum(cluster.members, holders) for cluster in self._topology.clusters):
+            if all(seals.is_quorum(cluster.members, holders) for cluster in self.topology.clusters):
                 return lambda: self.begin(answers, seals.next_number(answers.values()), counted=holders)
         await self._withdraw_all(seen, answers)
         return None
@@ -217,7 +244,7 @@ class Sealing:
 
     async def _rule_out(self, seal: Seal, answers: Answers) -> str:
         """Make sure that no node ever begins the seal's incarnation. Returns what prevents that."""
-        clusters = [cluster for cluster in self._topology.clusters if cluster.id in seal.clusters]
+        clusters = [cluster for cluster in self.topology.clusters if cluster.id in seal.clusters]
         if any(seals.is_void(seal, cluster.members, answers) for cluster in clusters):
             return ""
         if seal.joins:

@@ -6,6 +6,7 @@ retransmit. Each connection is a :class:`Wire`. This node first sends a ``Hello`
 with a ``Welcome``.
 """
 
+import asyncio
 import time
 from collections import Counter
 from collections.abc import Iterable
@@ -81,17 +82,31 @@ class Peers:
         """The open connections. The dict is updated in place, so callers may keep a reference to it."""
         self._connection_names: dict[NodeId, str] = {}
         self._welcomes: dict[NodeId, Welcome] = {}
-        nodes = list(others)
+        self._secret, self._queue_bytes_max = secret, queue_bytes_max
+        self._is_started = False
+        self._dialers: dict[NodeId, Reconnecting] = {}
+        self._stopping: set[asyncio.Task[None]] = set()
+        self.follow(others)
+
+    def follow(self, others: Iterable[Node]) -> None:
+        """Dial these nodes. Any other keeps its connection, but another process may get its address."""
+        self._wanted = {node.id: node for node in others}
         min_s, max_s = BACK_OFF_S
-        self._back_off_s = min_s, max(max_s, len(nodes) / DIALS_PER_S)
-        self._dialers = {node.id: self._make_dialer(node, secret, queue_bytes_max) for node in nodes}
+        self._back_off_s = min_s, max(max_s, len(self._wanted) / DIALS_PER_S)
+        for node in self._wanted.values():
+            if node.id not in self._dialers:
+                self._dialers[node.id] = self._make_dialer(node, self._secret, self._queue_bytes_max)
+        if self._is_started:
+            self.start()
 
     def start(self) -> None:
+        self._is_started = True
         for dialer in self._dialers.values():
             dialer.start()
 
     async def stop(self) -> None:
-        for dialer in self._dialers.values():
+        self._is_started = False
+        for dialer in list(self._dialers.values()):
             await dialer.stop()
 
     @property
@@ -114,11 +129,15 @@ class Peers:
             wire.discard()
 
     def move(self, place: Place) -> None:
-        self._dialers[place.node].move(place.host, place.port)
+        if dialer := self._dialers.get(place.node):
+            dialer.move(place.host, place.port)
 
     def check_alive(self) -> None:
         for wire in list(self.wires.values()):
             wire.check_alive()
+        for node in self._dialers.keys() - self._wanted.keys() - self.wires.keys():
+            self._stopping.add(task := asyncio.create_task(self._dialers.pop(node).stop()))
+            task.add_done_callback(self._stopping.discard)
 
     def close_strangers(self) -> None:
         """Check the peers again, because the node's label has changed."""
@@ -141,7 +160,7 @@ class Peers:
 
     def _on_welcome(self, node: NodeId, welcome: Welcome) -> None:
         wire, membership = self.wires.get(node), self._owner.membership
-        if wire is None:
+        if wire is None or node not in self._dialers:
             return
         if welcome.node != node:
             membership.on_silence(node)

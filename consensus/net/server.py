@@ -35,6 +35,7 @@ from consensus.net.wire import (
     Wire,
 )
 from consensus.protocol import codec
+from consensus.protocol.cluster_list import merged
 from consensus.protocol.messages.births import BirthsMessage
 from consensus.protocol.messages.client import ClientRequest
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Command, Hello, Place, Role, Welcome
@@ -136,22 +137,12 @@ class Server:
         self.silent = False
         self._me = me
         self._cluster = topology.cluster_by_node[me.id]
-        self._nodes = topology.nodes
-        # Announced in each Welcome, since a client's topology may lack the clusters that were added later.
-        self._added_clusters = {
-            cluster.id: tuple(Place(node.id, node.life, node.host, node.port) for node in cluster.nodes)
-            for cluster in topology.clusters
-            if cluster.begins_empty
-        }
         self._uses_leases = topology.lease
         self._authorization = f"Bearer {secret}".encode()
         self._owner = owner
         self._counters = counters
         self._queue_bytes_max = queue_bytes_max
-        peer_count = len(topology.nodes) - 1
-        spare_descriptors = descriptors.limit() - RESERVED_DESCRIPTORS - PEER_DESCRIPTORS * peer_count
-        self._clients_max = max(min(spare_descriptors, CONNECTIONS_MAX), 1)
-        self._wires_max = self._clients_max + 2 * peer_count + OPERATORS_MAX
+        self.follow(topology)
         self._wires: set[Wire] = set()
         self._hello_timers: dict[Wire, asyncio.TimerHandle] = {}
         """The timeout of each connection whose hello has not arrived yet."""
@@ -161,6 +152,13 @@ class Server:
         self._last_client_number = 0
         self._server: asyncio.Server | None = None
         self._certificate = ServerCertificate(me.tls) if me.tls else None
+
+    def follow(self, topology: Topology) -> None:
+        self._nodes, self._listed = topology.listed_nodes, merged(topology.listed)
+        peer_count = len(topology.nodes) - 1
+        spare_descriptors = descriptors.limit() - RESERVED_DESCRIPTORS - PEER_DESCRIPTORS * peer_count
+        self._clients_max = max(min(spare_descriptors, CONNECTIONS_MAX), 1)
+        self._wires_max = self._clients_max + 2 * peer_count + OPERATORS_MAX
 
     async def start(self) -> int:
         """Start listening, and return the port.
@@ -222,7 +220,7 @@ class Server:
                 wire.turn_away(objection)
 
     def announce(self) -> None:
-        """Send a new Welcome on every connection, because an address or the affiliation has changed."""
+        """Send a new Welcome on every connection, because something that it says has changed."""
         welcome = self._encode_welcome()
         for wire in self._wires:
             if self._hello_was_answered(wire):
@@ -322,8 +320,10 @@ class Server:
         if hello.version != PROTOCOL_VERSION:
             sender = f"node {hello.node}" if hello.node else "a client"
             wire.refuse(releases.mismatch(sender, hello.version, f"node {self._me.id}"), UNKNOWN_VERSION)
-        elif hello.role is Role.PEER and (hello.node not in self._nodes or hello.node == self._me.id):
+        elif hello.role is Role.PEER and hello.node == self._me.id:
             wire.refuse(f"node {hello.node} is not a peer of node {self._me.id}", UNKNOWN_VERSION)
+        elif hello.role is Role.PEER and hello.node not in self._nodes:  # it may be about to be added
+            wire.close(NORMAL, f"node {hello.node} is not in the list of node {self._me.id}")
         elif hello.role is Role.PEER and (objection := self._objection_to(hello)):
             self._turn_away(wire, hello, objection)
         elif self._lease_differs(hello):
@@ -410,7 +410,7 @@ class Server:
                 self._cluster.id,
                 self._owner.incarnation,
                 places=self._owner.places,
-                added=self._added_clusters,
+                clusters=self._listed if self._owner.incarnation else (),
                 affiliation=self._owner.membership.affiliation,
                 begun_by=self._owner.begun_by,
                 lives=self._owner.lives,

@@ -81,7 +81,7 @@ def run(args: argparse.Namespace) -> int:
     except StorageError as error:
         return _report_failure(EXIT_DISK, str(error))
     except OSError as error:
-        node = topology.nodes[args.node]
+        node = topology.listed_nodes[args.node]
         if error.errno and not isinstance(error, socket.gaierror):  # DNS error codes are not errno values
             reason = os.strerror(error.errno).lower()
         else:
@@ -177,7 +177,7 @@ def _load_configuration(args: argparse.Namespace) -> tuple[Topology, str, list[T
         topology = topology_file.load(Path(args.config))
     except topology_file.TopologyError as error:
         raise ConfigError(str(error)) from error
-    if args.node not in topology.nodes:
+    if args.node not in topology.listed_nodes:
         node_ids = ", ".join(map(str, topology.nodes))
         raise ConfigError(f"--node {args.node}: {args.config} has the nodes {node_ids}")
     if address := getattr(args, "listen", None):
@@ -205,10 +205,10 @@ def _load_configuration(args: argparse.Namespace) -> tuple[Topology, str, list[T
 
 def _listening_on(address: str, me: NodeId, topology: Topology) -> Topology:
     clusters = []
-    for cluster in topology.clusters:
+    for cluster in topology.listed:
         nodes = tuple(replace(node, listen=address) if node.id == me else node for node in cluster.nodes)
         clusters.append(replace(cluster, nodes=nodes))
-    return replace(topology, clusters=tuple(clusters))
+    return topology.with_clusters(clusters)
 
 
 def _report_failure(status: int, reason: str) -> int:

@@ -7,7 +7,7 @@ a majority of answers, or an answer from a process that also dials this node.
 
 import logging
 import secrets
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Collection
 from typing import Final, Protocol
 
@@ -40,16 +40,18 @@ class Membership:
     def __init__(self, me: NodeId, topology: Topology, node: Member) -> None:
         self._me = me
         self._node = node
-        self._nodes = topology.nodes
+        self._life = topology.listed_nodes[me].life
         self._members = topology.cluster_by_node[me].members
         self._first_leader_key = first_leader_key(topology.cluster_by_node[me].id)
-        first_cluster = topology.initial_owner(1)  # growing the bank does not change it
-        assert first_cluster is not None
-        self._founder = min(first_cluster.members)
         self._process = secrets.token_hex(8)
         self._answers: dict[NodeId, Welcome] = {}
-        self._callers = {node: deque[str](maxlen=_CALLERS_MAX) for node in topology.nodes}
+        self._callers = defaultdict[NodeId, deque[str]](lambda: deque(maxlen=_CALLERS_MAX))
         """The last processes that have dialled this node under each id."""
+        self.follow(topology)
+
+    def follow(self, topology: Topology) -> None:
+        self._nodes = topology.nodes
+        self._founder = min(topology.registrar.members)
 
     @property
     def affiliation(self) -> Affiliation:
@@ -134,7 +136,7 @@ class Membership:
         answers = self._fitting_answers()
         banks = {answer.affiliation.bank for answer in answers.values()} - {""}
         # Nobody dials a replacement before it is admitted. If it has data, an operator has restored it.
-        is_restored_replacement = self._nodes[self._me].life > 0 and self._node.incarnation > 1
+        is_restored_replacement = self._life > 0 and self._node.incarnation > 1
         for bank in banks:
             witnesses = [node for node, answer in answers.items() if answer.affiliation.bank == bank]
             is_undisputed = len(banks) == 1 and self._is_everybody(answers)
@@ -166,7 +168,7 @@ class Membership:
         return {node: answer for node, answer in self._answers.items() if not self._misfit(answer)}
 
     def _misfit(self, answer: Welcome) -> str:
-        """Why this node could not replay the sender's log. Either may not know of an added cluster yet."""
+        """Why this node could not replay the sender's log. Each records only its own added cluster."""
         ours, theirs = self._node.label.shape, answer.affiliation
         common = {name: value for name, value in theirs.shape.items() if name in ours}
         changed = "" if self._node.incarnation else difference(common, ours)
@@ -180,8 +182,8 @@ class Membership:
         groups = (self._members, self._nodes)
         return any(sum(node in group for node in nodes) >= majority(len(group)) for group in groups)
 
-    def _is_everybody(self, others: Collection[object]) -> bool:
-        return len(others) == len(self._nodes) - 1
+    def _is_everybody(self, others: Collection[NodeId]) -> bool:
+        return all(node in others or node == self._me for node in self._nodes)
 
 
 def _name(bank: str) -> str:

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Annotated, Any, Final, NamedTuple, Protocol
 
 import msgspec
+from msgspec.structs import replace
 
 from consensus import project
 from consensus.core.bank import audit
@@ -33,12 +34,14 @@ from consensus.node.telemetry import Telemetry
 from consensus.protocol import codec, topology_hosts
 from consensus.protocol.faults import LINK_ARGUMENTS, NODE_ACTIONS, LinkFault, Tampering
 from consensus.protocol.messages.control import Command, CommandReply
+from consensus.protocol.messages.entries import Enrol
 from consensus.protocol.seals import Seal, Standing
-from consensus.protocol.topology import Topology
+from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import NodeId
 from consensus.storage.breakable_files import BreakableFiles
 from consensus.storage.errors import StorageError
 from consensus.storage.folder import NodeFolder
+from consensus.storage.label import Label
 from consensus.trace.events import SAMPLED_PER_S
 
 NOT_FORMED: Final = (
@@ -67,6 +70,7 @@ class Operated(Protocol):
     """What commands act on; see :class:`~consensus.node.runtime.Node`."""
 
     me: NodeId
+    file: Topology
     topology: Topology
     incarnation: int
     engine: Engine
@@ -85,6 +89,7 @@ class Operated(Protocol):
     def latency(self) -> dict[str, Any]: ...
     def skew_clock(self, offset_ms: float) -> None: ...
     def stop(self) -> None: ...
+    def relabel(self, label: Label) -> None: ...
     def set_seals(self, seals: tuple[Seal, ...]) -> None: ...
     def hear_of(self, incarnation: int, id: str) -> None: ...
     def redial_peers(self) -> None: ...
@@ -105,6 +110,11 @@ class _SealArgs(_TicketArgs):
 
 class _UnsealArgs(_Args):
     id: CommandId
+
+
+class _EnrolArgs(_Args):
+    incarnation: Count
+    cluster: Cluster
 
 
 class _UnclaimArgs(_Args):
@@ -289,6 +299,7 @@ class CommandHandler:
             "revoke": (_TicketArgs, self._revoke),
             "unseal": (_UnsealArgs, self._unseal),
             "begin": (_BeginArgs, self._begin),
+            "enrol": (_EnrolArgs, self._enrol),
             "claim": (_ClaimArgs, self._take_claim),
             "unclaim": (_UnclaimArgs, self._drop_claim),
             "pause_openings": (_Args, self._pause_openings),
@@ -446,11 +457,10 @@ class CommandHandler:
             **msgspec.to_builtins(node.standing),
             "ticket": node.ticket,
             "lives": {str(member): life for member, life in node.replica.lives.known.items()},
-            "clusters": len(node.topology.clusters),
-            "members": topology_hosts.fingerprint(node.topology),
+            "bank": node.folder.label.bank,
+            "members": topology_hosts.fingerprint(node.file),
             "shape": node.folder.label.shape,
             "lease_ms": node.topology.timings.election_min_ms if node.topology.lease else 0,
-            "destinations": sorted(node.replica.shards.destinations()),  # clusters that accounts moved to
         }
 
     def _seal(self, args: _SealArgs, wire: Wire) -> None:
@@ -461,6 +471,10 @@ class CommandHandler:
             raise CommandError(f"incarnation {seal.number} cannot follow {node.incarnation}")
         if seal.has_upload and not node.folder.has_upload(seal.id):
             raise CommandError("this node lacks the uploaded state")
+        if seal.bank and node.folder.label.bank not in ("", seal.bank):
+            raise CommandError(f"this node is of bank {node.folder.label.bank}; empty its folder")
+        if seal.bank:
+            node.relabel(replace(node.folder.label, bank=seal.bank, proposal=""))
         node.set_seals((*node.folder.seals, seal))
         self._may_begin = {seal.id, *filter(node.standing.seal, self._may_begin)}
 
@@ -489,6 +503,11 @@ class CommandHandler:
             raise CommandError("this node has lost that command's seal, holds a later one, or has restarted")
         if args.hold_ms:
             self._hold(args.hold_ms)
+
+    def _enrol(self, args: _EnrolArgs, wire: Wire) -> None:
+        """Only the registrar's leader acts on it. The seal that it names is of one incarnation."""
+        if args.incarnation == self._node.incarnation:
+            self._node.engine.step(Enrol(args.cluster))
 
     def _origin(self, args: _Args, wire: Wire) -> dict[str, Any]:
         """``origin`` is null at a node whose state may be a placeholder."""
@@ -534,7 +553,7 @@ class CommandHandler:
 
     def _set_link(self, to: NodeId, fault: LinkFault) -> None:
         node = self._node
-        if to == node.me or to not in node.topology.nodes:
+        if to == node.me or to not in node.topology.listed_nodes:
             raise CommandError(f"node {node.me} has no link to node {to}")
         node.faults.set_link(to, fault)
         if to in node.faults.links:
@@ -574,7 +593,7 @@ class CommandHandler:
         report = machine.audits.get(args.number)
         return {
             "incarnation": replica.incarnation,
-            "clusters": len(self._node.topology.clusters),
+            "serving": list(self._node.topology.cluster_by_id),
             "last": machine.state.audit,
             "report": None if report is None else audit.to_document(report),
         }

@@ -37,6 +37,7 @@ from consensus.node.membership import Membership
 from consensus.node.missed_moves import MissedMoves
 from consensus.node.operator import NOT_FORMED, CommandHandler
 from consensus.node.telemetry import Telemetry
+from consensus.protocol.cluster_list import ClusterList, merged
 from consensus.protocol.codec import encode
 from consensus.protocol.messages.bulk import AnyBulk
 from consensus.protocol.messages.client import (
@@ -51,7 +52,7 @@ from consensus.protocol.messages.client import (
 from consensus.protocol.messages.control import FEATURE_LEVEL, Place, Welcome
 from consensus.protocol.messages.paxos import PreVote
 from consensus.protocol.seals import Role, Seal, Standing, role_in
-from consensus.protocol.shape import shape_of
+from consensus.protocol.topology import Node as Address
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import NodeId
 from consensus.storage.errors import StorageError
@@ -93,7 +94,7 @@ class Node:
         sites: Sequence[Target] = (),
     ) -> None:
         self.me = me
-        self.topology = topology
+        self.file = topology
         self.incarnation = 0
         self.faults = Faults()
         self._loop = asyncio.get_running_loop()
@@ -116,16 +117,18 @@ class Node:
         self._unflushed_wires: list[Wire] = []
         self._end_turn_pending = False
         limits = topology.limits
-        other_nodes = [node for node in topology.nodes.values() if node.id != me]
         self.clock = LamportClock()
-        stored_state = folder.start(
-            bootstrap and not topology.init, topology.nodes[me].life, shape_of(topology)
-        )
+        own_node = topology.listed_nodes[me]
+        stored_state = folder.start(bootstrap and not topology.init, own_node.life, topology)
+        topology = self.topology = self._topology_by_list()
+        other_nodes = self._nodes_to_dial()
+        self._stored_changes: ClusterList = ()
+        """The changes of the list in the replica's state, when they were last stored."""
         self.membership = Membership(me, topology, self)
         self._places = {
             node.id: Place(node.id, node.life, node.host, node.port) for node in other_nodes if node.life
         }
-        own_life, own_node = stored_state.life_of(me), topology.nodes[me]
+        own_life = stored_state.life_of(me)
         if own_life:
             self._places[me] = Place(me, own_life, own_node.host, own_node.port)
         place = self._places.get(me)
@@ -204,7 +207,7 @@ class Node:
         gc.collect()
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
-        own_node = self.topology.nodes[self.me]
+        own_node = self.file.listed_nodes[self.me]
         _log.info("serving on %s:%d", own_node.bind, own_node.port)
         hosts = [node.host for node in self.topology.nodes.values()] + self._site_hosts
         self._exposed = reachability.is_exposed(own_node, self._server.addresses)
@@ -275,6 +278,7 @@ class Node:
         self._end_turn_pending = True  # keeps the next two calls from scheduling end_turn again
         self.engine.process_queued()
         self.engine.wake_if_due()
+        self._store_applied_changes()  # before the journal can record that a learner has caught up
         wires, self._unflushed_wires = self._unflushed_wires, []
         self._end_turn_pending = was_pending
         for wire in wires:
@@ -367,12 +371,56 @@ class Node:
         """Whether this node has no data, and cannot tell yet whether its peers are the right ones."""
         return not (self.incarnation or self.membership.has_found_bank or self.folder.seals)
 
+    # --- the list of clusters --------------------------------------------------------
+
+    def _topology_by_list(self) -> Topology:
+        return self.file.with_list(self.folder.clusters) if self.folder.clusters else self.file
+
+    def _store_applied_changes(self) -> None:
+        changes = self.replica.machine.state.clusters
+        if changes is not self._stored_changes and not self.folder.seals:
+            self._stored_changes = changes
+            self._store_list(changes)
+
+    def _store_list(self, theirs: ClusterList) -> None:
+        """A seal carries the list that this node had when it was asked, so that list must not change."""
+        clusters = merged(self.folder.clusters, theirs)
+        if clusters == self.folder.clusters or self.folder.seals:
+            return
+        self.ticket = ""
+        try:
+            self.folder.store_clusters(clusters)
+        except StorageError as error:
+            self.disk_failed(error)
+            return
+        self._follow_list()
+        self.replica.follow(self.topology)
+        self._missed_moves.stop()
+        self._missed_moves = MissedMoves(self.replica, self._peer_wires, self._dial, self._is_of_this_bank)
+        self._server.announce()
+        _log.info("the bank has the clusters %s", list(self.topology.cluster_by_id))
+
+    def _follow_list(self) -> None:
+        topology = self.topology = self._topology_by_list()
+        self.membership.follow(topology)
+        self._server.follow(topology)
+        self._peers.follow(self._nodes_to_dial())
+
+    def _nodes_to_dial(self) -> list[Address]:
+        """A retired node dials its own cluster too, since a reset may undo its retirement."""
+        own = self.topology.cluster_by_node[self.me]
+        nodes = self.topology.nodes | {node.id: node for node in own.nodes}
+        return [node for node in nodes.values() if node.id != self.me]
+
     # --- input from peers ------------------------------------------------------------
 
     def follow(self, welcome: Welcome) -> None:
         if not self.faults.failed and not self._seeks_its_bank():
             is_from_member = welcome.node in self.replica.ctx.others
-            self.hear_of(welcome.incarnation, welcome.begun_by, welcome.lives if is_from_member else None)
+            lives = welcome.lives if is_from_member else None
+            self.hear_of(welcome.incarnation, welcome.begun_by, lives, welcome.clusters)
+            if self.incarnation and self.incarnation == welcome.incarnation:
+                self._store_list(welcome.clusters)
 
     def redial_peers(self) -> None:
         self._peers.redial()
@@ -395,7 +443,7 @@ class Node:
         newer_places = [
             place
             for place in places
-            if place.node in self.topology.nodes
+            if place.node in self.topology.listed_nodes
             and place.node != self.me
             and place.life > self._life_with_address(place.node)
         ]
@@ -488,6 +536,7 @@ class Node:
 
     def operator_frame(self, wire: Wire, messages: list[Any]) -> None:
         self.engine.apply_deferred()
+        self._store_applied_changes()
         self._command_handler.execute(wire, messages)
 
     def operator_lost(self, wire: Wire) -> None:
@@ -511,7 +560,7 @@ class Node:
             "counters": self.counters(reset=False),
             "uptime_s": round(time.monotonic() - self._started_s, 3),
             "exposed": self._exposed,
-            "clusters": len(self.topology.clusters),
+            "serving": list(self.topology.cluster_by_id),
             "formed": not self.waits_for_formation,
             "one_way": [
                 node
@@ -596,7 +645,9 @@ class Node:
 
     @property
     def standing(self) -> Standing:
-        return Standing(self.incarnation, not self.replica.acceptor.learner, self.folder.seals)
+        return Standing(
+            self.incarnation, not self.replica.acceptor.learner, self.folder.seals, self.folder.clusters
+        )
 
     def set_seals(self, seals: tuple[Seal, ...]) -> None:
         """Raises StorageError, and then stops: the seals on disk are unknown."""
@@ -608,21 +659,26 @@ class Node:
             raise
         self._halt_or_resume()
 
-    def hear_of(self, incarnation: int, id: str, lives: Mapping[NodeId, int] | None = None) -> None:
+    def hear_of(
+        self, incarnation: int, id: str, lives: Mapping[NodeId, int] | None = None, listed: ClusterList = ()
+    ) -> None:
         """The command ``id`` has begun ``incarnation``. ``lives`` come only from a voter of this cluster."""
         role = role_in(self.standing, incarnation, id, is_from_own_voter=lives is not None)
         if role is None:
             return
-        seal = self.standing.seal(id) or Seal(incarnation, id, lives=tuple((lives or {}).items()))
+        seal = self.standing.seal(id) or Seal(
+            incarnation, id, lives=tuple((lives or {}).items()), listed=listed
+        )
         if role == "latecomer":
             self.folder.discard_uploads()  # without the seal, an upload may be incomplete
         lacks_state = seal.has_upload and not self.folder.has_upload(id)
         self._switch_incarnation(seal, "learner" if lacks_state else role)
 
     def _dial(self, node: NodeId) -> Operator:
-        address = self._places.get(node) or self.topology.nodes[node]
-        tls = self.topology.nodes[node].tls
-        return Operator(address.host, address.port, self._secret, name=f"node {self.me}", tls=tls)
+        address = self._places.get(node) or self.topology.listed_nodes[node]
+        return Operator(
+            address.host, address.port, self._secret, name=f"node {self.me}", tls=self.topology.tls
+        )
 
     def _is_of_this_bank(self, operator: Operator) -> bool:
         return (operator.bank, operator.answered_in) == (self.label.bank, self.incarnation)
@@ -648,9 +704,10 @@ class Node:
             if node in self.replica.ctx.others and life > lives.get(node, 0)
         }
         try:
-            opened = self.folder.begin(incarnation, role == "learner", lives, seal.id)
-            # A latecomer lacks the state to lead with. An earlier ``init`` may have used the first ballot.
-            opened.recovered.bootstrap = role == "voter" and not seal.joins
+            listed = seal.listed or self.topology.listed  # a seal of release 0.11 has none
+            opened = self.folder.begin(incarnation, role == "learner", lives, seal.id, listed)
+            opened.recovered.bootstrap = role == "voter"  # a latecomer lacks the state to lead with
+            self._follow_list()
             self.engine = self._start_engine(opened)
         except StorageError as error:
             self.disk_failed(error)
@@ -666,6 +723,7 @@ class Node:
             self.engine.step(Freeze())  # the injected fault also applies to the new replica
         self.engine.step(Wake())
         self.membership.review()
+        self._peers.repeat_welcomes()  # their lists may be ahead of the seal's
 
     def _transaction_totals(self) -> Mapping[str, float]:
         counters = self.replica.ctx.counters

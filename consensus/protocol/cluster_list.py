@@ -5,7 +5,11 @@ Within an incarnation, a list only gains clusters and retirements, so two copies
 
 from collections.abc import Iterable
 
-from consensus.protocol.topology import Cluster
+from msgspec.structs import replace
+
+from consensus.protocol.messages.control import Place
+from consensus.protocol.topology import Cluster, Node, Topology
+from consensus.protocol.types import NodeId
 
 type ClusterList = tuple[Cluster, ...]
 
@@ -15,7 +19,7 @@ def is_unused(cluster: Cluster, listed: Iterable[Cluster]) -> bool:
     return all(each.id != cluster.id and set(each.members).isdisjoint(cluster.members) for each in listed)
 
 
-def merged(ours: Iterable[Cluster], theirs: Iterable[Cluster]) -> ClusterList:
+def merged(ours: Iterable[Cluster], theirs: Iterable[Cluster] = ()) -> ClusterList:
     """All that either list of one incarnation knows, by id."""
     by_id = {cluster.id: cluster for cluster in ours}
     for cluster in theirs:
@@ -23,3 +27,53 @@ def merged(ours: Iterable[Cluster], theirs: Iterable[Cluster]) -> ClusterList:
         if known is None or (cluster.retired_into and not known.retired_into):
             by_id[cluster.id] = cluster
     return tuple(by_id[id].shared for id in sorted(by_id))
+
+
+def _beginning(clusters: ClusterList) -> set[object]:
+    return {
+        (c.id, frozenset(c.members), c.first_account, c.last_account) for c in clusters if not c.begins_empty
+    }
+
+
+class HeardList:
+    """The topology of a program: its file until nodes tell it their lists, and then the latest of these."""
+
+    def __init__(self, file: Topology) -> None:
+        self.topology = self._file = file
+        self._incarnation = 0
+        self._clusters: ClusterList = ()
+        self._places: dict[NodeId, Place] = {}
+
+    def hear(self, incarnation: int, clusters: ClusterList, places: Iterable[Place] = ()) -> bool:
+        """Returns whether ``topology`` has changed.
+
+        A list of an earlier incarnation is ignored, since it may hold a change that never counted. So is
+        that of a bank that began with other clusters than the file's.
+        """
+        before = self._clusters, self._places
+        if incarnation >= self._incarnation and _beginning(clusters) == _beginning(self._file.listed):
+            self._clusters = merged(self._clusters if incarnation == self._incarnation else (), clusters)
+            self._incarnation = incarnation
+        by_life = sorted([*self._places.values(), *places], key=lambda place: -place.life)
+        self._places = {place.node: place for place in reversed(by_life)}
+        if (self._clusters, self._places) == before:
+            return False
+        listed = self._clusters or self.topology.listed
+        former = self.topology
+        self.topology = self._file.with_list(
+            replace(c, nodes=tuple(map(self._placed, c.nodes))) for c in listed
+        )
+        return self.topology != former
+
+    def _placed(self, node: Node) -> Node:
+        place = self._places.get(node.id)
+        return (
+            Node(node.id, place.host, place.port, life=place.life)
+            if place and place.life > node.life
+            else node
+        )
+
+    def forget(self) -> None:
+        """Another bank has taken this one's place. It may have added clusters at other addresses."""
+        self._file = self._file.with_clusters(replace(c, retired_into=0) for c in self._file.first_clusters)
+        self._incarnation, self._clusters, self._places = 0, (), {}

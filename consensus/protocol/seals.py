@@ -9,6 +9,7 @@ from typing import Literal
 
 import msgspec
 
+from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, NodeId, majority
 
 
@@ -26,7 +27,11 @@ class Seal(msgspec.Struct, frozen=True, order=True):
     lives: tuple[tuple[NodeId, int], ...] = ()
     """The highest life of each replaced node that the command has heard of."""
     clusters: tuple[ClusterId, ...] = ()
-    """Those that the command must stop. With an old topology file, it does not know of an added one."""
+    """Those that the command must stop."""
+    listed: tuple[Cluster, ...] = ()
+    """The list of clusters with which the incarnation begins."""
+    bank: str = ""
+    """The identity for the nodes of an added cluster, which may outnumber those that have it."""
 
 
 class Standing(msgspec.Struct, frozen=True, order=True):
@@ -35,6 +40,8 @@ class Standing(msgspec.Struct, frozen=True, order=True):
     incarnation: int
     votes: bool
     seals: tuple[Seal, ...] = ()
+    listed: tuple[Cluster, ...] = ()
+    """The list of clusters that it has stored."""
 
     @property
     def highest(self) -> int:
@@ -51,6 +58,17 @@ def is_quorum(members: Collection[NodeId], standings: Mapping[NodeId, Standing])
     """
     votes = [standings[node].votes for node in members if node in standings]
     return len(votes) == len(members) or sum(votes) >= majority(len(members))
+
+
+def counts(change: Cluster, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
+    """Whether every later seal will carry this addition or retirement. ``members`` have decided it."""
+    latest = max(standing.incarnation for standing in standings.values())
+
+    def has_stored(own: Standing) -> bool:
+        heirs = [each.retired_into for each in own.listed if each.id == change.id]
+        return own.incarnation == latest and any(change.retired_into in (0, heir) for heir in heirs)
+
+    return is_quorum(members, {node: own for node, own in standings.items() if has_stored(own)})
 
 
 def next_number(standings: Iterable[Standing], above: int = 0) -> int:

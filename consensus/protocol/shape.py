@@ -1,20 +1,32 @@
 """The *shape* of a topology, on which a node's data, its peers and a command that seals it must agree."""
 
-from consensus.protocol.topology import Topology
-from consensus.protocol.types import ClusterId
+from consensus.protocol.topology import Cluster, Topology
+from consensus.protocol.types import ClusterId, NodeId
 
 
 def shape_of(topology: Topology) -> dict[str, str]:
     """The values on which the meaning of a log depends. They are stored, so their wording must stay."""
     shape = {"initial_balance": str(topology.initial_balance), "accounts": str(topology.accounts)}
-    for cluster in topology.clusters:
+    for cluster in topology.listed:
         accounts = f"accounts {cluster.first_account} to {cluster.last_account}"
         nodes = ", ".join(map(str, sorted(cluster.members)))
         shape[f"cluster {cluster.id}"] = (
             f"nodes {nodes} with {'no accounts' if cluster.begins_empty else accounts}"
         )
-        shape[first_leader_key(cluster.id)] = f"node {cluster.first_leader}"
+        if cluster.nodes:
+            shape[first_leader_key(cluster.id)] = f"node {cluster.first_leader}"
     return shape
+
+
+def lasting_shape(topology: Topology, node: NodeId) -> dict[str, str]:
+    """The part that a node's folder records. Its list has the added clusters, so its file may lack them."""
+    kept = (cluster for cluster in topology.listed if node in cluster.members or not cluster.begins_empty)
+    return shape_of(topology.with_clusters(kept))
+
+
+def was_recorded(cluster: Cluster, shape: dict[str, str]) -> bool:
+    """Whether a folder of a release up to 0.11 knew ``cluster``. The oldest ones have no shape."""
+    return not shape or f"cluster {cluster.id}" in shape
 
 
 def first_leader_key(cluster: ClusterId) -> str:

@@ -68,7 +68,7 @@ def _check_ids_and_addresses(topology: Topology) -> None:
     for index, cluster in enumerate(topology.listed):
         path = f"clusters[{index}]"
         _check_unique(path_by_cluster_id, cluster.id, f"{path}.id")
-        if not cluster.nodes:
+        if not cluster.nodes and not cluster.retired_into:
             raise TopologyError(f"{path}.nodes: must be a list with at least one item")
         for position, node in enumerate(cluster.nodes):
             node_path = f"{path}.nodes[{position}]"

@@ -110,11 +110,16 @@ def _parse_sites(value: Any) -> tuple[str, ...]:
 def _parse_cluster(value: Any, key_path: str) -> Cluster:
     required = ("id", "first_account", "last_account", "nodes")
     fields = _parse_mapping(value, key_path, required, optional=("retired_into",))
+    has_no_nodes = (
+        "retired_into" in fields and not fields["nodes"]
+    )  # a restore has brought it from another bank
     return Cluster(
         id=_parse_integer(fields["id"], f"{key_path}.id", 1, ID_MAX),
         nodes=tuple(
             _parse_node(item, f"{key_path}.nodes[{index}]")
-            for index, item in enumerate(_parse_list(fields["nodes"], f"{key_path}.nodes"))
+            for index, item in enumerate(
+                [] if has_no_nodes else _parse_list(fields["nodes"], f"{key_path}.nodes")
+            )
         ),
         first_account=_parse_integer(
             fields["first_account"], f"{key_path}.first_account", 1, ACCOUNTS_MAX + 1

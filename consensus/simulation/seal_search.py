@@ -7,13 +7,14 @@ Whatever was sent may arrive at any later time, and again. One node may lose its
 Invariants of every state:
 
 * no node begins, or is in, the incarnation of a command if an earlier one has served since its last round;
-* two commands do not begin one number, unless both form the same added cluster;
+* two commands do not begin one number;
 * a node that has lost its disk does not begin an incarnation again in which its votes may count;
 * latecomers, who lack the first state, are a minority of their cluster;
 * ``init`` erases no bank that has served;
 * the bank recovers without a further reset, once every node is up and the seals are settled.
 
-The order of a command's steps and a learner's return are models. Replacements and uploads are left out.
+The order of a command's steps and a learner's return are models. Replacements and uploads are left out,
+and ``list_search.py`` has the clusters that come and go.
 """
 
 from collections.abc import Callable, Hashable, Iterator
@@ -41,7 +42,7 @@ class Scope(NamedTuple):
     """``clusters`` has the size and the first incarnation of each. A restore acts like a reset."""
 
     clusters: tuple[tuple[int, int], ...]
-    commands: tuple[Literal["reset", "init", "add", "withdraw"], ...]
+    commands: tuple[Literal["reset", "init", "withdraw"], ...]
 
 
 SCOPES: Final = {
@@ -51,8 +52,6 @@ SCOPES: Final = {
     "reset-withdrawn": Scope(((3, 1),), ("reset", "withdraw")),
     "two-clusters-withdrawn": Scope(((3, 1), (1, 1)), ("reset", "withdraw")),
     "two-inits": Scope(((3, 0),), ("init", "init")),
-    "two-adds": Scope(((1, 1), (3, 0)), ("add", "add")),
-    "add-and-reset": Scope(((1, 1), (3, 0)), ("add", "reset")),
 }
 
 
@@ -174,8 +173,7 @@ class SealSearch(BreadthFirstSearch[State]):
         if command.phase in (Phase.BEGINNING, Phase.WITHDRAWING):
             return None
         answers = {me: n.answers[index] for me, n in enumerate(state.nodes) if n.answers[index] != _NO_ANSWER}
-        clusters = self._members[-1:] if kind == "add" else self._members
-        has_quorums = all(seals.is_quorum(members, answers) for members in clusters)
+        has_quorums = all(seals.is_quorum(members, answers) for members in self._members)
         if kind == "withdraw":
             return self._withdraws_another(state, index, answers)
         if command.phase == Phase.ASKING:
@@ -195,10 +193,7 @@ class SealSearch(BreadthFirstSearch[State]):
             return Seal(seals.next_number(answers.values()), id) if answers else None
         if kind != "reset" and any(answers[me].incarnation for me in self._members[-1] if me in answers):
             return None
-        if kind != "add":
-            return Seal(seals.next_number(answers.values()), id)
-        number = seals.is_quorum(self._members[0], answers) and seals.number_to_join(answers.values())
-        return Seal(number, id, joins=True) if number else None
+        return Seal(seals.next_number(answers.values()), id)
 
     def _withdraws(self, state: State, _: NodeId, index: int) -> State | None:
         command = state.commands[index]
@@ -246,7 +241,7 @@ class SealSearch(BreadthFirstSearch[State]):
 
     def _takes_seal(self, state: State, me: NodeId, index: int) -> State | None:
         node, command = state.nodes[me], state.commands[index]
-        is_addressed = command.seal.id == str(index) and (node.cluster > 0 or not command.seal.joins)
+        is_addressed = command.seal.id == str(index)
         has_ticket = node.ticket == index or (self._without == "ask" and not node.own.seal(str(index)))
         if not (is_addressed and has_ticket):
             return None
@@ -312,11 +307,7 @@ class SealSearch(BreadthFirstSearch[State]):
         node = state.nodes[me]
         if len(self._members[node.cluster]) == 1 or any(each.is_wiped for each in state.nodes):
             return None
-        # An added cluster has no first leader, so nothing happens there until a majority has begun.
-        number = node.own.incarnation
-        has_joined = any(each.seal.joins and node.cluster in each.begun_in for each in state.commands)
-        may_have_voted = node.own.votes and (not has_joined or (node.cluster, number) in state.served)
-        forgotten = number if may_have_voted else 0
+        forgotten = node.own.incarnation if node.own.votes else 0
         # It may rejoin the first incarnation at any time, and loses nothing by doing that at once.
         own = Standing(self._scope.clusters[node.cluster][1], votes=False)
         return self._anew(state, me, own, _NOBODY, is_wiped=True, forgotten=forgotten, is_latecomer=False)
@@ -379,7 +370,7 @@ class SealSearch(BreadthFirstSearch[State]):
                 raise ViolationError("a cluster has served an incarnation which will be erased")
         for first, second in combinations(state.commands, 2):
             is_same_log = first.seal.number == second.seal.number and first.begun_in & second.begun_in
-            if is_same_log and not (first.seal.joins and second.seal.joins):
+            if is_same_log:
                 raise ViolationError(f"two commands begin incarnation {first.seal.number}")
         late = [(each.cluster, each.own.incarnation) for each in state.nodes if each.is_latecomer]
         if any(late.count(each) >= majority(len(self._members[each[0]])) for each in late):

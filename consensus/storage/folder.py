@@ -12,6 +12,7 @@ Layout::
       label.json                            see label.py
       incarnation-<n>/journal/              see segments.py
       incarnation-<n>/checkpoint.sqlite3
+      incarnation-<n>/clusters.json         the list of clusters (protocol/cluster_list.py)
       incarnation-<n>/id                    the id of the command that began it, if one did
       incarnation-<n>/seals.json            the seals that stop it (protocol/seals.py), if any do
       restored-<id>/checkpoint.sqlite3      a state from a backup, with which that command will begin
@@ -31,10 +32,12 @@ from msgspec.structs import replace
 
 from consensus import bank_folder
 from consensus.core.step_io import Recovered
+from consensus.protocol.cluster_list import ClusterList, merged
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import Row
 from consensus.protocol.seals import Seal
-from consensus.protocol.shape import difference
+from consensus.protocol.shape import difference, lasting_shape, shape_of, was_recorded
+from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
 from consensus.storage import checkpoint, label, segments, stamp
 from consensus.storage.errors import FolderInUse, FolderOutdated, WrongFolder, storage_error
@@ -44,6 +47,7 @@ from consensus.storage.segments import RecoveredJournal, SegmentHeadState
 
 _log = logging.getLogger(__name__)
 
+_CLUSTERS_FILE: Final = "clusters.json"
 _ID_FILE: Final = "id"
 _SEALS_FILE: Final = "seals.json"
 _INCARNATION_NAME: Final = re.compile(r"incarnation-(\d{1,18})")
@@ -92,6 +96,8 @@ class NodeFolder:
         self.begun_by = ""
         """The id of the command that began the active incarnation; empty if none did, or it is not known."""
         self.seals: tuple[Seal, ...] = ()
+        self.clusters: ClusterList = ()
+        """The bank's list in the active incarnation; empty while the node has no data."""
         self._node = node
         self._first_ballot = first
         self._before_opening = before_opening
@@ -124,7 +130,7 @@ class NodeFolder:
     def close(self) -> None:
         os.close(self._lock_fd)
 
-    def start(self, bootstrap: bool, life: int = 0, shape: dict[str, str] | None = None) -> OpenedIncarnation:
+    def start(self, bootstrap: bool, life: int = 0, topology: Topology | None = None) -> OpenedIncarnation:
         """Open the active incarnation.
 
         Args:
@@ -132,7 +138,7 @@ class NodeFolder:
                 the node has lost all its data.
             life: how many times this node has been replaced, according to the topology. A replacement
                 begins with an empty folder, as a learner.
-            shape: the topology's (``protocol/shape.py``). It is compared with the label, and recorded.
+            topology: that of the node's file. Its shape is compared with the label, and recorded.
 
         Raises:
             StorageError: the disk fails.
@@ -146,9 +152,9 @@ class NodeFolder:
             active = self._incarnation_folder(max(incarnations, default=UNKNOWN_INCARNATION))
             stamp.sort_out_copies(self.files, self.path, self.label, active / "journal")
             former = stamp.former_after_start(self.files, self.path, self.label, active / "journal")
-            self._read_id_and_seals(active)
-            if shape is not None:  # a seal entitles even an empty node to vote, so it fixes the shape too
-                self._record_shape(shape, has_data=any(incarnations) or bool(self.seals))
+            self._read_beginning(active)
+            if topology is not None:  # a seal entitles even an empty node to vote, so it fixes the shape too
+                self._record_shape(topology, has_data=any(incarnations) or bool(self.seals))
             self.discard_uploads()
             if incarnations:
                 if self._before_opening is not None:
@@ -166,7 +172,7 @@ class NodeFolder:
         except OSError as error:
             raise storage_error("opening", self.path, error) from error
         if bootstrap and not life:
-            return self.begin(1, learner=False)
+            return self.begin(1, learner=False, clusters=topology.listed if topology else ())
         lives = {self._node: life} if life else {}
         placeholder = self.begin(UNKNOWN_INCARNATION, learner=True, lives=lives)
         return placeholder._replace(loss="the node's folder is missing")
@@ -179,14 +185,17 @@ class NodeFolder:
         for folder in filter(Path.is_dir, (self.path, active, active / "journal")):
             self.files.sync_folder(folder)
 
-    def _record_shape(self, shape: dict[str, str], has_data: bool) -> None:
+    def _record_shape(self, topology: Topology, has_data: bool) -> None:
         """The level is recorded with it, so that older releases are stopped before this one writes data."""
-        changed = difference(self.label.shape, shape)
+        changed = difference(self.label.shape, shape_of(topology))
         if changed and has_data:
             raise WrongFolder(
                 f"{self.path} holds the data of another bank: {changed}; start with the bank's own "
                 "topology, or give a new bank empty data folders"
             )
+        if any(self._incarnation_numbers()) and not self.clusters:  # releases up to 0.11 stored no list
+            self.store_clusters(merged(c for c in topology.listed if was_recorded(c, self.label.shape)))
+        shape = lasting_shape(topology, self._node)
         self.relabel(replace(Label() if changed else self.label, shape=shape, level=FEATURE_LEVEL))
 
     def relabel(self, new: Label) -> None:
@@ -210,22 +219,33 @@ class NodeFolder:
         Raises:
             StorageError: the disk fails.
         """
-        path = self._incarnation_folder(max(self._incarnation_numbers())) / _SEALS_FILE
-        try:
-            self.files.replace_file(path, msgspec.json.encode(seals))
-        except OSError as error:
-            raise storage_error("writing", path, error) from error
+        self._store(_SEALS_FILE, seals)
         self.seals = seals
 
-    def _read_id_and_seals(self, folder: Path) -> None:
-        id_path, seals_path = folder / _ID_FILE, folder / _SEALS_FILE
-        self.begun_by = self.files.read(id_path).decode(errors="replace") if id_path.exists() else ""
+    def store_clusters(self, clusters: ClusterList) -> None:
+        """Raises StorageError if the disk fails."""
+        self._store(_CLUSTERS_FILE, clusters)
+        self.clusters = clusters
+
+    def _store(self, name: str, value: object) -> None:
+        path = self._incarnation_folder(max(self._incarnation_numbers())) / name
         try:
-            data = self.files.read(seals_path) if seals_path.exists() else b"[]"
-            self.seals = msgspec.json.decode(data, type=tuple[Seal, ...])
+            self.files.replace_file(path, msgspec.json.encode(value))
+        except OSError as error:
+            raise storage_error("writing", path, error) from error
+
+    def _read_beginning(self, folder: Path) -> None:
+        id_path = folder / _ID_FILE
+        self.begun_by = self.files.read(id_path).decode(errors="replace") if id_path.exists() else ""
+        self.seals = self._read(folder / _SEALS_FILE, tuple[Seal, ...])
+        self.clusters = self._read(folder / _CLUSTERS_FILE, tuple[Cluster, ...])
+
+    def _read[Items](self, path: Path, kind: type[Items]) -> Items:
+        try:
+            return msgspec.json.decode(self.files.read(path) if path.exists() else b"[]", type=kind)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise WrongFolder(
-                f"{seals_path} is damaged ({error}); empty {self.path}, and the node rejoins as a learner"
+                f"{path} is damaged ({error}); empty {self.path}, and the node rejoins as a learner"
             ) from error
 
     def begin(
@@ -234,6 +254,7 @@ class NodeFolder:
         learner: bool,
         lives: Mapping[NodeId, int] | None = None,
         id: str = "",
+        clusters: ClusterList = (),
     ) -> OpenedIncarnation:
         """Start a new incarnation durably, and remove the earlier ones.
 
@@ -243,6 +264,7 @@ class NodeFolder:
                 incarnation before and lost the record of its votes.
             lives: how many times each member has been replaced. These counts survive a reset.
             id: that of the command. A voter begins with the state that was uploaded under it, if any was.
+            clusters: the list with which it begins.
 
         Raises:
             StorageError: the disk fails.
@@ -264,6 +286,8 @@ class NodeFolder:
                 label.bar_old_releases(files, staging_folder / "journal")
             if id:
                 files.replace_file(staging_folder / _ID_FILE, id.encode())
+            if clusters:
+                files.replace_file(staging_folder / _CLUSTERS_FILE, msgspec.json.encode(merged(clusters)))
             files.sync_folder(staging_folder)
             files.rename(staging_folder, self._incarnation_folder(incarnation))
             files.sync_folder(self.path)
@@ -325,7 +349,7 @@ class NodeFolder:
                 self._discard(number)
         folder = self._incarnation_folder(incarnation)
         journal_folder, checkpoint_path = folder / "journal", folder / "checkpoint.sqlite3"
-        self._read_id_and_seals(folder)
+        self._read_beginning(folder)
         journal_folder.mkdir(exist_ok=True)
         checkpoint_loss = ""
         rows: list[Row] = []

@@ -45,7 +45,7 @@ def load(folder: DataFolder, topology: Topology) -> list[AddedCluster]:
     Raises:
         FolderError: the file is damaged.
     """
-    return [cluster for cluster in _recorded(folder) if cluster.id in topology.cluster_by_id]
+    return [cluster for cluster in _recorded(folder) if cluster.id in topology.listed_by_id]
 
 
 def _recorded(folder: DataFolder) -> list[AddedCluster]:

@@ -31,7 +31,7 @@ async def audit(
     Raises:
         OperatorError: a node refused a request.
     """
-    topology = fleet.topology
+    topology = await fleet.follow()
     expected_total = topology.accounts * topology.initial_balance
     money_count = await _count_money(fleet, timeout_s)
     cluster_states = await _compare_replicas(fleet, timeout_s, without)

@@ -23,7 +23,6 @@ from consensus.core.bank.machine import Machine
 from consensus.core.bank.origin import Ancestor, Origin
 from consensus.core.replica.recovery import genesis
 from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, OutgoingTransfer
-from consensus.protocol import topology_hosts
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId, majority
 from consensus.supervisor import backup_archive, backup_file, backup_history, given_ids
@@ -68,10 +67,10 @@ async def save(
         BankBusyError: another operator's command is using the bank.
         TimeoutError, ConnectionError: a node stopped while it sent its state.
     """
-    topology = fleet.topology
-    accounts, balance = topology.accounts, topology.initial_balance
     with backup_archive.drafted(path) as draft:
         async with fleet.exclusive("A backup"):
+            topology = fleet.topology
+            accounts, balance = topology.accounts, topology.initial_balance
             cut, streams = await _capture(fleet, report)
             made_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
             metadata = Backup(made_at, accounts * balance, accounts, balance, _account_ranges(topology))
@@ -234,7 +233,7 @@ async def _restore(
     before_upload: Callable[[], Awaitable[None]] | None,
 ) -> Backup:
     contents = await asyncio.to_thread(backup_file.contents_of, archive)
-    _require_same_accounts(contents.metadata, fleet.topology)
+    _require_same_accounts(contents.metadata, await fleet.follow())
     if faults := await asyncio.to_thread(contents.faults):
         if not force:
             raise TornError(
@@ -248,7 +247,7 @@ async def _restore(
         report("No history is restored, so statements will begin with the restored balances.")
     async with fleet.exclusive("A restore"):
         command = sealing.Sealing(fleet.topology, fleet.call, f"`{project.command('restore')}`")
-        await _require_this_bank(fleet.topology, command)
+        await _require_quorums(command)
         await given_ids.keep(fleet, command, contents, report)
         if before_upload is not None:
             await before_upload()
@@ -279,21 +278,11 @@ async def _restore(
     return contents.metadata._replace(total=cut.total)
 
 
-async def _require_this_bank(topology: Topology, command: sealing.Sealing) -> None:
+async def _require_quorums(command: sealing.Sealing) -> None:
     try:
-        answers = await command.ask()
-        command.require_quorums(answers)
+        command.require_quorums(await command.ask())
     except OperatorError as error:
         raise BackupError(str(error)) from error
-    for node, answer in answers.items():
-        if answer.clusters != len(topology.clusters):
-            raise BackupError(
-                f"node {node} runs in a bank of {answer.clusters} clusters, and this topology has "
-                f"{len(topology.clusters)}; use the bank's present topology file, or finish its rollout"
-            )
-    # After a replacement, the other nodes run on with the former address, so one equal topology is enough.
-    if all(answer.members != topology_hosts.fingerprint(topology) for answer in answers.values()):
-        raise BackupError("no node runs with this topology; use the bank's present topology file")
 
 
 async def _upload_state(

@@ -68,13 +68,13 @@ def choose(
 def _difference(folder: DataFolder, stored_topology: Topology, sizes: Sizes) -> tuple[str, int, int] | None:
     """The first size that the topology contradicts: its name, the stored value and the given one."""
     stored_sizes = Sizes(
-        clusters=len(stored_topology.clusters),
-        nodes=len(stored_topology.clusters[0].nodes),
+        clusters=len(stored_topology.listed),
+        nodes=len(stored_topology.listed[0].nodes),
         accounts=stored_topology.accounts,
         balance=stored_topology.initial_balance,
     )
-    # Every command that has started the bank must still start it after clusters were added.
-    count = len(stored_topology.clusters)
+    # Every command that has started the bank must still start it after clusters were added or retired.
+    count = len(stored_topology.listed)
     if sizes.clusters in range(count - len(added_clusters.load(folder, stored_topology)), count):
         sizes = sizes._replace(clusters=None)
     for name, given_size, stored_size in zip(Sizes._fields, sizes, stored_sizes, strict=True):

@@ -70,8 +70,8 @@ class _NodeReport(NamedTuple):
     incarnation: int
     report: AuditReport
     node: NodeId
-    cluster_count: int
-    """The number of clusters in the node's topology; 0 if the node's version is too old to send it."""
+    serving: list[ClusterId]
+    """The clusters in the node's list."""
 
 
 class _LastCut(NamedTuple):
@@ -117,6 +117,8 @@ async def take_cut(
                 node_reports = await _attempt_cut(
                     clusters, ask, nodes, before, pending_clusters, ahead, limit
                 )
+            if added := {id for each in node_reports for id in each.serving} - topology.listed_by_id.keys():
+                raise CutError(f"the bank has just gained {numbered('cluster', added)}; try again")
             pages = _read_accounts(node_reports, ask, timeout_s)
             rows = [row async for page in pages for row in page] if accounts else None
             if receive is not None:
@@ -170,12 +172,6 @@ async def _attempt_cut(
     finally:
         for cut in cuts:  # if one has failed, the others must not go on into the next attempt
             cut.cancel()
-    cluster_count = max(node_report.cluster_count for node_report in node_reports)
-    if cluster_count > len(clusters):
-        raise CutError(
-            f"the bank has grown to {cluster_count} clusters, and this topology has {len(clusters)}; "
-            "start again with the new topology file"
-        )
     if len({node_report.incarnation for node_report in node_reports}) != 1:
         raise _AttemptFailed  # the bank was reset during the cut
     return node_reports
@@ -250,7 +246,7 @@ async def _take_cluster_cut(
             if body["report"] is not None:
                 pending_clusters.remove(cluster.id)
                 report = audit.from_document(body["report"])
-                return _NodeReport(int(body["incarnation"]), report, node, body.get("clusters", 0))
+                return _NodeReport(int(body["incarnation"]), report, node, body["serving"])
             if body["last"] > cut_number:
                 raise _AttemptFailed  # the node has discarded the report, and is at a later cut
         await asyncio.sleep(POLL_S)

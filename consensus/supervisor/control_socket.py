@@ -59,14 +59,16 @@ async def serve(path: Path, handler: Handler) -> asyncio.Server:
         raise
 
 
-async def ask(path: Path, op: str, node: int | None = None, *, timeout_s: float = 15.0, key: str = "") -> Any:
+async def ask(
+    path: Path, op: str, node: int | None = None, *, timeout_s: float = 15.0, key: str = "", **more: int
+) -> Any:
     """Send one request to the supervisor that listens on ``path``; returns the body of its response.
 
     Raises:
         NoResponseError: no supervisor responds.
         ControlError: the supervisor has refused the request.
     """
-    request: dict[str, object] = {"op": op} if node is None else {"op": op, "node": node}
+    request: dict[str, object] = {"op": op, **more} if node is None else {"op": op, "node": node}
     if key:
         request["key"] = key
     try:

@@ -14,8 +14,6 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from msgspec.structs import replace
-
 from consensus import bank_folder
 from consensus.atomic import replacing
 from consensus.protocol import topology_file
@@ -256,23 +254,23 @@ def _hash_of(data: bytes) -> str:
 
 def _fits(stored: Topology, wanted: Topology) -> bool:
     """Without ``init``, the nodes of an added cluster would take themselves for a new bank."""
-    return _fixed_parts(stored) == _fixed_parts(wanted) or (wanted.init and has_grown(stored, wanted))
+    return _fixed_parts(stored) == _fixed_parts(wanted) or (wanted.init and _has_grown(stored, wanted))
 
 
-def has_grown(before: Topology, after: Topology) -> bool:
+def _has_grown(before: Topology, after: Topology) -> bool:
     """Whether ``after`` is the bank ``before`` with further clusters, which begin without accounts."""
-    count = len(before.clusters)
+    count = len(before.listed)
     return (
-        len(after.clusters) > count
+        len(after.listed) > count
         and after.accounts == before.accounts
-        and _fixed_parts(replace(after, clusters=after.clusters[:count])) == _fixed_parts(before)
+        and _fixed_parts(after.with_clusters(after.listed[:count])) == _fixed_parts(before)
     )
 
 
 def _fixed_parts(topology: Topology) -> object:
     clusters = [
         (cluster.id, cluster.members, cluster.first_account, cluster.last_account)
-        for cluster in topology.clusters
+        for cluster in topology.listed
     ]
     return topology.initial_balance, clusters
 

@@ -1,4 +1,4 @@
-"""Replaces a local bank that has gained clusters by a new one with the topology that it had before.
+"""Replaces a local bank that has gained or retired clusters by a new one with its first topology.
 
 1. While the bank runs, :func:`decide` writes ``start-over.json``. That decides it. The record names the old
    bank and its nodes, and the identity, the incarnation and the topology of the new one.
@@ -25,7 +25,7 @@ import msgspec
 
 from consensus.protocol import topology_file
 from consensus.protocol.messages.control import FEATURE_LEVEL
-from consensus.protocol.shape import shape_of
+from consensus.protocol.shape import lasting_shape
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import BALLOT_NONE, Ballot, NodeId
 from consensus.storage import label, stamp
@@ -64,7 +64,7 @@ def decide(folder: DataFolder, old_bank: str, grown: Topology, first: Topology) 
     Raises:
         StartOverError: the folder holds another bank, or the record cannot be written.
     """
-    nodes = list(grown.nodes)
+    nodes = list(grown.listed_nodes)
     try:
         if (present := _banks_of(folder, nodes)) != {old_bank}:
             named = " and ".join(sorted(present)) or "not known yet"
@@ -142,8 +142,9 @@ def _renew_node(folder: DataFolder, topology: Topology, node: NodeId, new: NewBa
             return
         _delete_data(own.path)
         lives = {member.id: member.life for member in cluster.nodes if member.life}
-        own.files.close(own.begin(new.incarnation, learner=False, lives=lives).journal.current.fd)
-        own.relabel(label.Label(FEATURE_LEVEL, bank=new.bank, shape=shape_of(topology)))
+        begun = own.begin(new.incarnation, learner=False, lives=lives, clusters=topology.listed)
+        own.files.close(begun.journal.current.fd)
+        own.relabel(label.Label(FEATURE_LEVEL, bank=new.bank, shape=lasting_shape(topology, node)))
 
 
 def _delete_node(folder: DataFolder, node: NodeId) -> None:

@@ -8,7 +8,7 @@ import asyncio
 import contextlib
 import sys
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -66,8 +66,6 @@ class SupervisedProcess:
         self.restarts = 0
         self.reason = ""
         """Why the process is down although it should be up."""
-        self.stops_on_request = False
-        """True during a rolling restart, in which an orderly exit is not a crash."""
         self._spawn = spawn
         self._report = never_raising(report)
         self._backoff_s = BACKOFF_FIRST_S
@@ -87,7 +85,7 @@ class SupervisedProcess:
             self._command_received.clear()
             if not self.should_run:
                 await self._command_received.wait()
-            elif not self._restart_requested and not (self.stops_on_request and self.child.exit_status == 0):
+            elif not self._restart_requested:
                 await self._handle_crash()
 
     def _try_start(self) -> bool:
@@ -305,18 +303,6 @@ class Supervisor:
         elif not self.processes[node].child.running:
             self.processes[node].restart()
 
-    @contextlib.contextmanager
-    def expecting_stops(self) -> Iterator[None]:
-        """Within the block, a node that stops in an orderly way is started again at once."""
-        processes = list(self.processes.values())
-        for process in processes:
-            process.stops_on_request = True
-        try:
-            yield
-        finally:
-            for process in processes:
-                process.stops_on_request = False
-
     def _start_watching(self, process: SupervisedProcess) -> None:
         self._background_tasks.append(
             asyncio.create_task(process.watch(), name=f"watch {process.child.name}")
@@ -471,7 +457,7 @@ class Supervisor:
         if op == "start-over":
             return self._start_over(str(request.get("key", "")))
         if op == "grow":
-            return self._growth.begin(str(request.get("key", "")))
+            return self._growth.begin(str(request.get("key", "")), int(request.get("size", 0)))
         actions: dict[str, Callable[[SupervisedProcess], None]] = {
             "kill": SupervisedProcess.kill,
             "restart": SupervisedProcess.restart,

@@ -206,7 +206,7 @@ KINDS: Final[dict[str, Kind]] = {
         kind: Kind(_NODE, {"why": "text"} if kind in RETURN_KINDS else {}, notable=True)
         for kind in ("node.up", *(action.event for action in NODE_ACTIONS.values()))
     },
-    # A `planned` stop is no fault: the nodes restart in turn while a cluster is added.
+    # A `planned` stop is no fault. Releases up to 0.11 restarted the nodes in turn to add a cluster.
     "node.down": Kind(_NODE, {"why": "text", "planned": "flag"}, notable=True),
     # Faults of the link from node `a` to node `b`; here, `b` is not a ballot. `what` describes the fault.
     "link.cut": Kind(_LINK, {"delay": "number", "loss": "number", "what": "text"}, notable=True),
@@ -273,6 +273,10 @@ KINDS: Final[dict[str, Kind]] = {
         {"args": "map", "result": "text"},
         notable=True,
     ),
+    # The bank has gained a cluster, which is described as in the header.
+    "cluster.add": Kind({"id": "int", "nodes": "list", "first": "int", "last": "int"}, notable=True),
+    # A cluster has left the bank. It has an `heir` if it was retired.
+    "cluster.remove": Kind({"id": "int"}, {"heir": "int"}, notable=True),
     # A note in free text.
     "mark": Kind({"text": "text"}, notable=True),
     # The events with the order numbers `from` through `to` were lost.

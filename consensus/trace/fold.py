@@ -75,11 +75,15 @@ def begin(header: dict[str, Any]) -> State:
     state = empty()
     state["run"], state["src"], state["ts"] = header["run"], header["src"], header["t0"]
     for cluster in header["topology"]["clusters"]:
-        state["clusters"][str(cluster["id"])] = _new_cluster(cluster)
-        state["paxos"][str(cluster["id"])] = fold_paxos.empty_cluster_state()
-        for node in cluster["nodes"]:
-            state["nodes"][str(node)] = _new_node(node, cluster["id"])
+        _add_cluster(state, cluster)
     return state
+
+
+def _add_cluster(state: State, cluster: dict[str, Any]) -> None:
+    id = cluster["id"]
+    state["clusters"] = {**state["clusters"], str(id): _new_cluster(cluster)}
+    state["paxos"] = {**state["paxos"], str(id): fold_paxos.empty_cluster_state()}
+    state["nodes"] = state["nodes"] | {str(node): _new_node(node, id) for node in cluster["nodes"]}
 
 
 def fold(state: State, event: TraceEvent) -> State:
@@ -167,6 +171,19 @@ def _add_to_feed(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 # --- handlers, one per kind; other kinds change only q and ts -----------------------------------
+
+
+def _on_cluster_add(draft: CopyOnWrite, event: TraceEvent) -> None:
+    _add_cluster(draft.state, event)
+    _add_to_feed(draft, event)
+
+
+def _on_cluster_remove(draft: CopyOnWrite, event: TraceEvent) -> None:
+    cluster = draft.part("clusters").pop(str(event["id"]), None)
+    draft.part("paxos").pop(str(event["id"]), None)
+    for node in cluster["nodes"] if cluster else ():
+        draft.part("nodes").pop(str(node), None)
+    _add_to_feed(draft, event)
 
 
 def _on_ballot(draft: CopyOnWrite, event: TraceEvent) -> None:
@@ -407,6 +424,8 @@ _HANDLERS: Final[dict[str, Callable[[CopyOnWrite, TraceEvent], None]]] = {
     "experiment": _on_experiment,
     "ambient": _on_ambient,
     "ctl": _add_to_feed,
+    "cluster.add": _on_cluster_add,
+    "cluster.remove": _on_cluster_remove,
     "mark": _add_to_feed,
     "gap": _on_gap,
 }

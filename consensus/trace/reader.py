@@ -25,6 +25,7 @@ from consensus.trace.blocks import Block, Line
 from consensus.trace.copy_on_write import State
 from consensus.trace.events import SCHEMA_VERSION, TraceError, TraceEvent, is_newer
 from consensus.trace.recorder import KEYFRAME_EVENTS, SEGMENT_SUFFIX
+from consensus.trace.schema import YEAR_10000_US
 
 PENDING_MAX: Final = 2 * KEYFRAME_EVENTS
 """Maximum number of events to buffer before folding them.
@@ -57,6 +58,11 @@ class Recording:
         first_segment_name = f"000001{SEGMENT_SUFFIX}"
         if self._is_ring and self._paths[0].name != first_segment_name:
             self.header = {**header, "truncated": True}
+
+    def whole_header(self) -> dict[str, Any]:
+        """The header, also with the clusters that were added during the recording."""
+        added = list(self.between(0, YEAR_10000_US, ["cluster.add"]))
+        return {**self.header, "topology": {"clusters": [*self.header["topology"]["clusters"], *added]}}
 
     def lines(self, paths: list[Path] | None = None) -> Iterator[dict[str, Any]]:
         """The events and keyframes in order, without headers; only from the segments ``paths``, if given."""

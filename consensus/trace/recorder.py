@@ -177,7 +177,9 @@ class Recorder:
         )
         self._bytes_in_segment = 0
         self._header["truncated"] = self._drop_oldest_segments()
-        self._write_line(self._header)
+        described = ("id", "nodes", "first", "last", "names")  # they may have changed since the first segment
+        clusters = [{key: c[key] for key in described if key in c} for c in self.state["clusters"].values()]
+        self._write_line(self._header | {"topology": {"clusters": clusters}})
         self._write_keyframe()
 
     def _close_segment(self) -> None:

@@ -150,7 +150,7 @@ class Rows:
     def __init__(self, clusters: Mapping[int, int]) -> None:
         self.last = 0
         self.left_out = 0
-        self._cluster_by_node = clusters
+        self.cluster_by_node = dict(clusters)
         self._rows: dict[str, Row] = {}
 
     def add_events(self, events: Iterable[TraceEvent]) -> None:
@@ -164,7 +164,7 @@ class Rows:
                 if len(rows) >= ROWS_MAX:
                     del rows[next(iter(rows))]
                     self.left_out += 1
-                row = rows[event["tx"]] = Row(event, self._cluster_by_node)
+                row = rows[event["tx"]] = Row(event, self.cluster_by_node)
             row.add(event)
 
     def get(self, tx: str) -> Row | None:

@@ -54,7 +54,12 @@ class FakeAdminReplies:
             "hash": {"slot": applied_slot, "hash": self.hash_by_node[node.id]},
             "summary": {"total": self.total_by_node[node.id]},
             "cut": {},
-            "audit": {"incarnation": 1, "last": 0, "report": self._audit_report(node, message)},
+            "audit": {
+                "incarnation": 1,
+                "serving": [],
+                "last": 0,
+                "report": self._audit_report(node, message),
+            },
         }[message.name]
         return [CommandReply(message.id, True, body)]
 

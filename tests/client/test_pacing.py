@@ -143,6 +143,7 @@ async def test_balances_say_how_far_they_got_by_the_deadline(bank, client, answe
 
 @on_scripted_bank
 async def test_a_replaced_node_is_dialled_at_the_address_of_its_latest_life(bank, client):
+    client.dispatcher.link(5)  # the scripted bank finds a node by its first port
     for life, port in [(2, 20), (3, 30), (3, 31), (2, 20)]:
         bank.connections[1].welcome(places=tuple(Place(node, life, "127.0.0.1", port) for node in (4, 5, 99)))
     assert client.dispatcher.link(4).address == client.dispatcher.link(5).address == ("127.0.0.1", 30)

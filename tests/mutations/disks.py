@@ -1,6 +1,5 @@
 """Mutations of what makes files durable, and of how a start judges them. The virtual bank detects them."""
 
-from consensus.node import runtime
 from consensus.protocol.shape import first_leader_key, shape_of
 from consensus.storage import segments, stamp, writer
 from consensus.storage.files import Files
@@ -64,4 +63,4 @@ def the_label_lacks_the_first_leader(patch):
         keys = {first_leader_key(cluster.id) for cluster in topology.clusters}
         return {key: value for key, value in shape_of(topology).items() if key not in keys}
 
-    patch.setattr(runtime, "shape_of", without_the_order)
+    patch.setattr("consensus.protocol.shape.shape_of", without_the_order)

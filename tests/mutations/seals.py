@@ -99,10 +99,6 @@ def an_acknowledged_seal_counts(patch):
     patch.setattr(Sealing, "_confirm", as_acknowledged)
 
 
-def a_seal_names_every_cluster(patch):
-    patch.setattr(sealing, "Seal", lambda *fields: replace(seals.Seal(*fields), clusters=(1, 2)))
-
-
 def a_seal_carries_no_lives(patch):
     patch.setattr(sealing, "Seal", lambda *fields: replace(seals.Seal(*fields), lives=()))
 
@@ -114,8 +110,8 @@ def a_node_of_any_shape_is_sealed(patch):
 def only_data_fix_the_shape(patch):
     record = NodeFolder._record_shape
 
-    def despite_seals(folder, shape, has_data):
-        record(folder, shape, any(folder._incarnation_numbers()))
+    def despite_seals(folder, topology, has_data):
+        record(folder, topology, any(folder._incarnation_numbers()))
 
     patch.setattr(NodeFolder, "_record_shape", despite_seals)
 

@@ -11,6 +11,7 @@ UNKNOWN_VERSION, 4402 SETTINGS_DIFFER and 4408 OVERLOADED. The lower codes are s
 """
 
 import asyncio
+from unittest.mock import ANY
 
 import pytest
 from hypothesis import given
@@ -29,7 +30,7 @@ from consensus.protocol.types import Ballot
 from tests.net.nodes import SECRET, hello_frame, listening_node, raw_connection, wait_for_close
 from tests.waiting import until
 
-WELCOME = (3, [Welcome(PROTOCOL_VERSION, 1, 9, 3)])
+WELCOME = (3, [Welcome(PROTOCOL_VERSION, 1, 9, 3, clusters=ANY)])
 """The decoded frame with which the server answers a valid hello: (incarnation, messages)."""
 
 
@@ -111,7 +112,6 @@ async def test_each_role_is_welcomed_and_its_messages_are_delivered() -> None:
         (frame_of([120, PROTOCOL_VERSION, "client", "node", 0, "x"]), 4400),
         (frame_of([120, [], {}, "node", 0, "x"]), 4400),
         (hello_frame(Role.PEER, node=1), 4401),  # the server's own id
-        (hello_frame(Role.PEER, node=5), 4401),  # not in the topology
     ],
 )
 async def test_invalid_hello_closes_the_connection(first_frame: bytes, code: int) -> None:
@@ -123,6 +123,12 @@ async def test_invalid_hello_closes_the_connection(first_frame: bytes, code: int
         async with raw_connection(node.port) as socket:  # the node still accepts connections
             await socket.send(hello_frame())
             assert codec.decode_frame(await socket.recv()) == WELCOME
+
+
+async def test_a_node_that_the_list_lacks_is_sent_away_and_may_dial_again_soon() -> None:
+    async with listening_node() as node, raw_connection(node.port) as socket:
+        await socket.send(hello_frame(Role.PEER, node=5))
+        assert await wait_for_close(socket) == (1000, "node 5 is not in the list of node 1")
 
 
 @pytest.mark.parametrize(
@@ -254,7 +260,7 @@ async def test_new_incarnation_is_announced_to_connected_clients() -> None:
         node.owner.incarnation = 4
         node.server.set_incarnation(4)
         new_welcome = codec.decode_frame(await client.recv())
-        assert new_welcome == (4, [Welcome(PROTOCOL_VERSION, 1, 9, 4)])
+        assert new_welcome == (4, [Welcome(PROTOCOL_VERSION, 1, 9, 4, clusters=ANY)])
         node.server.send_incarnation(1)
         assert codec.decode_frame(await client.recv()) == new_welcome
 

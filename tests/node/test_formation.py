@@ -14,6 +14,7 @@ import msgspec
 import pytest
 
 from consensus.cli import init as init_command
+from consensus.client import formation
 from consensus.client.admin_client import AdminClient
 from consensus.client.formation import FormationError, form
 from tests.node.cluster import SECRET, Bank, topology
@@ -70,11 +71,11 @@ async def test_formation_fails_while_a_node_is_down(bank: Bank) -> None:
 async def test_init_waits_for_a_late_node_if_it_is_told_to(
     bank: Bank, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(init_command, "RETRY_S", 0.01)
+    monkeypatch.setattr(formation, "RETRY_S", 0.01)
     bank.start(1, 2)
     with pytest.raises(FormationError, match="node 3 cannot take part"):
-        await init_command._form_once_all_answer(bank.topology, SECRET, wait_s=0)
-    forming = asyncio.create_task(init_command._form_once_all_answer(bank.topology, SECRET, wait_s=60))
+        await form(bank.topology, SECRET)
+    forming = asyncio.create_task(form(bank.topology, SECRET, 60, init_command._report))
     await until(lambda: "waiting for node 3" in capsys.readouterr().err)
     bank.start(3)
     assert await forming
@@ -88,7 +89,7 @@ async def test_init_sees_the_leaders_while_a_node_is_away(
     await bank.leader()
     await bank.stop(3)
     monkeypatch.undo()  # the call to node 3 takes its real time
-    await init_command._wait_for_leaders(bank.topology, SECRET)
+    await formation.wait_for_leaders(bank.topology, SECRET, bank.topology.clusters)
 
 
 async def test_node_that_lost_its_disk_returns_as_a_learner(bank: Bank) -> None:

@@ -129,7 +129,7 @@ async def test_audit_started_at_the_leader_is_reported_by_every_node(bank: Bank)
     await commit_transfers(bank, (3, 9, 25))
     assert (await bank.call(leader, "audit", number=5)) == {
         "incarnation": 1,
-        "clusters": 1,
+        "serving": [1],
         "last": 0,
         "report": None,
     }

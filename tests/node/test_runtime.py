@@ -32,7 +32,7 @@ from tests.waiting import until
 
 
 def greeting_of(bank: Bank, node: int) -> dict[str, Any]:
-    return {"affiliation": bank.nodes[node].node.membership.affiliation}
+    return {"affiliation": bank.nodes[node].node.membership.affiliation, "clusters": bank.topology.clusters}
 
 
 async def transfer(bank: Bank, amount: int = 1, deadline_s: float = 15.0) -> str:

@@ -64,12 +64,7 @@ def test_a_cluster_is_added_under_load_and_is_there_after_a_restart(tmp_path: Pa
     data_dir = tmp_path / "bank"
     with runbank(data_dir, *SIZES) as bank:
         wait_until_ready(bank, 2)
-        assert bank.rest("POST", "nodes/2/kill/")[0] == 200
-        status, refusal = add_cluster(bank, "one")
-        assert (status, "node 2" in refusal["detail"]) == (409, True), refusal
-        assert len(DataFolder(data_dir).stored_topology().clusters) == 2
-        assert bank.rest("POST", "nodes/2/restart/")[0] == 200
-        wait_until_ready(bank, 2)
+        pids = {node["pid"] for node in supervisor_status(data_dir)["nodes"].values()}
 
         url, headers = bank.base.replace("http", "ws", 1), {"Authorization": f"Token {bank.token}"}
         with (
@@ -82,9 +77,11 @@ def test_a_cluster_is_added_under_load_and_is_there_after_a_restart(tmp_path: Pa
             assert cluster["leader"] and bank.rest("GET", "health/ready/")[0] == 200
             assert load.unanswered == []
             move(bank, [1, 2, 399], to=3)
-            keyframes = (each for each in map(json.loads, page) if each["type"] == "key")
-            grown = next(each for each in keyframes if "3" in each["state"]["clusters"])
-        assert bank.rest("GET", f"recordings/{grown['run']}/")[0] == 200
+            run = json.loads(page.recv())["run"]
+            events = (event for frame in map(json.loads, page) for event in frame.get("events", ()))
+            assert next(event["nodes"] for event in events if event["k"] == "cluster.add") == [7, 8, 9]
+        assert [path.name for path in (data_dir / "recordings").glob("live-*") if path.is_dir()] == [run]
+        assert pids < {node["pid"] for node in supervisor_status(data_dir)["nodes"].values()}
         assert add_cluster(bank, "one")[1]["id"] == 3
         assert {node["restarts"] for node in supervisor_status(data_dir)["nodes"].values()} == {0}
         before = balances(bank)
@@ -98,7 +95,7 @@ def test_a_cluster_is_added_under_load_and_is_there_after_a_restart(tmp_path: Pa
 
 # --- killed halfway --------------------------------------------------------------------------------
 
-STEPS = ("its nodes start", "form a cluster", "(2 of 6)", "(6 of 6)")
+STEPS = ("its nodes start", "form a cluster")
 
 
 def wait_for_step(data_dir: Path, step: str) -> None:
@@ -112,7 +109,7 @@ def pid_of_site(bank: RunningBank, data_dir: Path) -> int:
 
 
 def pid_of_leader(bank: RunningBank, data_dir: Path) -> int:
-    """Node 1 leads a new bank, so it is restarted late."""
+    """Node 1 leads the registrar."""
     return until(lambda: supervisor_status(data_dir)["nodes"]["1"]["pid"], "node 1 runs")
 
 
@@ -194,7 +191,7 @@ def test_resets_and_restores_before_and_after_the_adding(tmp_path: Path) -> None
 
         with ThreadPoolExecutor(1) as thread:
             answer = thread.submit(add_cluster, bank)
-            wait_for_step(data_dir, "(1 of 6)")
+            wait_for_step(data_dir, "its nodes start")
             status, refusal = bank.rest("POST", "reset/")
             assert (status, "Adding a cluster" in refusal["detail"]) == (409, True), refusal
             assert answer.result()[0] == 201

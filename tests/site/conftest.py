@@ -76,9 +76,9 @@ def small_topology(
     settings.BANK_TOPOLOGY = str(topology_path)
     settings.BANK_SECRET = "the-secret"
     settings.BANK_TOKEN = "the-token"
-    bank.topology.cache_clear()
+    bank.forget()
     yield
-    bank.topology.cache_clear()
+    bank.forget()
 
 
 @pytest.fixture

@@ -466,8 +466,8 @@ class FakeSeals:
 
     def formation(self) -> dict[str, Any]:
         standing = {"incarnation": self.incarnation, "votes": True, "seals": list(self.seals.values())}
-        topology = {"clusters": 1, "members": "", "shape": {}, "lease_ms": 0}
-        return standing | topology | {"ticket": "t", "lives": {}, "destinations": []}
+        topology = {"bank": "", "members": "", "shape": {}, "lease_ms": 0}
+        return standing | topology | {"ticket": "t", "lives": {}}
 
     def seal(self, seal: dict[str, Any], ticket: str) -> dict[str, Any]:
         self.seals[seal["id"]] = seal
@@ -559,7 +559,7 @@ class FakeWorker:
 
         def audit(number: int) -> dict[str, Any]:
             cut_report = {**report, "number": number} if number == self.last_cut else None
-            return {"incarnation": 1, "last": self.last_cut, "report": cut_report}
+            return {"incarnation": 1, "serving": [], "last": self.last_cut, "report": cut_report}
 
         def cut_accounts(number: int, after: int, limit: int) -> dict[str, Any]:
             page = [row for row in rows or [] if row[0] > after][:limit]

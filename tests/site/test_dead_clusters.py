@@ -122,7 +122,7 @@ async def test_a_paused_move_out_of_a_dropped_cluster_ends_with_its_bank(nodes, 
     await nodes.kill(3)
     settings.BANK_TOPOLOGY = str(tmp_path / "nodes.yaml")
     (tmp_path / "nodes.yaml").write_text(topology_file.dump(topology_file.generate(2, 1, ACCOUNTS)))
-    bank.topology.cache_clear()
+    bank.forget()
     del connections().nodes[3]
     for view in connections().nodes.values():  # the new site takes it up before the first report
         view.status = {}

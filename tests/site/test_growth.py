@@ -1,4 +1,4 @@
-"""The site's part in adding a cluster: it asks the supervisor, and takes up the grown topology."""
+"""The site's part in adding a cluster: it asks the supervisor, and follows the bank's list."""
 
 import json
 from collections.abc import AsyncIterator, Callable
@@ -7,10 +7,12 @@ from typing import Any
 
 import pytest
 
+from consensus.client.admin_client import AdminClient
 from consensus.protocol import codec, topology_file
 from consensus.protocol.messages.control import PROTOCOL_VERSION, Hello, Role
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.supervisor import control_socket
+from consensus.trace import fold
 from tests.site.fakes import FakeWorker, Site, until
 
 SMALL = topology_file.generate(clusters=2, nodes=3, accounts=60, balance=10)
@@ -18,16 +20,16 @@ GROWN = with_new_cluster(SMALL, ["127.0.0.1"] * 3)
 
 
 @pytest.fixture
-def write_topology(
-    site: Site, tmp_path: Path, settings: Any, monkeypatch: pytest.MonkeyPatch
-) -> Callable[[str], Any]:
-    from bankweb.orchestration import bank
+def list_clusters(site: Site, monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
+    """Sets what the nodes answer when the site dials them."""
+    answer = {"topology": SMALL, "bank": ""}
 
-    monkeypatch.setattr(bank, "topology_file", topology_file)  # not the one that caches
-    path = tmp_path / "nodes.yaml"
-    path.write_text(topology_file.dump(SMALL))
-    settings.BANK_TOPOLOGY = str(path)
-    return path.write_text
+    async def follow(admin: AdminClient) -> None:
+        vars(admin).update(answer)
+
+    monkeypatch.setattr(AdminClient, "follow", follow)
+    monkeypatch.setattr("bankweb.orchestration.node_connections.LOOK_UP_PAUSE_S", 0)
+    return lambda topology, bank="": answer.update(topology=topology, bank=bank)
 
 
 async def cluster_ids(site: Site) -> list[int]:
@@ -44,8 +46,8 @@ async def is_welcome(site: Site, node: int, incarnation: int) -> bool:
     return answer["type"] == "websocket.send"
 
 
-async def test_the_site_and_its_pages_take_up_a_cluster_once_it_is_formed(
-    site: Site, workers: dict[int, FakeWorker], write_topology: Callable[[str], Any]
+async def test_the_site_and_its_pages_follow_the_list_in_one_recording(
+    site: Site, workers: dict[int, FakeWorker], list_clusters: Callable[..., None]
 ) -> None:
     from bankweb.orchestration.node_connections import connections
     from bankweb.redistribution.traffic import gatherer
@@ -57,30 +59,43 @@ async def test_the_site_and_its_pages_take_up_a_cluster_once_it_is_formed(
     await page.connect()
     first = json.loads(await page.receive_from(10))
 
-    write_topology(topology_file.dump(GROWN))
+    list_clusters(GROWN)
     assert not await is_welcome(site, 7, incarnation=0)
     assert (await cluster_ids(site), connections().bad_frames) == ([1, 2], 0)
+    assert not await is_welcome(site, 7, incarnation=1)
+    await until(lambda: 7 in connections().nodes)
     assert await is_welcome(site, 7, incarnation=1)
     assert await cluster_ids(site) == gatherer().placement.clusters == [1, 2, 3]
     assert 'bank_node_up{cluster="3",node="9"}' in (await site.get("/api/metrics/")).text
 
-    while (second := json.loads(await page.receive_from(10)))["type"] != "key":
-        pass
+    list_clusters(GROWN.with_retired(1, 3))
+    await connections().follow_topology()
+    assert await cluster_ids(site) == gatherer().placement.clusters == [2, 3]
+    assert (gatherer().placement.owner(1), await is_welcome(site, 1, incarnation=1)) == (3, False)
+
+    events: list[dict[str, Any]] = []
+    while not any(event["k"] == "cluster.remove" for event in events):
+        frame = json.loads(await page.receive_from(10))
+        assert frame["type"] == "frame", "a new run has begun"
+        events += frame["events"]
     await page.disconnect()
-    state = second["state"]
-    assert second["run"] != first["run"] and second["q"] >= first["q"]
-    assert (sorted(state["clusters"]), sorted(state["paxos"]), len(state["nodes"])) == (
-        ["1", "2", "3"],
-    ) * 2 + (9,)
-    assert state["clusters"]["1"]["leader"] == 1 and state["nodes"]["5"]["applied"] == 7
+    state = fold.fold_all(first["state"], events)
+    assert (list(state["clusters"]), list(state["paxos"]), min(state["nodes"])) == (
+        ["2", "3"],
+        ["2", "3"],
+        "4",
+    )
+    assert state["nodes"]["5"]["applied"] == 7
 
 
-@pytest.mark.parametrize("text", ["[oops", topology_file.dump(topology_file.generate(3, 3, 60))])
-async def test_the_site_keeps_its_topology_if_the_file_is_not_that_bank_grown(
-    text: str, site: Site, write_topology: Callable[[str], Any]
+async def test_the_site_takes_no_list_from_another_bank(
+    site: Site, list_clusters: Callable[..., None]
 ) -> None:
-    write_topology(text)
-    assert not await is_welcome(site, 7, incarnation=1)
+    from bankweb.orchestration.node_connections import connections
+
+    connections().identity.name = "ours"
+    list_clusters(GROWN, bank="another")
+    await connections().follow_topology()
     assert await cluster_ids(site) == [1, 2]
 
 
@@ -96,25 +111,25 @@ async def test_without_a_supervisor_the_refusal_gives_the_commands(
 
 
 class FakeSupervisor:
-    def __init__(self, write_topology: Callable[[str], Any]) -> None:
+    def __init__(self, list_clusters: Callable[..., None]) -> None:
         self.keys: list[str] = []
         self.growth: dict[str, Any] = {}
-        self._write_topology = write_topology
+        self._list_clusters = list_clusters
 
     def handle(self, request: dict[str, Any]) -> Any:
         if request["op"] == "status":
             return {"nodes": {}, "site": None, "growth": self.growth}
         self.keys.append(request.get("key", ""))
-        self._write_topology(topology_file.dump(GROWN))
+        self._list_clusters(GROWN)
         return 3
 
 
 @pytest.fixture
 async def supervisor(
-    write_topology: Callable[[str], Any], settings: Any, monkeypatch: pytest.MonkeyPatch
+    list_clusters: Callable[..., None], settings: Any, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[FakeSupervisor]:
     monkeypatch.setattr("bankweb.orchestration.growth.REPORTS_WAIT_S", 0)
-    fake, path = FakeSupervisor(write_topology), Path(settings.BANK_DATA) / "supervisor.sock"
+    fake, path = FakeSupervisor(list_clusters), Path(settings.BANK_DATA) / "supervisor.sock"
     server = await control_socket.serve(path, fake.handle)
     yield fake
     server.close()
@@ -153,27 +168,3 @@ async def test_an_adding_that_has_stopped_is_unconfirmed_and_holds_up_redistribu
     assert (answer.status, answer.json["detail"]) == (504, "adding cluster 3 has stopped")
     answer = await site.post("/api/redistributions/", {"dry_run": True})
     assert (answer.status, answer.json["detail"]) == (409, "adding cluster 3 has stopped")
-
-
-@pytest.mark.parametrize("growth", [{}, {"cluster": 3, "step": "restarting n2"}])
-async def test_a_node_that_stops_is_planned_only_while_a_cluster_is_added(
-    growth: dict[str, Any],
-    site: Site,
-    workers: dict[int, FakeWorker],
-    supervisor: FakeSupervisor,
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("bankweb.orchestration.processes.FRESH_S", 0)
-    supervisor.growth = growth
-    await site.get("/api/nodes/")  # asks the supervisor
-    await site.sign_in()
-    page = site.live()
-    await page.connect()
-    await page.receive_from(10)
-    await workers[2].close()
-    stops: list[dict[str, Any]] = []
-    while not stops:
-        events = json.loads(await page.receive_from(10)).get("events", [])
-        stops = [event for event in events if event["k"] == "node.down"]
-    await page.disconnect()
-    assert stops[0].get("planned", False) == bool(growth)

@@ -73,20 +73,6 @@ async def test_restarted_node_does_not_inherit_its_previous_role(
     assert (node_details["role"], node_details["note"]) == ("learner", "catching up to slot 9")
 
 
-@pytest.mark.parametrize(
-    ("clusters", "remedy"), [(1, "topology of n2; copy the new file"), (3, "restart the site")]
-)
-async def test_redistribution_is_refused_if_site_and_node_disagree_on_the_clusters(
-    site: Site, workers: dict[int, FakeWorker], clusters: int, remedy: str
-) -> None:
-    await site.sign_in()
-    await until(lambda: connections().nodes[2].reports)
-    connections().nodes[2].status |= {"clusters": clusters}
-    assert remedy in (await site.get("/", token=None)).text
-    refusal = await site.post("/api/redistributions/", {})
-    assert refusal.status == 409 and remedy in refusal.json["detail"]
-
-
 def test_silent_node_is_noticed_within_three_seconds_while_a_page_is_open(small_topology: None) -> None:
     node_connections = NodeConnections()
     assert node_connections._silent_s == SILENT_S

@@ -544,7 +544,7 @@ async def test_a_bank_of_one_cluster_offers_no_redistribution(site, settings, tm
     one_cluster = tmp_path / "one.yaml"
     one_cluster.write_text(topology_file.dump(topology_file.generate(clusters=1, nodes=6, accounts=60)))
     settings.BANK_TOPOLOGY = str(one_cluster)
-    bank.topology.cache_clear()
+    bank.forget()
     page = await site.get(path)
     assert page.status == 200 and "Redistribute" not in page.text and 'value="plan"' not in page.text
 

@@ -72,11 +72,10 @@ async def test_handshake_with_bad_authorization_or_an_origin_is_refused(
         (_frame(Command(1, "status")), CLOSE_BAD_HELLO),
         (_frame(Hello(99, Role.OPERATOR, 1, 1)), CLOSE_BAD_HELLO),  # unknown protocol version
         (_frame(Hello(PROTOCOL_VERSION, Role.PEER, 1, 1)), CLOSE_BAD_HELLO),
-        (_frame(Hello(PROTOCOL_VERSION, Role.OPERATOR, 77, 1)), CLOSE_BAD_HELLO),  # unknown node
         (_frame(HELLO, Commit(Ballot(1, 1), 3)), CLOSE_MALFORMED),
         (_frame(HELLO, HELLO), CLOSE_MALFORMED),
     ],
-    ids=range(11),
+    ids=range(10),
 )
 async def test_bad_frames_close_with_a_code_and_are_counted(site: Site, data: bytes, code: int) -> None:
     from bankweb.orchestration.node_connections import connections

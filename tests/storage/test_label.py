@@ -6,6 +6,7 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -28,7 +29,7 @@ GROWN = BANK.with_cluster(3, (Node(7, "127.0.0.1", 7),))
 
 def start(path, topology=BANK, bootstrap=True):
     with closing(NodeFolder(path, 1, Ballot(1, 1), 0)) as folder:
-        opened = folder.start(bootstrap, shape=shape_of(topology))
+        opened = folder.start(bootstrap, topology=topology)
         folder.files.close(opened.journal.current.fd)
     return opened
 
@@ -60,12 +61,26 @@ def test_another_shape_is_refused_with_both_values(tmp_path, changed, values):
     assert all(value in reason for value in values)
 
 
-def test_settings_may_change_and_a_cluster_may_be_added_but_not_removed(tmp_path):
+def test_settings_may_change_and_the_file_may_gain_and_lose_a_cluster(tmp_path):
     start(tmp_path)
     edited = replace(BANK, timings=Timings(resend_ms=9), limits=Limits(window_slots=2), lease=True)
     assert not start(tmp_path, with_ports(edited, list(range(1, 7)))).loss
     assert not start(tmp_path, GROWN).loss
-    assert "cluster 3" in refusal(tmp_path)
+    assert not start(tmp_path).loss
+
+
+@pytest.mark.parametrize(("recorded", "listed"), [(BANK, BANK), (GROWN, GROWN), (None, GROWN)])
+def test_a_folder_without_a_list_takes_the_clusters_of_its_shape(tmp_path, recorded, listed):
+    start(tmp_path)
+    folder = tmp_path / "node-1"
+    (path := folder / "incarnation-1" / "clusters.json").unlink()
+    shape = shape_of(recorded) if recorded else {}
+    label.write(Files(), folder, replace(label.read(Files(), folder), shape=shape))
+    if recorded is GROWN:
+        assert "cluster 3" in refusal(tmp_path)
+    start(tmp_path, GROWN)
+    start(tmp_path)
+    assert path.read_bytes() == msgspec.json.encode(listed.clusters)
 
 
 def test_a_folder_without_data_takes_any_shape(tmp_path):
@@ -78,8 +93,8 @@ def test_a_folder_without_a_label_records_the_shape_of_its_next_start(tmp_path):
     (path := tmp_path / "node-1" / label.FILE).write_text("{")
     assert "label.json is damaged" in refusal(tmp_path)
     path.unlink()
-    start(tmp_path, GROWN)
-    assert "cluster 3" in refusal(tmp_path)
+    start(tmp_path, generate(2, 3, 60, 100))
+    assert "initial_balance" in refusal(tmp_path)
 
 
 def test_a_copy_from_before_the_upgrade_is_refused_over_the_folder_but_not_alone(tmp_path):

@@ -45,7 +45,7 @@ def test_a_bank_grows_up_to_the_limit_of_nodes(tmp_path: Path) -> None:
 
 def test_a_bank_on_several_hosts_is_told_the_commands(tmp_path: Path) -> None:
     refusal = refusal_for(generate_hosts(["a.example", "b.example", "c.example"], tls=""), tmp_path)
-    assert all(f"paxos-bank {command} --topology" in refusal for command in ("grow", "init", "rollout"))
+    assert all(f"paxos-bank {command} --topology" in refusal for command in ("grow", "init"))
 
 
 def folder_of_grown_bank(path: Path) -> DataFolder:
@@ -127,12 +127,6 @@ async def test_a_refused_request_changes_nothing(tmp_path: Path, monkeypatch: py
         async with AdminClient(before, bank.secret) as admin:
             async with admin.exclusive("A backup"):
                 await check_refusal("A backup")
-            await admin.call(2, "fail")
-            await check_refusal("node 2 must be up")
-            await admin.call(2, "recover")
-            await admin.call(1, "link", to=2, delay_ms=1)
-            await check_refusal("links of node 1")
-            await admin.call(1, "heal")
         with monkeypatch.context() as patch:
             patch.setattr(capacity, "this_machine", lambda: capacity.Machine(2, 1 << 20))
             await check_refusal("120 MiB of memory")
@@ -156,12 +150,8 @@ async def test_requests_at_one_time_and_repeated_keys_add_one_cluster(tmp_path: 
         assert [await begin(supervisor, key) for key in "abc"] == [2, 2, 3]
         assert await begin(supervisor, "a") == 2
         assert await failure_at_end(supervisor) == ""
-        async with asyncio.timeout(WAIT_S):  # a new node may lead before it has learnt the bank's identity
-            statuses = await supervisor.bank.statuses()
-            while not all(status["bank"] for status in statuses.values()):
-                await asyncio.sleep(0.05)
-                statuses = await supervisor.bank.statuses()
-        assert {(status["clusters"], status["role"]) for status in statuses.values()} == {(3, "leader")}
+        statuses = await supervisor.bank.statuses()
+        assert {(len(status["serving"]), status["role"]) for status in statuses.values()} == {(3, "leader")}
         assert len({status["bank"] for status in statuses.values()}) == 1
 
 
@@ -170,23 +160,16 @@ async def test_requests_at_one_time_and_repeated_keys_add_one_cluster(tmp_path: 
 async def test_the_next_request_completes_an_adding_that_has_given_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    lines: list[str] = []
-    async with running(tmp_path, nodes=3, lines=lines) as supervisor:
-        await begin(supervisor)
-        await until(lambda: "(2 of 3)" in lines[-1], "the first node is done", WAIT_S)
-        (done,) = (line.partition(": ")[2].partition(" (")[0] for line in lines if "(1 of 3)" in line)
+    async with running(tmp_path) as supervisor:
         with monkeypatch.context() as patch:
             patch.setattr(growth, "WAIT_S", 0.5)
             supervisor.handle({"op": "kill", "node": 1})
-            assert "for node 1 to answer" in await failure_at_end(supervisor)
-        with pytest.raises(ControlError, match="node 1 must be up"):
             await begin(supervisor)
+            assert "node 1 cannot take part" in await failure_at_end(supervisor)
         supervisor.handle({"op": "restart", "node": 1})
-        await supervisor.bank.wait_ready()
         assert (await begin(supervisor), await failure_at_end(supervisor)) == (2, "")
         statuses = await supervisor.bank.statuses()
-        assert [status["clusters"] for status in statuses.values()] == [2] * 6
-        assert sum(done in line for line in lines) == 1, "a node that has the cluster is left alone"
+        assert [status["serving"] for status in statuses.values()] == [[1, 2]] * 2
         assert not supervisor.bank.folder.stored_topology().init
 
 

@@ -80,7 +80,7 @@ def check_new_bank(path, new):
     assert not {"start-over.json", "added.json", "node-3", "node-4"} & set(os.listdir(path))
     for node in FIRST.nodes:
         with open_node(path, node) as own:
-            opened = own.start(bootstrap=False, shape=shape_of(FIRST))
+            opened = own.start(bootstrap=False, topology=FIRST)
             os.close(opened.journal.current.fd)
             state = opened.recovered
             assert (own.label.bank, state.incarnation, state.learner, [*own.path.glob("restored*")]) == (

@@ -190,11 +190,6 @@ DETECTIONS = [
         "a majority serves",
     ),
     (
-        seals.a_seal_names_every_cluster,
-        test_seals.test_a_cluster_that_a_command_has_not_known_does_not_void_its_seal,
-        "acknowledges a transfer",
-    ),
-    (
         seals.a_seal_carries_no_lives,
         test_seals.test_a_replaced_node_makes_no_quorum_with_one_that_knows_its_successor_only_from_a_seal,
         "DID NOT RAISE",
@@ -202,7 +197,7 @@ DETECTIONS = [
     *(
         (seals.a_node_of_any_shape_is_sealed, test, "DID NOT RAISE")
         for test in (
-            test_seals.test_a_reset_refuses_a_topology_that_lacks_a_cluster,
+            test_seals.test_a_reset_refuses_a_topology_with_other_members,
             test_seals.test_a_reset_makes_no_voter_of_an_empty_node_with_another_topology,
             test_seals.test_a_restore_makes_no_voter_of_an_empty_node_with_another_topology,
         )

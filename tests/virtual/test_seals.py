@@ -1,7 +1,6 @@
 """A reset, a restore or ``init`` happens everywhere or nowhere (docs/protocol/incarnations.md)."""
 
 import asyncio
-import logging
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from unittest import mock
@@ -14,8 +13,6 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.errors import ClientError, OperatorError
 from consensus.client.sealing import NoQuorumError, Sealing, UnconfirmedError
 from consensus.node.health_file import readiness
-from consensus.protocol.shape import shape_of
-from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.protocol.types import BALLOT_NONE
 from consensus.storage.errors import WrongFolder
 from consensus.storage.folder import NodeFolder
@@ -283,51 +280,6 @@ async def test_a_slow_init_does_not_erase_the_bank_that_another_has_formed(bank)
     assert await has_kept_the_payment(bank)
 
 
-async def add_nodes(bank, *hosts_of_clusters):
-    for hosts in hosts_of_clusters:
-        bank.topology = with_new_cluster(bank.topology, ["127.0.0.1"] * hosts)
-    for node in list(bank.nodes):
-        await bank.stop(node)
-    for node in bank.topology.nodes:
-        bank.start(node)
-    await asyncio.sleep(0.5)
-
-
-@pytest.mark.parametrize("step", ["seal", "begin"])
-@on_virtual_bank(Setup(clusters=1, nodes=1, accounts=10))
-async def test_an_interrupted_init_adds_its_clusters_when_it_is_repeated(bank, step):
-    await reset(bank)
-    assert await pays(bank)
-    await add_nodes(bank, 3, 1)
-    lost = losing(step, [2, 3, 4, 5] if step == "begin" else [3])
-    with lost, losing("unseal", bank.nodes), pytest.raises(formation.FormationError):
-        await formation.form(bank.topology, bank.secret)
-    assert await has_kept_the_payment(bank)
-    assert await formation.form(bank.topology, bank.secret)
-    await bank.healthy()
-    assert {node.incarnation for node in bank.nodes.values()} == {2}
-    assert await has_kept_the_payment(bank)
-
-
-@on_virtual_bank(Setup(clusters=1, nodes=1, accounts=10))
-async def test_init_adds_no_cluster_to_a_sealed_bank(bank):
-    await add_nodes(bank, 3)
-    with losing("begin", bank.nodes), pytest.raises(UnconfirmedError):
-        await reset(bank)
-    with pytest.raises(formation.FormationError, match="unseal"):
-        await formation.form(bank.topology, bank.secret)
-    await reset(bank)
-    await bank.healthy()
-
-
-@on_virtual_bank(Setup(clusters=1, nodes=1, accounts=10))
-async def test_a_reset_refuses_a_topology_that_lacks_a_cluster(bank):
-    async with bank.admin() as admin:
-        await add_nodes(bank, 1)
-        with pytest.raises(OperatorError, match=r"cluster 2 is nodes 2 .* but missing"):
-            await admin.reset()
-
-
 @on_virtual_bank(SIX)
 async def test_a_reset_refuses_a_topology_with_other_members(bank):
     """Its two clusters are nodes 1 and 2, so it would reset cluster 1 alone."""
@@ -385,27 +337,7 @@ async def test_an_empty_node_that_is_sealed_does_not_start_with_another_topology
     richer = msgspec.structs.replace(bank.topology, initial_balance=1_000)
     with closing(NodeFolder(bank.folder, 1, BALLOT_NONE, 0)) as folder:
         with pytest.raises(WrongFolder, match="initial_balance"):
-            folder.start(bootstrap=False, shape=shape_of(richer))
-
-
-@mock.patch.object(
-    logging.getLogger("consensus.net.wire"),
-    "filters",
-    [lambda record: "is not a peer" not in record.getMessage()],
-)
-@on_virtual_bank(THREE)
-async def test_a_cluster_that_a_command_has_not_known_does_not_void_its_seal(bank):
-    """Between ``init`` and ``rollout``, a restore runs with the former topology file."""
-    former = bank.topology
-    bank.topology = grown = with_new_cluster(former, ["127.0.0.1"])
-    bank.start(4)
-    await asyncio.sleep(0.5)
-    assert await formation.form(grown, bank.secret)
-    bank.topology = former
-    await begin_a_restore_only_at_node_3(bank)
-    async with AdminClient(grown, bank.secret) as admin:
-        await Sealing(grown, admin.call, "A reset").settle()
-    assert not await pays(bank), "the former incarnation acknowledges a transfer"
+            folder.start(bootstrap=False, topology=richer)
 
 
 @on_virtual_bank(THREE)

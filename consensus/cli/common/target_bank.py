@@ -82,4 +82,6 @@ async def connected(options: dict[str, Any], what: str, title: str) -> AsyncIter
         if options["topology"] is None:
             lock_info = {"what": what, "title": f"{title} (process {os.getpid()})"}
             await stack.enter_async_context(claimed(Path(options["bank"]), lock_info, to_stderr))
-        yield await stack.enter_async_context(AdminClient(topology, secret))
+        admin = await stack.enter_async_context(AdminClient(topology, secret))
+        await admin.follow()
+        yield admin

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from consensus.protocol.messages.base import Message
+from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, NodeId
 
 PROTOCOL_VERSION = 5
@@ -33,7 +34,7 @@ class Role(StrEnum):
 
 
 class Place(Message):
-    """The life and address of a member that was replaced or added."""
+    """The life and address of a member that was replaced."""
 
     node: NodeId
     life: int
@@ -77,8 +78,8 @@ class Welcome(Message, tag=121):
     """The answer of a node that accepts a :class:`Hello`.
 
     * ``places``: the current addresses of replaced members. A later Welcome may list more.
-    * ``added``: the members of each cluster that started without accounts. Such a cluster may have been added
-      to the running bank, and so be missing from a client's topology.
+    * ``clusters``: the node's list (``protocol/cluster_list.py``); empty while the node has no data. A later
+      Welcome follows when it changes.
     * ``affiliation``: a later Welcome follows when it changes. A peer that is refused for it gets one too.
     * ``begun_by``: the id of the command that began the incarnation (``protocol/seals.py``).
     * ``lives``: those of the replaced members; None from a learner, which may have forgotten some.
@@ -89,7 +90,7 @@ class Welcome(Message, tag=121):
     cluster: ClusterId
     incarnation: int
     places: tuple[Place, ...] = ()
-    added: dict[ClusterId, tuple[Place, ...]] = msgspec.field(default_factory=dict)
+    clusters: tuple[Cluster, ...] = ()
     affiliation: Affiliation = msgspec.field(default_factory=Affiliation)
     begun_by: str = ""
     lives: dict[NodeId, int] | None = None

@@ -15,6 +15,8 @@ const CLASS_OF = {
   "paxos.ballot": "election", "paxos.leader": "election",
   "map.epoch": "epoch",
   "bench.phase": "benchmark",
+  "cluster.add": "note",
+  "cluster.remove": "note",
   mark: "note",
 };
 export const MARKED_KINDS = Object.keys(CLASS_OF);

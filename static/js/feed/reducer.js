@@ -46,12 +46,15 @@ export function begin(header) {
   state.run = header.run;
   state.src = header.src;
   state.ts = header.t0;
-  for (const definition of header.topology.clusters) {
-    state.clusters[definition.id] = freshCluster(definition);
-    state.paxos[definition.id] = paxos.emptyPaxosState();
-    for (const node of definition.nodes) state.nodes[node] = freshNode(node, definition.id);
-  }
+  for (const definition of header.topology.clusters) addCluster(state, definition);
   return state;
+}
+
+function addCluster(state, definition) {
+  const { id, nodes } = definition;
+  state.clusters = { ...state.clusters, [id]: freshCluster(definition) };
+  state.paxos = { ...state.paxos, [id]: paxos.emptyPaxosState() };
+  state.nodes = { ...state.nodes, ...Object.fromEntries(nodes.map((node) => [node, freshNode(node, id)])) };
 }
 
 /** The state after `event`. `state` itself is left as it is. */
@@ -115,6 +118,18 @@ function mapValues(map, change) {
 }
 
 // --- event handlers; a kind without one changes only q, ts and inc -----------------------------------
+
+function onClusterAdd(draft, event) {
+  addCluster(draft.state, event);
+  addToFeed(draft, event);
+}
+
+function onClusterRemove(draft, event) {
+  for (const node of draft.state.clusters[event.id]?.nodes ?? []) delete draft.part("nodes")[node];
+  delete draft.part("clusters")[event.id];
+  delete draft.part("paxos")[event.id];
+  addToFeed(draft, event);
+}
 
 function onBallot(draft, event) {
   paxos.ballot(draft, event);
@@ -337,6 +352,8 @@ const HANDLERS = {
   experiment: onExperiment,
   ambient: onAmbient,
   ctl: onFeedOnly,
+  "cluster.add": onClusterAdd,
+  "cluster.remove": onClusterRemove,
   mark: onFeedOnly,
   gap: onGap,
 };

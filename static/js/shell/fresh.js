@@ -37,8 +37,8 @@ export class FreshParts {
   constructor() {
     this.contents = new Map(findAll("[data-fresh]").map((part) => [part.id, contentOf(part)]));
     this.tookMs = 0;
-    /** What the parts show: the number of clusters, the states of the nodes, and the incarnation once it is known. */
-    this.shown = { clusters: Number(document.body.dataset.clusters), nodes: "", inc: 0 };
+    /** What the parts show: the ids of the clusters, the states of the nodes, and the incarnation once it is known. */
+    this.shown = { clusters: document.body.dataset.clusters, nodes: "", inc: 0 };
   }
 
   /** @param {() => boolean} isConnected the header says when the site cannot be reached, so nothing is asked then */
@@ -57,10 +57,10 @@ export class FreshParts {
 
   async #refresh(head) {
     const nodes = statesOf(head);
-    const bank = { clusters: Object.keys(head.clusters).length, nodes, inc: head.inc };
-    const hasGrown = bank.clusters > this.shown.clusters;
-    const hasChanged = hasGrown || nodes !== this.shown.nodes;
-    const isDue = { "": true, nodes: hasChanged, topology: hasGrown, reset: bank.inc !== this.shown.inc };
+    const bank = { clusters: Object.keys(head.clusters).join(), nodes, inc: head.inc };
+    const hasOtherClusters = bank.clusters !== "" && bank.clusters !== this.shown.clusters;
+    const hasChanged = hasOtherClusters || nodes !== this.shown.nodes;
+    const isDue = { "": true, nodes: hasChanged, topology: hasOtherClusters, reset: bank.inc !== this.shown.inc };
     const parts = () => findAll("[data-fresh]").filter(({ dataset }) => isDue[dataset.fresh]);
     if (!parts().some((part) => hasChanged || isInSight(part))) return;
     const [address, began] = [addressNow(), performance.now()];

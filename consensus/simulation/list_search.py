@@ -1,0 +1,261 @@
+"""Exhaustive search of how changes of the list meet a reset, by the real rules of seals and lists.
+
+A cluster that serves may decide a change, and each of its nodes may apply that at any later time. A command
+*acts* on a change that counts: it begins the added cluster, or lets the retired one be switched off. Any step
+may be the last of a command or of a node, one node may lose its disk, and the reset has the first file.
+
+Invariants of every state:
+
+* the reset's list has every change on which a command has acted;
+* after the reset, every node has the reset's list;
+* an added node does not begin as a voter twice.
+
+The reset's confirmation is one step here, since ``seal_search.py`` covers it.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterator
+from typing import Final, NamedTuple
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from consensus.protocol import seals
+from consensus.protocol.cluster_list import ClusterList, HeardList, is_unused, merged
+from consensus.protocol.seals import Seal, Standing
+from consensus.protocol.topology import Cluster, Node, Topology
+from consensus.protocol.types import NodeId, majority
+from consensus.simulation.breadth_first import BreadthFirstSearch, Found, Step
+from consensus.simulation.small_world import ViolationError
+
+SAFEGUARDS: Final = ("ticket", "sealed", "ask-on", "count", "held", "unused", "own-list", "carry", "catch-up")
+"""What a search can leave out, to show that it is needed."""
+_EMPTY: Final = Standing(0, votes=False)
+
+
+class Scope(NamedTuple):
+    """The sizes of two clusters. The second is added by up to ``inits`` seals, or else is there at first."""
+
+    sizes: tuple[int, int]
+    inits: int
+    retires: bool
+    """Whether the first cluster may be retired into the second."""
+
+
+SCOPES: Final = {
+    "add-and-reset": Scope((3, 1), 1, retires=False),
+    "two-adds": Scope((1, 1), 2, retires=False),
+    "add-three": Scope((1, 3), 1, retires=False),
+    "retire": Scope((1, 3), 0, retires=True),
+    "add-and-retire": Scope((1, 1), 1, retires=True),
+}
+
+
+class Member(Struct, frozen=True):
+    cluster: int
+    own: Standing
+    begun_by: str = ""
+    answer: Standing | None = None
+    """What it has told the reset."""
+    has_ticket: bool = False
+    shown: Standing | None = None
+    """What it has told a command that waits for a change to count."""
+    taken: frozenset[str] = frozenset()
+    """The ids of the seals that it has ever held."""
+    began: tuple[int, ...] = ()
+    """The incarnations that it has begun as a voter."""
+
+
+class State(Struct, frozen=True):
+    nodes: tuple[Member, ...]
+    joins: tuple[Seal, ...] = ()
+    decided: frozenset[Cluster] = frozenset()
+    """The changes that the logs of the first incarnation have chosen."""
+    acted: frozenset[Cluster] = frozenset()
+    reset: Seal | None = None
+    has_begun: bool = False
+    is_wiped: bool = False
+
+
+class ListSearch(BreadthFirstSearch[State]):
+    """An action yields the states that it can lead to. A step's event is its name and the place of one."""
+
+    _violation = ViolationError
+
+    def __init__(
+        self, name: str, on_progress: Callable[[Found], None] = lambda found: None, without: str = ""
+    ) -> None:
+        super().__init__(name, on_progress)
+        self._scope, self._without = SCOPES[name], without
+        size, count = self._scope.sizes[0], sum(self._scope.sizes)
+        nodes = tuple(Node(id, "", 0) for id in range(count))
+        self._both = Cluster(1, nodes[:size], 1, 1), Cluster(2, nodes[size:], 2, 1)
+        self._file = Topology(self._both[:1] if self._scope.inits else self._both, 0)
+        self._next: dict[Step, State] = {}
+
+    def _first_state(self) -> State:
+        voter, listed = Standing(1, True, listed=self._file.clusters), self._file.clusters
+        return State(
+            tuple(Member(c.id, voter if c in listed else _EMPTY) for c in self._both for _ in c.nodes)
+        )
+
+    def _key(self, state: State) -> Hashable:
+        return frozenset(Counter(state.nodes).items()), replace(state, nodes=())
+
+    def _possible_steps(self, state: State) -> Iterator[Step]:
+        by_commands = (self._draws_a_seal_to_join, self._decides, self._acts, self._resets)
+        by_nodes = (self._answers, self._takes_seal, self._begins, self._learns, self._loses_or_regains)
+        results = [(0, each.__name__, each(state)) for each in by_commands]
+        results += [
+            (me + 1, each.__name__, each(state, me)) for me in range(len(state.nodes)) for each in by_nodes
+        ]
+        self._next = {
+            Step(node, f"{action.strip('_').replace('_', ' ')} ({place})", False): then
+            for node, action, states in results
+            for place, then in enumerate(states)
+        }
+        return iter(self._next)
+
+    def _after(self, state: State, step: Step) -> State | None:
+        return None if self._next[step] == state else self._next[step]
+
+    # --- commands and logs -------------------------------------------------------------------
+
+    def _draws_a_seal_to_join(self, state: State) -> Iterator[State]:
+        """Its answers may be old, so it does not matter whether the cluster is listed by now."""
+        if len(state.joins) < self._scope.inits:
+            new = replace(self._both[1], enrolled_by=f"init {len(state.joins)}")
+            seal = Seal(1, new.enrolled_by, joins=True, listed=(self._both[0], new))
+            yield replace(state, joins=(*state.joins, seal))
+
+    def _serves(self, state: State, cluster: int) -> bool:
+        members = [node.own for node in state.nodes if node.cluster == cluster]
+        voters = [own for own in members if own.votes and own.incarnation == 1 and not own.seals]
+        return len(voters) >= majority(len(members))
+
+    def _decides(self, state: State) -> Iterator[State]:
+        if not self._serves(state, 1):
+            return
+        for seal in state.joins:
+            is_held = all(seal.id in node.taken for node in state.nodes if node.cluster == 2)
+            is_new = is_unused(seal.listed[1], state.decided)
+            if (is_held or self._without == "held") and (is_new or self._without == "unused"):
+                yield replace(state, decided=state.decided | {seal.listed[1]})
+        if self._scope.retires and self._serves(state, 2):
+            yield replace(
+                state, decided=state.decided | {replace(self._both[0], retired_into=2, retired_in=1)}
+            )
+
+    def _acts(self, state: State) -> Iterator[State]:
+        shown = {me: node.shown for me, node in enumerate(state.nodes) if node.shown}
+        for change in {each for own in shown.values() for each in own.listed} - set(self._both):
+            members = self._both[_decider(change) - 1].members
+            if seals.counts(change, members, shown) or self._without == "count":
+                nodes = tuple(replace(node, shown=None) for node in state.nodes)
+                yield replace(state, nodes=nodes, acted=state.acted | {change})
+
+    def _resets(self, state: State) -> Iterator[State]:
+        answers = {me: node.answer for me, node in enumerate(state.nodes) if node.answer}
+        if state.reset is None:
+            heard = HeardList(self._file)
+            for me, answer in answers.items():
+                if me in self._file.nodes or self._without != "ask-on":
+                    heard.hear(answer.incarnation, answer.listed)
+            if _has_quorums(heard.topology.listed, answers):
+                seal = Seal(seals.next_number(answers.values()), "reset", listed=heard.topology.listed)
+                yield replace(state, reset=seal, nodes=tuple(replace(n, answer=None) for n in state.nodes))
+        else:
+            holders = {me: node.own for me, node in enumerate(state.nodes) if node.own.seal("reset")}
+            if _has_quorums(state.reset.listed, holders):
+                yield replace(state, has_begun=True)
+
+    # --- nodes -------------------------------------------------------------------------------
+
+    def _answers(self, state: State, me: NodeId) -> Iterator[State]:
+        node = state.nodes[me]
+        if state.reset is None and node.answer is None:
+            yield _with(state, me, answer=node.own, has_ticket=True)
+        awaited = set(node.own.listed) & state.decided - state.acted
+        if any(_decider(each) == node.cluster for each in awaited):
+            yield _with(state, me, shown=replace(node.own, seals=()))
+
+    def _takes_seal(self, state: State, me: NodeId) -> Iterator[State]:
+        node, reset = state.nodes[me], state.reset
+        is_addressed = reset and any(c.id == node.cluster and not c.retired_into for c in reset.listed)
+        offered = [reset] if reset and is_addressed and node.has_ticket else []
+        if node.cluster == 2 and not node.own.incarnation:  # a seal's ticket can be used only once
+            offered += [seal for seal in state.joins if seal.id not in node.taken]
+        for seal in offered:
+            own = replace(node.own, seals=(*node.own.seals, seal))
+            yield _with(state, me, own=own, has_ticket=False, taken=node.taken | {seal.id})
+
+    def _begins(self, state: State, me: NodeId) -> Iterator[State]:
+        node = state.nodes[me]
+        news = [(seal, False) for seal in state.joins if seal.listed[1] in state.acted]
+        news += [(state.reset, False)] if state.reset and state.has_begun else []
+        for peer in state.nodes:
+            if peer.cluster == node.cluster and peer.own.votes:
+                news.append((Seal(peer.own.incarnation, peer.begun_by, listed=peer.own.listed), True))
+        for heard, is_from_own_voter in news:
+            if role := seals.role_in(node.own, heard.number, heard.id, is_from_own_voter):
+                listed, votes = (node.own.seal(heard.id) or heard).listed, role != "learner"
+                own = Standing(
+                    heard.number, votes, (), merged(listed, node.own.listed * (self._without == "carry"))
+                )
+                began = (*node.began, heard.number) if votes else node.began
+                yield _with(state, me, own=own, begun_by=heard.id, has_ticket=False, began=began)
+
+    def _learns(self, state: State, me: NodeId) -> Iterator[State]:
+        """From its log, or from a Welcome."""
+        node, own = state.nodes[me], state.nodes[me].own
+        if not own.incarnation or (own.seals and self._without != "sealed"):
+            return
+        peers = (peer.own for peer in state.nodes)
+        is_any = self._without == "own-list"
+        welcomes = {peer.listed for peer in peers if peer.incarnation == own.incarnation or is_any}
+        for listed in {merged(own.listed, each) for each in (_logged(state, node), *welcomes)} - {own.listed}:
+            has_ticket = node.has_ticket and self._without == "ticket"
+            yield _with(state, me, own=replace(own, listed=listed), has_ticket=has_ticket)
+
+    def _loses_or_regains(self, state: State, me: NodeId) -> Iterator[State]:
+        """Its disk, or its vote. Only an added cluster loses its only node."""
+        node, own = state.nodes[me], state.nodes[me].own
+        members = [each.own for each in state.nodes if each.cluster == node.cluster]
+        if not state.is_wiped and (len(members) > 1 or (node.cluster == 2 and not self._scope.retires)):
+            yield _with(replace(state, is_wiped=True), me, own=_EMPTY, begun_by="", has_ticket=False)
+        if own.incarnation and all(
+            not each.seals and each.incarnation == own.incarnation for each in members
+        ):
+            listed = own.listed if self._without == "catch-up" else merged(own.listed, _logged(state, node))
+            if not own.votes:
+                yield _with(state, me, own=replace(own, votes=True, listed=listed), has_ticket=False)
+
+    def _check(self, state: State, node: NodeId) -> None:
+        reset = state.reset
+        if any(len(set(each.began)) < len(each.began) for each in state.nodes):
+            raise ViolationError("a node begins an incarnation again, without its votes")
+        if reset and state.has_begun:
+            if merged(reset.listed, state.acted) != reset.listed:
+                raise ViolationError("the reset drops a change that has counted")
+            if any(each.own.incarnation > 1 and each.own.listed != reset.listed for each in state.nodes):
+                raise ViolationError("a change has crossed the reset")
+
+
+def _decider(change: Cluster) -> int:
+    return change.retired_into or 1
+
+
+def _logged(state: State, node: Member) -> ClusterList:
+    return merged(
+        each for each in state.decided if (_decider(each), node.own.incarnation) == (node.cluster, 1)
+    )
+
+
+def _has_quorums(listed: ClusterList, standings: dict[NodeId, Standing]) -> bool:
+    return all(seals.is_quorum(each.members, standings) for each in listed if not each.retired_into)
+
+
+def _with(state: State, me: NodeId, **changes: object) -> State:
+    return replace(
+        state, nodes=(*state.nodes[:me], replace(state.nodes[me], **changes), *state.nodes[me + 1 :])
+    )
