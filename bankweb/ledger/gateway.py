@@ -115,6 +115,8 @@ class Gateway:
         self._client: BankClient | None = None
         self.origins: dict[ClusterId, tuple[int, str, Origin]] = {}
         """For :mod:`.undone`: each cluster's origin, after the incarnation and the bank that told it."""
+        self.list_read_in = (0, "")
+        """The incarnation and the bank in which :mod:`.undone` has last asked for the list of clusters."""
         self._batch_slots = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)
         self._large_batches = asyncio.Semaphore(LARGE_BATCHES_MAX)
 

@@ -25,7 +25,6 @@ from consensus.client.reopened import may_be_reopened
 from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, TxResult, cluster_of_ballot, status_name
 from consensus.core.bank.origin import Origin
 from consensus.protocol.messages.client import Status
-from consensus.protocol.topology import Cluster
 from consensus.protocol.types import ClusterId, parse_tx_id
 
 UNDONE: Final = "undone"
@@ -47,7 +46,7 @@ async def learn_discarded_banks() -> None:
 
 async def origins() -> Origins:
     """What each cluster has inherited. A cluster that does not answer is left out."""
-    await asyncio.gather(*map(_learn_origin, topology().clusters))
+    await asyncio.gather(*map(_learn_origin, topology().listed_by_id))
     return {
         cluster: origin
         for cluster, (told_in, bank, origin) in gateway().origins.items()
@@ -55,22 +54,33 @@ async def origins() -> Origins:
     }
 
 
+async def _origins_for(logged: Sequence[Record]) -> Origins:
+    """The backup of another bank may just have brought clusters of which the site has not heard yet."""
+    known, present = await origins(), (incarnation(), identity())
+    strangers = (each for each in logged if _logged_in(each.result, each.bank) not in topology().listed_by_id)
+    if gateway().list_read_in == present or not any(_descends_from(each.bank, known) for each in strangers):
+        return known
+    await connections().follow_topology()
+    gateway().list_read_in = present
+    return await origins()
+
+
 def is_any_cluster_silent() -> bool:
     """Whether :func:`origins` has left one out, which may yet settle what is open after a restore."""
     told = {
         cluster for cluster, (told_in, bank, _) in gateway().origins.items() if not is_past(told_in, bank)
     }
-    return not told >= topology().cluster_by_id.keys()
+    return not told >= topology().listed_by_id.keys()
 
 
-async def _learn_origin(cluster: Cluster) -> None:
-    known = gateway().origins
-    for node in cluster.members:
-        if cluster.id in known and not is_past(*known[cluster.id][:2]):
+async def _learn_origin(cluster: ClusterId) -> None:
+    known, bank = gateway().origins, topology()
+    for node in bank.cluster_by_id[bank.heir_of(cluster)].members:
+        if cluster in known and not is_past(*known[cluster][:2]):
             return
-        reply = await connections().ask(node, "origin")
+        reply = await connections().ask(node, "origin", cluster=cluster)
         if reply is not None and reply["origin"] is not None:
-            known[cluster.id] = reply["incarnation"], identity(), msgspec.convert(reply["origin"], Origin)
+            known[cluster] = reply["incarnation"], identity(), msgspec.convert(reply["origin"], Origin)
 
 
 async def lineage() -> list[int]:
@@ -105,9 +115,13 @@ async def hear_of(ran_in: int | None) -> None:
         await (await gateway().client()).wait_for_incarnation(ran_in)
 
 
-def _logged_in(result: StoredResult) -> ClusterId:
-    """Release 0.4 stored the cluster that answered in the position, so the ballot decides."""
-    return cluster_of_ballot(result.positions[0].ballot, topology())
+def _logged_in(result: StoredResult, bank: str) -> ClusterId:
+    """Release 0.4 stored the cluster that answered in the position, so the ballot decides.
+
+    A row that names another bank is of a later release, and that bank may have numbered its nodes otherwise.
+    """
+    position = result.positions[0]
+    return position.cluster if is_other_bank(bank) else cluster_of_ballot(position.ballot, topology())
 
 
 def _inherited(result: StoredResult, bank: str, origin_by_cluster: Origins) -> Origin:
@@ -115,14 +129,14 @@ def _inherited(result: StoredResult, bank: str, origin_by_cluster: Origins) -> O
     if is_other_bank(bank) and not _descends_from(bank, origin_by_cluster):
         inherited = {origin.of_bank(bank) for origin in origin_by_cluster.values()}
         return Origin(complete=bank in _discarded_banks and inherited == {Origin(complete=True)})
-    return origin_by_cluster.get(_logged_in(result), Origin()).of_bank(bank)
+    return origin_by_cluster.get(_logged_in(result, bank), Origin()).of_bank(bank)
 
 
 def _may_be_reopened(tx: str, ran_in: int, bank: str, origin_by_cluster: Origins) -> bool:
     if is_other_bank(bank) and not _descends_from(bank, origin_by_cluster):
         return False
     own_origins = {cluster: origin.of_bank(bank) for cluster, origin in origin_by_cluster.items()}
-    return may_be_reopened(tx, ran_in, own_origins, topology().cluster_by_id)
+    return may_be_reopened(tx, ran_in, own_origins, topology().listed_by_id)
 
 
 def holds(result: StoredResult, ran_in: int, bank: str, origin_by_cluster: Origins) -> bool | None:
@@ -161,7 +175,8 @@ async def correct(sent: Sequence[Record]) -> list[StoredResult]:
     if not is_past(sent[0].incarnation, sent[0].bank):
         return [record.result for record in sent]
     origin_by_cluster = await origins()
-    if {_logged_in(record.result) for record in sent if record.result.positions} - {0, *origin_by_cluster}:
+    logs = {_logged_in(record.result, record.bank) for record in sent if record.result.positions}
+    if logs & topology().listed_by_id.keys() - origin_by_cluster.keys():
         raise origin_problem()
     results = await results_now(sent)
     is_open_single = not sent[0].is_item and results[0].reason == RESTORED and is_any_cluster_silent()
@@ -182,7 +197,7 @@ async def results_now(sent: Sequence[Record], is_brief: bool = False) -> list[St
     ]
     if not past:
         return results
-    origin_by_cluster, asked = await origins(), []
+    origin_by_cluster, asked = await _origins_for([sent[index] for index in past]), []
     for index in past:
         record = sent[index]
         results[index] = as_of_now(record, origin_by_cluster)

@@ -29,9 +29,10 @@ from consensus.history.holdings import (
 from consensus.history.times import Times, merged
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot
+from consensus.wording import numbered
 
 if TYPE_CHECKING:
-    from consensus.client.admin_client import AdminClient
+    from consensus.client.admin_client import AdminClient, Ask
 
 
 ASK_TIMEOUT_S = 5.0
@@ -83,15 +84,25 @@ class Replicas:
     """Connections to ``nodes``, which are tried in their order, and what each has last said that it holds.
 
     A node that is ``silent`` is not asked again. The ``busy`` ones are among the silent.
+
+    For a retired cluster, ``nodes`` are its heir's. Its ``donors`` may be switched off, so they join the
+    nodes only when one of those shows that its copy is not filled.
     """
 
-    def __init__(self, source: Source, nodes: Iterable[NodeId], dial: Callable[[NodeId], Operator]) -> None:
+    def __init__(
+        self,
+        source: Source,
+        nodes: Iterable[NodeId],
+        dial: Callable[[NodeId], Operator],
+        donors: Iterable[NodeId] = (),
+    ) -> None:
         self.source = source
         self.nodes = list(nodes)
         self.holdings: dict[NodeId, Holdings] = {}
         self.silent: set[NodeId] = set()
         self.busy: set[NodeId] = set()
         self._dial = dial
+        self._donors = list(donors)
         self._operators: dict[NodeId, Operator] = {}
 
     async def __aenter__(self) -> Self:
@@ -103,6 +114,8 @@ class Replicas:
     @property
     def candidates(self) -> list[NodeId]:
         """First come those that have answered before."""
+        if self.holdings and not self.has_leader:
+            self.nodes, self._donors = [*self.nodes, *self._donors], []
         nodes = (node for node in self.nodes if node not in self.silent)
         return sorted(nodes, key=lambda node: node not in self.holdings)
 
@@ -128,7 +141,9 @@ class Replicas:
     # --- what they hold --------------------------------------------------------------------
 
     async def survey(self) -> None:
-        await asyncio.gather(*map(self.ask_holdings, self.candidates))
+        asked = self.candidates
+        await asyncio.gather(*map(self.ask_holdings, asked))
+        await asyncio.gather(*(self.ask_holdings(node) for node in self.candidates if node not in asked))
 
     async def ask_holdings(self, node: NodeId) -> None:
         if holdings := await self._ask(node, "history_holdings", Holdings):
@@ -138,7 +153,9 @@ class Replicas:
         """What the log has inherited from earlier incarnations; None if no voter says it."""
         for node in list(self.holdings):
             with suppress(TimeoutError, ConnectionError, OperatorError):
-                reply = await self._operators[node].call("origin", timeout_s=ASK_TIMEOUT_S)
+                reply = await self._operators[node].call(
+                    "origin", cluster=self.source.cluster, timeout_s=ASK_TIMEOUT_S
+                )
                 if reply["origin"] is not None and reply["incarnation"] == self.source.incarnation:
                     return msgspec.convert(reply["origin"], Origin)
         return None
@@ -303,14 +320,42 @@ async def check_files(admin: AdminClient) -> None:
     await asyncio.gather(*map(check, admin.topology.nodes))
 
 
+def donors_of(topology: Topology, retired: ClusterId) -> list[NodeId]:
+    """The nodes from which the heir copies that history. An heir retires only with filled copies."""
+    cluster = topology.listed_by_id[retired]
+    while (heir := topology.listed_by_id.get(cluster.retired_into)) and heir.retired_into:
+        cluster = heir
+    return list(cluster.members)
+
+
+def replicas_in(topology: Topology, source: Source, dial: Callable[[NodeId], Operator]) -> Replicas:
+    heir = topology.cluster_by_id[topology.heir_of(source.cluster)]
+    donors = [] if heir.id == source.cluster else donors_of(topology, source.cluster)
+    return Replicas(source, heir.members, dial, donors)
+
+
+async def copies_filled(ask: Ask, topology: Topology, heir: ClusterId) -> str:
+    """Empty if each node of ``heir`` has the history of all that retired into it; else what is missing."""
+    wanted = {each.id for each in topology.retired if topology.heir_of(each.id) == heir}
+    members = topology.listed_by_id[heir].members if wanted else ()
+    for node, status in zip(members, await asyncio.gather(*(ask(n, "status") for n in members)), strict=True):
+        if status is None:
+            return f"node {node} does not answer, and may lack the history of {numbered('cluster', wanted)}"
+        if lacking := wanted.difference(status["history"].get("copied", ())):
+            copying = f"node {node} is copying the history of {numbered('cluster', lacking)}"
+            return ": ".join(filter(None, (copying, status["history"]["trouble"])))
+    return ""
+
+
 @asynccontextmanager
 async def replicas_of(client: Client) -> AsyncIterator[Sequence[Replicas]]:
     """Those of each cluster. Followers come first, to spare the leader, and nodes that seem down last."""
     ranks = dict.fromkeys(client.leaders.values(), 1) | dict.fromkeys(client.failures, 2)
     async with AsyncExitStack() as stack:
         clusters = []
-        for cluster in client.topology.clusters:
+        for cluster in client.topology.listed:
             source = Source(client.identity.name or None, client.incarnation, cluster.id)
-            nodes = sorted(cluster.members, key=lambda node: ranks.get(node, 0))
-            clusters.append(await stack.enter_async_context(Replicas(source, nodes, client.operator)))
+            replicas = replicas_in(client.topology, source, client.operator)
+            replicas.nodes.sort(key=lambda node: ranks.get(node, 0))
+            clusters.append(await stack.enter_async_context(replicas))
         yield clusters

@@ -184,7 +184,7 @@ def _require_same_bank(start: Position, client: BankClient, origins: Iterable[Or
         raise OperatorError(f"the position is of bank {start.bank}, but this is {this}; each needs its own")
     if client.incarnation < start.incarnation:
         raise _mismatch(f"it is in incarnation {start.incarnation}, and the bank in {client.incarnation}")
-    if unknown := start.clusters.keys() - client.topology.cluster_by_id.keys():
+    if unknown := start.clusters.keys() - client.topology.listed_by_id.keys():
         raise OperatorError(
             f"the position has read cluster {min(unknown)}, which this topology lacks. Use the bank's "
             "present topology or, if a copy of the bank was put back, a new position"

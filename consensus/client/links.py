@@ -52,7 +52,10 @@ class Links:
         return link
 
     def operator(self, node: NodeId) -> Operator:
-        return Operator(*self.to(node).address, self._secret, name=self._name, tls=self._owner.topology.tls)
+        address = self._nodes[node]
+        return Operator(
+            address.host, address.port, self._secret, name=self._name, tls=self._owner.topology.tls
+        )
 
     def follow(self, topology: Topology) -> None:
         """A node that leaves the list stays known, since a request may still wait for it."""

@@ -77,7 +77,7 @@ async def origins_for(
     if is_elsewhere and not any(origin.descends_from(bank) for origin in origins.values()):
         return None
     if lacks_a_single_transfer(progress, _of_bank(origins, bank)):
-        origins = await bulks.origins(set(bulks.host.topology.cluster_by_id))
+        origins = await bulks.origins(set(bulks.host.topology.listed_by_id))
         grant_time()
     return _of_bank(origins, bank)
 

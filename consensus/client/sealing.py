@@ -17,7 +17,7 @@ import msgspec
 from consensus import project
 from consensus.client.errors import ClientError, OperatorError
 from consensus.protocol import seals
-from consensus.protocol.cluster_list import HeardList, merged
+from consensus.protocol.cluster_list import ClusterList, HeardList, merged
 from consensus.protocol.seals import Seal, Standing
 from consensus.protocol.shape import difference, shape_of
 from consensus.protocol.topology import Cluster, Topology
@@ -70,6 +70,8 @@ class Sealing:
         """A last check, while the bank stands still. If it raises OperatorError, the seal is withdrawn."""
         self.topology = self._file = topology
         """With the bank's own list, once nodes have answered. The seal carries it."""
+        self.adopted: ClusterList = ()
+        """Retired clusters that a restore adds to that list."""
         self._heard, self._asked = HeardList(topology), set(self.nodes)
         self._call, self._title, self._ask_timeout_s = call, title, ask_timeout_s
         self._lives = {node.id: node.life for node in topology.nodes.values() if node.life}
@@ -159,7 +161,8 @@ class Sealing:
         self.require_quorums(answers, clusters)
         asked = [node for cluster in clusters for node in cluster.members if node in answers]
         lives, ids = tuple(self._lives.items()), tuple(cluster.id for cluster in clusters)
-        seal = Seal(number, self.id, self._title, has_upload, False, lives, ids, merged(self.topology.listed))
+        listed = merged(self.topology.listed, self.adopted)
+        seal = Seal(number, self.id, self._title, has_upload, False, lives, ids, listed)
         self.nodes = await self.put_seal(seal, {node: answers[node] for node in asked})
         try:
             if self.when_sealed is not None:
@@ -183,8 +186,8 @@ class Sealing:
             missing = [node for node in cluster.members if node not in begun]
             if len(cluster.members) - len(missing) < majority(len(cluster.members)):
                 raise UnconfirmedError(
-                    f"cluster {cluster.id} may or may not have begun anew: {self._describe(missing)}. "
-                    "Start what is missing and repeat the command"
+                    f"cluster {cluster.id} may or may not have begun anew: {self._describe(missing)}. Start "
+                    f"what is missing. If no node has begun, `{project.command('unseal')}` then frees them"
                 )
 
     async def put_seal(self, seal: Seal, answers: Answers) -> list[NodeId]:

@@ -10,6 +10,7 @@ A commit travels through these modules::
     storage/history_file.py     packs and searches one file
     storage/history_room.py     says how much of the disk they may take
     node/history_filling.py     fetches the blocks that a node lacks from its peers
+    node/inheritance.py         copies the history of a retired cluster, and answers for it
     client/history.py           asks the replicas of one cluster
     client/account_changes.py   finds an account's versions in all clusters
     client/statement_period.py  finds those of a period

@@ -171,6 +171,10 @@ class Block(msgspec.Struct, array_like=True, frozen=True, gc=False):
     singles: Singles
     bulks: list[BulkCommit]
 
+    @classmethod
+    def empty(cls, span: Span) -> Block:
+        return cls(span, Singles([], *[Column.of(np.zeros(0, np.int64))] * 9), [])
+
     def within(self, span: Span) -> Block:
         """The block of those of its slots that are in ``span``."""
         span = Span(max(span.first, self.span.first), min(span.last, self.span.last))

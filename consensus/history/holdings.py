@@ -89,6 +89,11 @@ def widest(*all_excuses: Excuses) -> Excuses:
     return result
 
 
+def is_filled(excuses: Excuses, last_slot: Slot) -> bool:
+    """Whether an heir's copy of a retired history is done: whatever it still lacks is gone for good."""
+    return max(excuses.get("lost", 0), excuses.get("restore", 0)) >= last_slot
+
+
 def explained(gap: Span, excuses: Excuses) -> list[tuple[Span, Cause]]:
     """The parts of ``gap``, each with its cause."""
     parts: list[tuple[Span, Cause]] = []

@@ -5,6 +5,7 @@ import msgspec
 from consensus.history.blocks import Sealed
 from consensus.history.holdings import Excuses, Span
 from consensus.history.times import Times
+from consensus.protocol.types import ClusterId
 
 
 class Inventory(msgspec.Struct, frozen=True):
@@ -19,7 +20,8 @@ class Inventory(msgspec.Struct, frozen=True):
 
 
 class Parcel(msgspec.Struct, frozen=True):
-    """What a node stores in one step of a restore."""
+    """What a node stores in one step of a restore. ``retired`` is 0 for the history of its own cluster."""
 
     inventory: Inventory
     blocks: list[Sealed]
+    retired: ClusterId = 0

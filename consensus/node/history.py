@@ -8,6 +8,7 @@ import asyncio
 import logging
 import threading
 import time
+from abc import ABC, abstractmethod
 from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from concurrent.futures import Future
@@ -19,7 +20,17 @@ from typing import Final
 from consensus.core.bank.twophase_state import Prepared
 from consensus.core.replica.replica import Replica
 from consensus.history.blocks import Block, Change, Chunk, Found, Sealed
-from consensus.history.holdings import BUSY, Excuses, Holdings, Span, common, edges, joined, widest, without
+from consensus.history.holdings import (
+    BUSY,
+    Excuses,
+    Holdings,
+    Span,
+    common,
+    edges,
+    joined,
+    widest,
+    without,
+)
 from consensus.history.times import Times, merged
 from consensus.node.notes import Notes
 from consensus.protocol.types import AccountId, Slot
@@ -54,8 +65,132 @@ async def on_a_thread[T](job: Callable[[], T]) -> T:
     return await asyncio.wrap_future(future)
 
 
-class History:
-    """Lasts for one incarnation. ``may_have_gaps`` is set whenever a gap may have opened.
+class StoredHistory(ABC):
+    """What a node has of one log's history. ``may_have_gaps`` is set whenever a gap may have opened."""
+
+    def __init__(self, files: HistoryFiles) -> None:
+        self.files = files
+        self.may_have_gaps = asyncio.Event()
+        self._new_excuses: Excuses = {}
+        self._new_times = Times()
+        self._queries = 0
+        self._threads = asyncio.Semaphore(QUERIES_AT_ONCE)
+
+    @property
+    @abstractmethod
+    def applied(self) -> Slot: ...
+
+    @abstractmethod
+    def holdings(self) -> Holdings: ...
+
+    def _unwritten(self) -> Sequence[Sealed | Block]:
+        return ()
+
+    def _unwritten_block(self, slot: Slot) -> Sealed | None:
+        return None
+
+    def _spans(self) -> list[Span]:
+        return self.files.spans
+
+    def times(self) -> Times:
+        return merged(self.files.marks.times, self._new_times).near(edges(self._spans(), self.excuses))
+
+    def gaps_aside(self) -> list[Span]:
+        return []
+
+    @property
+    def excuses(self) -> Excuses:
+        return widest(self.files.marks.excuses, self._new_excuses)
+
+    def excuse(self, excuses: Excuses) -> None:
+        self._new_excuses = widest(self._new_excuses, excuses)
+
+    def learn_from(self, peer: Holdings) -> None:
+        """Why and when slots are missing must still be known when all nodes have been replaced."""
+        self.excuse(peer.excuses)
+        self._new_times = merged(self._new_times, peer.times).near(
+            edges([*self._spans(), *peer.spans], self.excuses)
+        )
+
+    def gaps(self) -> list[Span]:
+        """The applied slots that it lacks, without those that it has dropped or that precede a restore."""
+        first = max(self.files.marks.dropped, self.excuses.get("restore", 0)) + 1
+        return without(Span(first, self.applied), self._spans())
+
+    async def check(self) -> None:
+        """See ``HistoryFiles.check``."""
+        await on_a_thread(self.files.check)
+        self.may_have_gaps.set()
+
+    # --- queries -----------------------------------------------------------------------------
+
+    async def search(self, account: AccountId, low: int, high: int, lines: int) -> Found:
+        """The account's versions from ``high`` down to ``low``, until they have ``lines`` lines."""
+
+        def find(sources: list[File | Sealed | Block]) -> list[Change]:
+            found: list[Change] = []
+            room = lines
+            sources.sort(key=attrgetter("span"), reverse=True)
+            for block in self._blocks_with(sources, account, high):
+                # A block may be both in memory and in a file.
+                for change in block.changes(account, found[-1].version - 1 if found else high):
+                    if change.version < low:
+                        return found
+                    found.append(change)
+                    room -= len(change.lines)
+                    if room <= 0 or change.version == low:
+                        return found
+            return found
+
+        async def ask() -> Found:
+            holdings = self.holdings()
+            job = partial(find, [*self.files.stored, *self._unwritten()])
+            return Found(await on_a_thread(job), holdings)
+
+        return await self._query(ask)
+
+    def _blocks_with(
+        self, sources: Sequence[File | Sealed | Block], account: AccountId, high: int
+    ) -> Iterator[Block]:
+        for source in sources:
+            if isinstance(source, File):
+                yield from self.files.blocks_with(source, account, high)
+            else:
+                yield source.open() if isinstance(source, Sealed) else source
+
+    async def chunk(self, slot: Slot, offset: int) -> Chunk | None:
+        """A piece of the block that has ``slot``."""
+
+        async def ask() -> Chunk | None:
+            block = self._unwritten_block(slot)
+            files = self.files.stored
+            index = bisect_right(files, slot, key=lambda file: file.span.first)
+            if block is None and index and files[index - 1].span.has(slot):
+                block = await on_a_thread(partial(self.files.block_of, files[index - 1], slot))
+            return block and Chunk(block.span, len(block.data), block.data[offset : offset + CHUNK_BYTES])
+
+        return await self._query(ask)
+
+    async def _query[T](self, ask: Callable[[], Awaitable[T]]) -> T:
+        if self._queries >= QUERIES_MAX:
+            raise Refused(BUSY)
+        self._queries += 1
+        try:
+            async with self._threads:
+                while True:
+                    stored = self.files.stored
+                    try:
+                        return await ask()
+                    except Unreadable as error:
+                        if self.files.stored is stored:
+                            raise Refused(str(error)) from error
+                        self.may_have_gaps.set()  # a file was dropped or damaged: ask the rest
+        finally:
+            self._queries -= 1
+
+
+class History(StoredHistory):
+    """That of the node's own cluster. It lasts for one incarnation.
 
     ``is_new`` says that the incarnation has just begun, so that a state can only be from a backup.
     """
@@ -64,17 +199,13 @@ class History:
         topology, state = replica.topology, replica.machine.state
         is_restored = is_new or any(ancestor.slot == state.slot for ancestor in state.origin.ancestors[:1])
         first_excuses: Excuses = {"restore" if is_restored else "upgrade": state.slot} if state.slot else {}
-        self.files = HistoryFiles(files, incarnation, topology, first_excuses)
+        super().__init__(HistoryFiles(files, incarnation, topology, first_excuses))
+        self.folder = incarnation
         # An idle cluster has no slot to tell when it began. The first leader's clock will stamp its slots.
         tells_time = is_new and replica.ctx.me == replica.ctx.cluster.first_leader
         self.files.begin(state.slot, Times([(state.slot, time.time_ns() // 1_000_000)] if tells_time else []))
-        self.may_have_gaps = asyncio.Event()
         self._replica = replica
         self._memory: list[Sealed] = []
-        self._new_excuses: Excuses = {}
-        self._new_times = Times()
-        self._queries = 0
-        self._threads = asyncio.Semaphore(QUERIES_AT_ONCE)
         self._early_writer: threading.Thread | None = None
         prepared_bulks = dict(self.files.marks.prepared_bulks)
         self._notes = Notes(prepared_bulks, self._seal, self._on_unknown_bulk)
@@ -97,16 +228,6 @@ class History:
             self.excuse({"upgrade": slot})
         self.may_have_gaps.set()
         return False
-
-    def excuse(self, excuses: Excuses) -> None:
-        self._new_excuses = widest(self._new_excuses, excuses)
-
-    def learn_from(self, peer: Holdings) -> None:
-        """Why and when slots are missing must still be known when all nodes have been replaced."""
-        self.excuse(peer.excuses)
-        self._new_times = merged(self._new_times, peer.times).near(
-            edges([*self._spans(), *peer.spans], self.excuses)
-        )
 
     def prepare_write(self) -> Callable[[], object]:
         """Returns the job for a thread, which stores everything that has been applied by now."""
@@ -132,16 +253,11 @@ class History:
         self._notes.stamps = [stamp for stamp in self._notes.stamps if stamp[0] >= oldest_edge]
         self.may_have_gaps.set()
 
-    async def check(self) -> None:
-        """See ``HistoryFiles.check``."""
-        await on_a_thread(self.files.check)
-        self.may_have_gaps.set()
-
     # --- what it has -------------------------------------------------------------------------
 
     @property
-    def excuses(self) -> Excuses:
-        return widest(self.files.marks.excuses, self._new_excuses)
+    def applied(self) -> Slot:
+        return self._replica.applied
 
     def _spans(self) -> list[Span]:
         return joined([*self.files.spans, *(block.span for block in self._memory), *self._notes.spans])
@@ -157,80 +273,15 @@ class History:
             self._spans(), self.excuses, replica.applied, replica.leads, self.times(), self.gaps_aside()
         )
 
-    def gaps(self) -> list[Span]:
-        """The applied slots that it lacks, without those that it has dropped or that precede a restore."""
-        first = max(self.files.marks.dropped, self.excuses.get("restore", 0)) + 1
-        return without(Span(first, self._replica.applied), self._spans())
-
     def gaps_aside(self) -> list[Span]:
         """The gaps that were set aside. What a peer has dropped can no longer be told from another log."""
         undropped = Span(self.excuses.get("retention", 0) + 1, self._replica.applied)
         return common(common((file.span for file in self.files.aside), [undropped]), self.gaps())
 
-    # --- queries -----------------------------------------------------------------------------
+    def _unwritten(self) -> Sequence[Sealed | Block]:
+        return [*self._memory, *self._notes.blocks()]
 
-    async def search(self, account: AccountId, low: int, high: int, lines: int) -> Found:
-        """The account's versions from ``high`` down to ``low``, until they have ``lines`` lines."""
-
-        def find(sources: list[File | Sealed | Block]) -> list[Change]:
-            found: list[Change] = []
-            room = lines
-            sources.sort(key=attrgetter("span"), reverse=True)
-            for block in self._blocks_with(sources, account, high):
-                # A block may be both in memory and in a file.
-                for change in block.changes(account, found[-1].version - 1 if found else high):
-                    if change.version < low:
-                        return found
-                    found.append(change)
-                    room -= len(change.lines)
-                    if room <= 0 or change.version == low:
-                        return found
-            return found
-
-        async def ask() -> Found:
-            holdings = self.holdings()
-            job = partial(find, [*self.files.stored, *self._memory, *self._notes.blocks()])
-            return Found(await on_a_thread(job), holdings)
-
-        return await self._query(ask)
-
-    def _blocks_with(
-        self, sources: Sequence[File | Sealed | Block], account: AccountId, high: int
-    ) -> Iterator[Block]:
-        for source in sources:
-            if isinstance(source, File):
-                yield from self.files.blocks_with(source, account, high)
-            else:
-                yield source.open() if isinstance(source, Sealed) else source
-
-    async def chunk(self, slot: Slot, offset: int) -> Chunk | None:
-        """A piece of the block that has ``slot``."""
-
-        async def ask() -> Chunk | None:
-            if any(span.has(slot) for span in self._notes.spans):
-                self._seal()
-            block = next((block for block in self._memory if block.span.has(slot)), None)
-            files = self.files.stored
-            index = bisect_right(files, slot, key=lambda file: file.span.first)
-            if block is None and index and files[index - 1].span.has(slot):
-                block = await on_a_thread(partial(self.files.block_of, files[index - 1], slot))
-            return block and Chunk(block.span, len(block.data), block.data[offset : offset + CHUNK_BYTES])
-
-        return await self._query(ask)
-
-    async def _query[T](self, ask: Callable[[], Awaitable[T]]) -> T:
-        if self._queries >= QUERIES_MAX:
-            raise Refused(BUSY)
-        self._queries += 1
-        try:
-            async with self._threads:
-                while True:
-                    stored = self.files.stored
-                    try:
-                        return await ask()
-                    except Unreadable as error:
-                        if self.files.stored is stored:
-                            raise Refused(str(error)) from error
-                        self.may_have_gaps.set()  # a file was dropped or damaged: ask the rest
-        finally:
-            self._queries -= 1
+    def _unwritten_block(self, slot: Slot) -> Sealed | None:
+        if any(span.has(slot) for span in self._notes.spans):
+            self._seal()
+        return next((block for block in self._memory if block.span.has(slot)), None)

@@ -7,12 +7,12 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from consensus.client.history import Replicas
 from consensus.history.blocks import Sealed
 from consensus.history.holdings import Span, common, without
-from consensus.node.history import History, on_a_thread
+from consensus.node.history import StoredHistory, on_a_thread
 from consensus.protocol.types import NodeId
 
 RETRY_S: Final = 1.0
@@ -28,7 +28,7 @@ class Filling:
     """``connect`` makes the connections of one round. It returns None while the node simulates a failure."""
 
     def __init__(
-        self, history: History, peers: Iterable[NodeId], connect: Callable[[], Replicas | None]
+        self, history: StoredHistory, peers: Iterable[NodeId], connect: Callable[[], Replicas | None]
     ) -> None:
         self._history, self._connect = history, connect
         self._lacked_by: dict[NodeId, list[Span]] = {peer: [] for peer in peers}
@@ -47,7 +47,7 @@ class Filling:
             without(gap, lacked) for gap in self._history.gaps() for lacked in self._lacked_by.values()
         )
 
-    def status(self, awaits_state: bool) -> dict[str, object]:
+    def status(self, awaits_state: bool) -> dict[str, Any]:
         """A node that awaits a state will skip slots, which it must then fetch."""
         return {
             "filling": awaits_state or self.is_active,
@@ -104,7 +104,8 @@ class Filling:
                 slot = peers.last_held(block.span.first - 1)
         await self._store(blocks)
         await self._take_back(peers)
-        for peer, holdings in peers.holdings.items():  # one that is behind may yet apply further slots
+        for peer in self._lacked_by.keys() & peers.holdings.keys():
+            holdings = peers.holdings[peer]  # one that is behind may yet apply further slots
             self._lacked_by[peer] = without(Span(1, holdings.applied), [*holdings.spans, *holdings.aside])
 
     async def _take_back(self, peers: Replicas) -> None:

@@ -28,7 +28,8 @@ from consensus.node.access_stats import ROWS_MAX, AccessRecords
 from consensus.node.clock import read_us
 from consensus.node.engine import Engine
 from consensus.node.faults import Faults
-from consensus.node.history import History, Refused
+from consensus.node.history import Refused, StoredHistory
+from consensus.node.inheritance import Inheritance
 from consensus.node.restored_history import RestoredHistory
 from consensus.node.telemetry import Telemetry
 from consensus.protocol import codec, topology_hosts
@@ -74,6 +75,7 @@ class Operated(Protocol):
     topology: Topology
     incarnation: int
     engine: Engine
+    inheritance: Inheritance
     folder: NodeFolder
     faults: Faults
     telemetry: Telemetry
@@ -131,6 +133,10 @@ class _Claim(NamedTuple):
     owner: str
     title: str
     wire: Wire
+
+
+class _OriginArgs(_Args):
+    cluster: Count = 0  # the node's own, or one whose heir it is
 
 
 class _HoldArgs(_Args):
@@ -303,7 +309,7 @@ class CommandHandler:
             "claim": (_ClaimArgs, self._take_claim),
             "unclaim": (_UnclaimArgs, self._drop_claim),
             "pause_openings": (_Args, self._pause_openings),
-            "origin": (_Args, self._origin),
+            "origin": (_OriginArgs, self._origin),
             "hold": (_HoldArgs, lambda args, wire: self._hold(args.span_ms)),
             "link": (_LinkArgs, lambda args, wire: self._set_link(args.to, args.fault)),
             "heal": (_Args, self._heal),
@@ -410,14 +416,16 @@ class CommandHandler:
                 body = {**body, "views": second_half, "truncated": True}
         return body
 
-    def _history(self, args: _HistoryArgs) -> History:
+    def _history(self, args: _HistoryArgs) -> StoredHistory:
         node = self._node
-        is_same_log = (args.incarnation, args.cluster) == (node.incarnation, node.replica.ctx.cluster.id)
-        if not is_same_log or args.bank not in (None, node.folder.label.bank):
+        is_own = args.cluster == node.replica.ctx.cluster.id
+        history = node.engine.history if is_own else node.inheritance.copy_of(args.cluster)
+        is_same_bank = args.incarnation == node.incarnation and args.bank in (None, node.folder.label.bank)
+        if history is None or not is_same_bank:
             raise CommandError("this node has the history of another bank, incarnation or cluster")
         if node.faults.failed:
             raise CommandError("this node simulates a failure")
-        return node.engine.history
+        return history
 
     # --- claims ----------------------------------------------------------------------
 
@@ -509,12 +517,16 @@ class CommandHandler:
         if args.incarnation == self._node.incarnation:
             self._node.engine.step(Enrol(args.cluster))
 
-    def _origin(self, args: _Args, wire: Wire) -> dict[str, Any]:
+    def _origin(self, args: _OriginArgs, wire: Wire) -> dict[str, Any]:
         """``origin`` is null at a node whose state may be a placeholder."""
         replica = self._node.replica
         is_unsure = replica.acceptor.learner or self._node.has_placeholder_state()
-        origin = None if is_unsure else msgspec.to_builtins(replica.machine.state.origin)
-        return {"incarnation": replica.incarnation, "origin": origin}
+        is_own = args.cluster in (0, replica.ctx.cluster.id)
+        origin = replica.machine.state.origin if is_own else self._node.inheritance.origin_of(args.cluster)
+        return {
+            "incarnation": replica.incarnation,
+            "origin": None if is_unsure else msgspec.to_builtins(origin),
+        }
 
     def _snapshot_rows(self, args: _SnapshotRowsArgs, wire: Wire) -> dict[str, Any]:
         """A chunk of the state before cut ``number``. ``rows`` is null until that is captured."""

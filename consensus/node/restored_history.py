@@ -47,7 +47,8 @@ def _store(files: Files, folder: Path, topology: Topology, received: bytearray) 
         parcel = msgspec.msgpack.decode(received, type=Parcel)
     except msgspec.DecodeError as error:
         raise Refused(f"the history is damaged: {error}") from error
-    inventory, history = parcel.inventory, HistoryFiles(files, folder, topology, {}, is_in_use=False)
+    inventory = parcel.inventory
+    history = HistoryFiles(files, folder, topology, {}, is_in_use=False, retired=parcel.retired)
     # What the backup's nodes had dropped, this node must not look for.
     dropped = min([inventory.excuses.get("retention", 0), *(part.first - 1 for part in inventory.parts)])
     dropped = max(dropped, history.marks.dropped)

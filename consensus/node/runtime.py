@@ -32,6 +32,7 @@ from consensus.node.clock import read_us
 from consensus.node.engine import STOP_TIMEOUT_S, Engine, describe_journal, wall_offset_us
 from consensus.node.faults import Faults
 from consensus.node.history_filling import Filling
+from consensus.node.inheritance import Inheritance
 from consensus.node.latency import Latencies
 from consensus.node.membership import Membership
 from consensus.node.missed_moves import MissedMoves
@@ -54,7 +55,7 @@ from consensus.protocol.messages.paxos import PreVote
 from consensus.protocol.seals import Role, Seal, Standing, role_in
 from consensus.protocol.topology import Node as Address
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import NodeId
+from consensus.protocol.types import ClusterId, NodeId
 from consensus.storage.errors import StorageError
 from consensus.storage.folder import UNKNOWN_INCARNATION, NodeFolder, OpenedIncarnation
 from consensus.storage.label import Label
@@ -165,7 +166,10 @@ class Node:
         engine = Engine(self.me, self.topology, self.folder.files, stored_state, self)
         self.incarnation = stored_state.recovered.incarnation
         self._has_first_state = stored_state.recovered.bootstrap
-        self._filling = Filling(engine.history, engine.replica.ctx.others, self._history_peers)
+        replica, context = engine.replica, engine.replica.ctx
+        members = partial(self._history_peers, context.cluster.id, context.others)
+        self._filling = Filling(engine.history, context.others, members)
+        self.inheritance = Inheritance(replica, engine.history, self.folder.files, self._history_peers)
         self._missed_moves = MissedMoves(engine.replica, self._peer_wires, self._dial, self._is_of_this_bank)
         self.telemetry.set_incarnation(self.incarnation)
         engine.replica.trace_level = self.telemetry.level
@@ -217,6 +221,7 @@ class Node:
         exit_status = await self._exit_status
         warning_task.cancel()
         self._filling.stop()
+        self.inheritance.stop()
         self._missed_moves.stop()
         await self._server.stop()
         await self._peers.stop()
@@ -247,6 +252,7 @@ class Node:
     def _check_alive(self) -> None:
         self._loop.call_later(ALIVE_CHECK_S, self._check_alive)
         self.replica.ctx.wall_offset_us = wall_offset_us() + self._skew_us  # follow the wall clock
+        self.inheritance.review()
         self._server.check_alive()
         self._peers.check_alive()
         for site in self._sites:
@@ -381,6 +387,7 @@ class Node:
         if changes is not self._stored_changes and not self.folder.seals:
             self._stored_changes = changes
             self._store_list(changes)
+            self.inheritance.review()
 
     def _store_list(self, theirs: ClusterList) -> None:
         """A seal carries the list that this node had when it was asked, so that list must not change."""
@@ -548,6 +555,7 @@ class Node:
         self.engine.apply_deferred()
         trouble = self.membership.trouble
         lacks_state = self.replica.acceptor.learner or self.has_placeholder_state()
+        history = self._filling.status(lacks_state or self.replica.is_receiving_state)
         return {
             **inspect.status(self.replica),
             **({"note": NOT_FORMED} if self.waits_for_formation else {}),
@@ -556,7 +564,7 @@ class Node:
             "bank": self.label.bank,
             "shut_out": bool(trouble),
             **describe_journal(self.engine),
-            "history": self._filling.status(lacks_state or self.replica.is_receiving_state),
+            "history": self.inheritance.add_to_status(history),
             "counters": self.counters(reset=False),
             "uptime_s": round(time.monotonic() - self._started_s, 3),
             "exposed": self._exposed,
@@ -683,9 +691,9 @@ class Node:
     def _is_of_this_bank(self, operator: Operator) -> bool:
         return (operator.bank, operator.answered_in) == (self.label.bank, self.incarnation)
 
-    def _history_peers(self) -> Replicas | None:
-        source = Source(self.label.bank, self.incarnation, self.replica.ctx.cluster.id)
-        return None if self.faults.failed else Replicas(source, self.replica.ctx.others, self._dial)
+    def _history_peers(self, cluster: ClusterId, nodes: Sequence[NodeId]) -> Replicas | None:
+        source = Source(self.label.bank, self.incarnation, cluster)
+        return None if self.faults.failed else Replicas(source, nodes, self._dial)
 
     def _switch_incarnation(self, seal: Seal, role: Role) -> None:
         """Discard the state, record the new incarnation on disk and announce it on every connection.
@@ -695,6 +703,7 @@ class Node:
         incarnation, self.ticket = seal.number, ""
         _log.info("leaving incarnation %d for %d", self.incarnation, incarnation)
         self._filling.stop()
+        self.inheritance.stop()
         self._missed_moves.stop()
         self.engine.close()
         lives = dict(self.replica.lives.known)

@@ -6,6 +6,7 @@ Layout, in the folder of an incarnation::
     history/<first>-<last>.aside    the same, but perhaps of another log; see ``HistoryFiles.begin``
     history.marks                   the ``Marks``
     history.floor-<bytes>           see history_room.py
+    history-<id>/, history-<id>.marks   the same for a retired cluster
 
 A failing disk stops nothing here: ``trouble`` says what has happened, and the slots become a gap.
 Only ``__init__`` and ``begin`` are for the event loop; the other methods are for threads.
@@ -28,7 +29,7 @@ from consensus.history.holdings import Excuses, Span, common, edges, joined, wid
 from consensus.history.times import Stamp, Times, merged
 from consensus.protocol.messages.bulk import PackedBulk
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import AccountId, Slot, TxId
+from consensus.protocol.types import AccountId, ClusterId, Slot, TxId
 from consensus.storage import history_file
 from consensus.storage.files import Files
 from consensus.storage.history_file import File
@@ -70,6 +71,7 @@ class HistoryFiles:
     """Its attributes are replaced and never changed, so any thread may read them.
 
     ``first_excuses`` hold if the history is new. If it ``is_in_use``, ``files`` asks it for room from now on.
+    ``retired`` is the cluster whose history it is, unless that is the node's own.
     """
 
     def __init__(
@@ -79,6 +81,7 @@ class HistoryFiles:
         topology: Topology,
         first_excuses: Excuses,
         is_in_use: bool = True,
+        retired: ClusterId = 0,
     ) -> None:
         self._set_files([], [])
         self.marks = Marks(first_excuses)
@@ -87,7 +90,8 @@ class HistoryFiles:
         self.is_closed = False
         self.file_bytes = min(FILE_BYTES_MAX, topology.limits.history_bytes // FILES_MIN)
         self._files = files
-        self._folder, self._marks_path = incarnation / "history", incarnation / "history.marks"
+        self._folder = incarnation / (f"history-{retired}" if retired else "history")
+        self._marks_path = self._folder.with_suffix(".marks")
         self._written_marks: Marks | None = None
         self._lock = threading.RLock()
         with self._surviving("reading", self._marks_path), suppress(FileNotFoundError):

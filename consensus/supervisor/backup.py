@@ -5,7 +5,7 @@ between clusters is counted once, and a restore aborts the transactions that are
 also holds the history up to that cut (``backup_history.py``).
 
 A restore uploads to each node the state and the history of its cluster, and then begins an incarnation with
-them, as a reset does (``client/sealing.py``). A cluster that the backup lacks gets an empty state.
+them, as a reset does (``client/sealing.py``). ``folding.py`` fits the states to the bank's clusters.
 """
 
 import asyncio
@@ -19,17 +19,14 @@ from consensus.client import sealing
 from consensus.client.admin_client import RESET_TIMEOUT_S, AdminClient
 from consensus.client.errors import OperatorError
 from consensus.client.operator import CALL_TIMEOUT_S
-from consensus.core.bank.machine import Machine
-from consensus.core.bank.origin import Ancestor, Origin
-from consensus.core.replica.recovery import genesis
+from consensus.core.bank.state import BankState
 from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, OutgoingTransfer
 from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import ClusterId, NodeId, majority
-from consensus.supervisor import backup_archive, backup_file, backup_history, given_ids
+from consensus.protocol.types import ClusterId, NodeId, Slot, majority
+from consensus.supervisor import backup_archive, backup_file, backup_history, folding, given_ids
 from consensus.supervisor.backup_archive import Archive, Draft
-from consensus.supervisor.backup_file import Backup, BackupError, Contents, Cut
+from consensus.supervisor.backup_file import Backup, BackupError, ChangedMeanwhileError, Contents, Cut
 from consensus.supervisor.consistent_cut import POLL_S, CutError, take_cut
-from consensus.wording import numbered
 
 CUT_TIMEOUT_S: Final = 30.0
 STORE_TIMEOUT_S: Final = 120.0
@@ -71,21 +68,25 @@ async def save(
         async with fleet.exclusive("A backup"):
             topology = fleet.topology
             accounts, balance = topology.accounts, topology.initial_balance
-            cut, streams = await _capture(fleet, report)
+            cut, streams = await _capture(fleet, topology, report)
             made_at = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-            metadata = Backup(made_at, accounts * balance, accounts, balance, _account_ranges(topology))
-            await asyncio.to_thread(_prove, path, metadata, cut, streams)
+            heirs = {str(cluster.id): topology.heir_of(cluster.id) for cluster in topology.retired}
+            metadata = Backup(
+                made_at, accounts * balance, accounts, balance, _account_ranges(topology), heirs
+            )
+            last_slots = await asyncio.to_thread(_prove, path, metadata, cut, streams)
             backup_file.write(draft, metadata, cut, streams)
             del streams
             if history:
-                await backup_history.save(fleet, cut, draft, report)
+                await backup_history.save(fleet, cut, last_slots, draft, report)
             if add_members is not None:
                 await add_members(draft)
     return metadata
 
 
-async def _capture(fleet: AdminClient, report: Report) -> tuple[Cut, dict[ClusterId, bytes]]:
-    topology = fleet.topology
+async def _capture(
+    fleet: AdminClient, topology: Topology, report: Report
+) -> tuple[Cut, dict[ClusterId, bytes]]:
     sources: dict[ClusterId, list[NodeId]] = {}
     banks: set[str] = set()
 
@@ -131,7 +132,8 @@ async def _request_snapshots(fleet: AdminClient, nodes: list[NodeId], cut_number
     await asyncio.gather(*map(request, nodes))
 
 
-def _prove(path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, bytes]) -> None:
+def _prove(path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, bytes]) -> dict[ClusterId, Slot]:
+    """Returns the last slot of each log, also of the retired clusters."""
     name, states = "the state that the nodes sent", {}
     for own, stream in streams.items():
         starts = range(0, len(stream), CHUNK_STREAM_BYTES)
@@ -143,10 +145,11 @@ def _prove(path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, byte
         raise TornError(
             f"{name} is not this topology's bank at one moment: {'; '.join(faults)}. {path} was not written"
         )
+    return {own: log.last_slot for own, log in folding.logs_in(states).items()}
 
 
 def _account_ranges(topology: Topology) -> dict[str, list[int]]:
-    return {str(cluster.id): [cluster.first_account, cluster.last_account] for cluster in topology.clusters}
+    return {str(cluster.id): [cluster.first_account, cluster.last_account] for cluster in topology.listed}
 
 
 def _choose_sources(cluster: Cluster, statuses: dict[NodeId, dict[str, Any]]) -> list[NodeId]:
@@ -249,15 +252,21 @@ async def _restore(
         command = sealing.Sealing(fleet.topology, fleet.call, f"`{project.command('restore')}`")
         await _require_quorums(command)
         await given_ids.keep(fleet, command, contents, report)
+        topology = _with_adopted(command, contents, report)
+        if faults and folding.needs_folding(contents, topology):
+            raise TornError(f"{archive.name} is torn, so it fits only a bank with the same clusters")
+        states = await asyncio.to_thread(folding.first_states, contents, topology)
         if before_upload is not None:
             await before_upload()
-        clusters = fleet.topology.clusters
+        clusters = topology.clusters
         for number, cluster in enumerate(clusters, 1):
             report(f"The nodes of cluster {cluster.id} receive their state ({number} of {len(clusters)}).")
-            await _upload_state(fleet, contents, cluster.id, command)
-            if inventory := inventories.get(cluster.id):
-                nodes = [node for node in cluster.members if node in command.nodes]
-                await backup_history.upload(fleet, archive, cluster.id, inventory, command.id, nodes, report)
+            state, nodes = states[cluster.id], [node for node in cluster.members if node in command.nodes]
+            await _upload_state(fleet, state, command.id, nodes)
+            if inventories:
+                await backup_history.upload(
+                    fleet, archive, cluster.id, state, inventories, command.id, nodes, report
+                )
         report("The bank is reset to the restored state.")
         try:
             timeout_s = RESET_TIMEOUT_S + contents.last_account / 10_000
@@ -266,12 +275,12 @@ async def _restore(
             cut = await take_cut(
                 fleet.topology, fleet.ask_one, nodes=lambda cluster: cluster.members, timeout_s=CUT_TIMEOUT_S
             )
-        except (sealing.NoQuorumError, given_ids.OpenedMeanwhileError) as error:
+        except (sealing.NoQuorumError, ChangedMeanwhileError) as error:
             raise BackupError(str(error)) from error
         except (TimeoutError, ConnectionError, OperatorError, CutError) as error:
             raise UnconfirmedError(
-                f"the restore is not confirmed: {error}. The bank is wholly restored, or has kept its data "
-                "and may be stopped until the command is repeated"
+                f"the restore is not confirmed: {error}. The bank is wholly restored, or has kept its data. "
+                f"If it stays stopped, `{project.command('unseal')}` frees its nodes"
             ) from error
     if not faults and cut.total != contents.metadata.total:
         raise UnconfirmedError(f"the bank has {cut.total:,}, the backup had {contents.metadata.total:,}")
@@ -285,48 +294,44 @@ async def _require_quorums(command: sealing.Sealing) -> None:
         raise BackupError(str(error)) from error
 
 
-async def _upload_state(
-    fleet: AdminClient, contents: Contents, own: ClusterId, command: sealing.Sealing
-) -> None:
-    state = contents.states.get(own)
-    if state is None:
-        state = genesis(fleet.topology, fleet.topology.cluster_by_id[own])
-    elif contents.cut is None:
-        state.origin = Origin.unnamed(state.slot)
-    else:
-        ancestor = Ancestor(contents.cut.incarnation, state.slot, bank=contents.cut.bank)
-        state.origin = state.origin.restored_from(ancestor)
-    Machine(state, own).abort_prepared()
+def _with_adopted(command: sealing.Sealing, contents: Contents, report: Report) -> Topology:
+    """The bank's topology after the restore. The uploads will fit only that, so the list must not change."""
+    before, check = command.topology, command.when_sealed
+    command.adopted = folding.adopted(contents, before)
+    after = before.with_clusters((*before.listed, *command.adopted))
+    for own in contents.states:
+        if (heir := after.heir_of(own)) != own:
+            report(f"Cluster {own} does not serve in this bank, so cluster {heir} takes what it had.")
+
+    async def require_same_list() -> None:
+        if command.topology.cluster_by_id.keys() != before.cluster_by_id.keys():
+            raise ChangedMeanwhileError("nothing was changed, since a cluster just came or went; try again")
+        if check is not None:
+            await check()
+
+    command.when_sealed = require_same_list
+    return after
+
+
+async def _upload_state(fleet: AdminClient, state: BankState, id: str, nodes: list[NodeId]) -> None:
     stream = OutgoingTransfer(state.capture(everything=True), now_us=0)
     while stream.chunk is None or not stream.chunk.last:
         chunk = stream.next_chunk(0 if stream.chunk is None else stream.chunk.index + 1)
-        arguments = {"id": command.id, "index": chunk.index, "rows": chunk.rows, "last": chunk.last}
+        arguments = {"id": id, "index": chunk.index, "rows": chunk.rows, "last": chunk.last}
         await asyncio.gather(
-            *(
-                fleet.call(node, "restore", timeout_s=STORE_TIMEOUT_S, **arguments)
-                for node in fleet.topology.cluster_by_id[own].members
-                if node in command.nodes
-            )
+            *(fleet.call(node, "restore", timeout_s=STORE_TIMEOUT_S, **arguments) for node in nodes)
         )
 
 
 def _require_same_accounts(backup: Backup, topology: Topology) -> None:
-    """Check that the bank has the same accounts, initial ranges and initial balance as the backup.
-
-    The bank may have more clusters than the backup. Those clusters will be empty after the restore.
-    """
+    """Check that both banks began alike. Clusters that came or went since then do not matter."""
     ranges = _account_ranges(topology)
-    lacking = {cluster: each for cluster, each in backup.clusters.items() if ranges.get(cluster) != each}
+    first_ranges = {cluster: each for cluster, each in backup.clusters.items() if each[0] <= each[1]}
+    lacking = {cluster: each for cluster, each in first_ranges.items() if ranges.get(cluster) != each}
     has_same_accounts = backup.accounts == topology.accounts and backup.balance == topology.initial_balance
     if has_same_accounts and not lacking:
         return
-    added = [int(cluster) for cluster, (first, last) in backup.clusters.items() if last < first]
-    if has_same_accounts and set(map(int, lacking)) <= set(added):
-        raise BackupError(
-            f"the backup is of a bank that had gained {numbered('cluster', map(int, lacking))}, which this "
-            f"bank lacks; {_adding(len(lacking))}, and repeat the command"
-        )
-    count = len(backup.clusters) - len(added)
+    count = len(first_ranges)
     own_count = len(topology.first_clusters)
     if has_same_accounts and count == own_count:
         cluster, (first, last) = next(iter(lacking.items()))
@@ -339,10 +344,4 @@ def _require_same_accounts(backup: Backup, topology: Topology) -> None:
             f"{topology.initial_balance} on each"
         )
         start = f"with --clusters {count} --accounts {backup.accounts} --balance {backup.balance}"
-    then_add = f", {_adding(len(added))}," if added else ","
-    raise BackupError(f"{difference}; start a new bank {start}{then_add} and restore it there")
-
-
-def _adding(count: int) -> str:
-    clusters = "a cluster" if count == 1 else f"{count} clusters"
-    return f"add {clusters} (on the map, or with `grow` for a topology file)"
+    raise BackupError(f"{difference}; start a new bank {start}, and restore it there")

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from consensus.client.errors import OperatorError
 from consensus.core.bank import audit
 from consensus.core.bank.state import BankState
 from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, StateReader
@@ -21,11 +22,16 @@ from consensus.protocol.types import AccountId, ClusterId, Slot
 from consensus.supervisor.backup_archive import Archive, Draft, opened
 from consensus.supervisor.backup_archive import BackupError as BackupError
 
-FORMAT: Final = 1
+FORMAT: Final = 2
+"""Format 2 has retired clusters. A backup without any is written in format 1."""
 METADATA_FILE: Final = "bank.json"
 CUT_FILE: Final = "cut.json"
 STATES_BYTES_MAX: Final = 4 << 30
 """The states are decoded in memory. The other members are streamed, and may have any size."""
+
+
+class ChangedMeanwhileError(OperatorError):
+    """What a restore has uploaded no longer fits the bank, which is unchanged."""
 
 
 class Backup(NamedTuple):
@@ -35,6 +41,11 @@ class Backup(NamedTuple):
     balance: int
     clusters: dict[str, list[int]]
     """The first and last account of each cluster's initial range, by cluster id."""
+    heirs: dict[str, ClusterId] = {}  # noqa: RUF012  (it is never changed)
+    """For each retired cluster, the one that served in its place. Only the others have a state."""
+
+    def heir_of(self, cluster: ClusterId) -> ClusterId:
+        return self.heirs.get(str(cluster), cluster)
 
 
 class Cut(msgspec.Struct, frozen=True):
@@ -57,14 +68,17 @@ class Contents(NamedTuple):
 
     def accounts(self) -> list[tuple[AccountId, int, int]]:
         """(account, balance, version) of every account, counted as an audit counts them."""
+        return [account for accounts in self.accounts_by_cluster().values() for account in accounts]
+
+    def accounts_by_cluster(self) -> dict[ClusterId, list[tuple[AccountId, int, int]]]:
         reports = {own: audit.report(state, own, 0) for own, state in self.states.items()}
-        accounts: list[tuple[AccountId, int, int]] = []
+        accounts = {}
         for own, state in self.states.items():
             cut = audit.AccountCut(state)
             rows, _ = cut.rows(after=0, limit=len(state.accounts))
             committed = audit.commits(reports.values(), own)
-            accounts += audit.audited_accounts(rows, reports[own], committed, cut.repeated)
-            accounts += audit.accounts_in_flight(cut.arriving, own, reports.values())
+            accounts[own] = audit.audited_accounts(rows, reports[own], committed, cut.repeated)
+            accounts[own] += audit.accounts_in_flight(cut.arriving, own, reports.values())
         return accounts
 
     def faults(self) -> list[str]:
@@ -90,7 +104,7 @@ class Contents(NamedTuple):
 def write(draft: Draft, metadata: Backup, cut: Cut, streams: Mapping[ClusterId, bytes]) -> None:
     for cluster, stream in streams.items():
         draft.add(f"cluster-{cluster}", stream)
-    description = msgspec.json.encode({"format": FORMAT, **metadata._asdict()})
+    description = msgspec.json.encode({"format": FORMAT if metadata.heirs else 1, **metadata._asdict()})
     draft.add(METADATA_FILE, msgspec.json.format(description, indent=1))
     draft.add(CUT_FILE, msgspec.json.encode(cut))
 
@@ -103,11 +117,14 @@ def contents_of(archive: Archive) -> Contents:
     """
     with archive.reporting_damage():
         document = msgspec.json.decode(archive.read(METADATA_FILE), type=dict)
-        if document["format"] != FORMAT:
+        if document["format"] not in range(1, FORMAT + 1):
             raise BackupError(f"{archive.name} was written by a later version of this program")
+        document.setdefault("heirs", {})
         metadata = msgspec.convert([document[field] for field in Backup._fields], Backup)
         cut = msgspec.json.decode(archive.read(CUT_FILE), type=Cut) if CUT_FILE in archive else None
-        members = {int(own): f"cluster-{own}" for own in metadata.clusters}
+        members = {int(own): f"cluster-{own}" for own in metadata.clusters if own not in metadata.heirs}
+        if not members.keys() >= set(metadata.heirs.values()):
+            raise ValueError("it lacks the heir of a retired cluster")
         if sum(map(archive.size, members.values())) > STATES_BYTES_MAX:
             raise ValueError(f"its states unpack to more than {STATES_BYTES_MAX >> 30} GiB")
         states = {

@@ -6,7 +6,8 @@ of its parts. One part of each cluster is in memory at a time.
 
 import asyncio
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -14,12 +15,12 @@ from msgspec.structs import replace
 
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import OperatorError
-from consensus.client.history import Missing, Replicas, Source
-from consensus.history.blocks import Sealed
+from consensus.client.history import Missing, Replicas, Source, replicas_in
+from consensus.core.bank.state import BankState
+from consensus.history.blocks import Block, Sealed
 from consensus.history.holdings import CAUSES, Cause, Holdings, Span, common, widest
 from consensus.history.parcels import Inventory, Parcel
-from consensus.history.times import merged
-from consensus.protocol.topology import Cluster
+from consensus.history.times import Times, merged
 from consensus.protocol.types import ClusterId, NodeId, Slot, majority
 from consensus.storage.history import FILE_BYTES_MAX
 from consensus.supervisor.backup_archive import Archive, BackupError, Draft
@@ -60,13 +61,15 @@ def _member(cluster: ClusterId, part: Span) -> str:
 # --- backup --------------------------------------------------------------------------------------
 
 
-async def save(fleet: AdminClient, cut: Cut, draft: Draft, report: Report) -> None:
-    """Add the slots up to the cut. All clusters are read at once, since each goes on dropping its oldest."""
+async def save(
+    fleet: AdminClient, cut: Cut, last_slots: Mapping[ClusterId, Slot], draft: Draft, report: Report
+) -> None:
+    """Add each log up to its last slot. All are read at once, since each goes on dropping its oldest."""
     report("The clusters send their history.")
-    progress = _Progress(report, "The history is being saved", sum(cut.slots.values()))
+    progress = _Progress(report, "The history is being saved", sum(last_slots.values()))
     copies = {
-        cluster.id: asyncio.create_task(_save_cluster(fleet, cluster, cut, draft, progress, report))
-        for cluster in fleet.topology.clusters
+        own: asyncio.create_task(_save_cluster(fleet, own, last, cut, draft, progress, report))
+        for own, last in last_slots.items()
     }
     try:
         await asyncio.gather(*copies.values())
@@ -77,14 +80,18 @@ async def save(fleet: AdminClient, cut: Cut, draft: Draft, report: Report) -> No
 
 
 async def _save_cluster(
-    fleet: AdminClient, cluster: Cluster, cut: Cut, draft: Draft, progress: _Progress, report: Report
+    fleet: AdminClient,
+    own: ClusterId,
+    last: Slot,
+    cut: Cut,
+    draft: Draft,
+    progress: _Progress,
+    report: Report,
 ) -> Inventory:
     # The connections are the fleet's, and hold its claim, so they are not closed here.
-    replicas = Replicas(
-        Source(cut.bank or None, cut.incarnation, cluster.id), cluster.members, fleet.operator
-    )
+    replicas = replicas_in(fleet.topology, Source(cut.bank or None, cut.incarnation, own), fleet.operator)
     await replicas.survey()
-    at_first, last = list(replicas.holdings.values()), cut.slots[cluster.id]
+    at_first = list(replicas.holdings.values())
     parts: list[Span] = []
     blocks: list[Sealed] = []
     causes: set[Cause] = set()
@@ -94,7 +101,7 @@ async def _save_cluster(
         nonlocal size
         if blocks:
             parts.append(Span(blocks[0].span.first, blocks[-1].span.last))
-            draft.add(_member(cluster.id, parts[-1]), msgspec.msgpack.encode(blocks))
+            draft.add(_member(own, parts[-1]), msgspec.msgpack.encode(blocks))
         blocks.clear()
         size = 0
 
@@ -110,7 +117,7 @@ async def _save_cluster(
         progress.advance(each.span.last - each.span.first + 1)
     end_part()
     for cause in sorted(causes):
-        report(f"The history of cluster {cluster.id} has a gap: {CAUSES[cause]}.")
+        report(f"The history of cluster {own} has a gap: {CAUSES[cause]}.")
     return _inventory(parts, [*at_first, *replicas.holdings.values()], last, cut.incarnation)
 
 
@@ -133,7 +140,7 @@ def _inventory(parts: list[Span], heard: list[Holdings], last: Slot, incarnation
     times = merged(*(holdings.times for holdings in heard))
     return Inventory(
         parts,
-        {cause: min(slot, last) for cause, slot in excuses.items()},
+        {cause: min(slot, last) for cause, slot in excuses.items() if cause != "lost"},
         replace(
             times,
             stamps=[stamp for stamp in times.stamps if stamp[0] <= last],
@@ -170,15 +177,37 @@ async def upload(
     fleet: AdminClient,
     archive: Archive,
     own: ClusterId,
-    inventory: Inventory,
+    state: BankState,
+    inventories: Mapping[ClusterId, Inventory],
     id: str,
     nodes: Collection[NodeId],
     report: Report,
 ) -> None:
-    """Send one cluster's history to ``nodes``, which have its state under the command's ``id``."""
+    """Send the histories that belong to ``state`` to ``nodes``, which have it under the command's ``id``."""
+    send = partial(_upload_log, fleet, archive, id, nodes, report)
+    if own in inventories:
+        await send(own, Parcel(inventories[own], []))
+    elif state.slot:  # ``folding.EMPTY_LOG_SLOT``
+        await send(own, Parcel(Inventory([], {}, Times()), [Sealed.of(Block.empty(Span(1, state.slot)))]))
+    for retired in state.retired.values():
+        if inventory := inventories.get(retired.cluster):
+            filled = replace(inventory, excuses=inventory.excuses | {"lost": retired.last_slot})
+            await send(retired.cluster, Parcel(filled, [], retired.cluster))
+
+
+async def _upload_log(
+    fleet: AdminClient,
+    archive: Archive,
+    id: str,
+    nodes: Collection[NodeId],
+    report: Report,
+    own: ClusterId,
+    first: Parcel,
+) -> None:
+    inventory = first.inventory
 
     async def send(blocks: list[Sealed]) -> Slot:
-        data = msgspec.msgpack.encode(Parcel(inventory, blocks))
+        data = msgspec.msgpack.encode(replace(first, blocks=blocks))
         for offset in range(0, len(data), CHUNK_BYTES):
             end = offset + CHUNK_BYTES
             chunk = {"id": id, "offset": offset, "data": data[offset:end], "last": end >= len(data)}
@@ -187,9 +216,9 @@ async def upload(
             )
         return min(int(reply["dropped"]) for reply in replies)
 
-    progress = _Progress(report, f"The nodes of cluster {own} receive their history", len(inventory.parts))
+    progress = _Progress(report, f"The nodes receive the history of cluster {own}", len(inventory.parts))
     try:
-        dropped = await send([])
+        dropped = await send(first.blocks)
         for part in inventory.parts:
             with archive.reporting_damage():
                 blocks = msgspec.msgpack.decode(archive.read(_member(own, part)), type=list[Sealed])
@@ -197,7 +226,7 @@ async def upload(
             progress.advance(1)
     except OperatorError as error:
         raise BackupError(
-            f"cluster {own} has not stored its history, and nothing was changed: {error}. {LEAVE_OUT}"
+            f"the history of cluster {own} was not stored, and nothing was changed: {error}. {LEAVE_OUT}"
         ) from error
     if inventory.parts and dropped >= inventory.parts[0].first:
         report(f"Cluster {own} drops the oldest part of this history, which exceeds its `history_bytes`.")

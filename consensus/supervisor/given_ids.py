@@ -9,16 +9,11 @@ import asyncio
 from collections.abc import Callable, Collection
 
 from consensus.client.admin_client import AdminClient
-from consensus.client.errors import OperatorError
 from consensus.client.sealing import Sealing
 from consensus.core.bank import openings
 from consensus.core.bank.state import BankState
 from consensus.protocol.types import AccountId, ClusterId
-from consensus.supervisor.backup_file import BackupError, Contents
-
-
-class OpenedMeanwhileError(OperatorError):
-    """The bank is unchanged."""
+from consensus.supervisor.backup_file import BackupError, ChangedMeanwhileError, Contents
 
 
 async def keep(
@@ -39,7 +34,7 @@ async def keep(
 
     async def require_no_further() -> None:  # a node that has restarted, or was cut off, may have opened some
         if await _last_given(fleet, command) > last:
-            raise OpenedMeanwhileError(
+            raise ChangedMeanwhileError(
                 "nothing was changed, since accounts were just opened; repeat the command"
             )
 

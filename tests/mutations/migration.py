@@ -60,12 +60,12 @@ def installed_confirms_the_own_copy(patch: Patch) -> None:
 
 def what_moves_in_opens_its_session(patch: Patch) -> None:
     """A migration reopens an evicted client session, so transactions with forgotten outcomes run again."""
-    original_merge = MigrationRules._merge
+    original_merge = MigrationRules.merge
 
     def merge_as_opened(self: MigrationRules, slot: int, moved: MovedSession, entry: MoveInstall) -> None:
         original_merge(self, slot, moved, MoveInstallOpen(entry.source, entry.number, [], []))
 
-    patch.setattr(MigrationRules, "_merge", merge_as_opened)
+    patch.setattr(MigrationRules, "merge", merge_as_opened)
 
 
 def every_arriving_session_counts_as_used(patch: Patch) -> None:

@@ -10,11 +10,14 @@ import pytest
 
 from consensus.client import connect
 from consensus.client.errors import RefusedError, UnreachableError
+from consensus.client.site_clusters import Clusters
 from consensus.protocol import topology_file
 from consensus.supervisor import ports
 from consensus.supervisor.launcher import LocalBank
+from tests.process.growing import add_cluster, wait_until_ready
 from tests.process.served import ROOT, runbank, until
 from tests.process.small_bank import small_topology
+from tests.process.test_growth import errors_of_site
 
 
 def manage(*arguments):
@@ -77,6 +80,44 @@ def test_keys_after_a_restore_and_commands_in_a_copy(tmp_path: Path) -> None:
 
         assert bank.rest("POST", "reset/")[0] == 200
         assert undone(saved + later) == [True] * 4
+
+
+@pytest.mark.deep
+@pytest.mark.timeout(480)
+def test_a_backup_of_a_grown_bank_restores_on_a_new_machine_that_has_not_grown(tmp_path: Path) -> None:
+    """The cluster that is added afterwards gets the node id of the one that has paid."""
+    file, options = tmp_path / "b.zip", ("--clusters", "1", "--nodes", "1", "--accounts", "20")
+
+    def pay(bank):
+        payment = {"sender": sender, "receiver": sender % 20 + 1, "amount": 1}
+        status, answer = bank.rest("POST", "transactions/", payment, **{"Idempotency-Key": "rent"})
+        assert status == 200, answer
+        return answer, bank.rest("GET", f"accounts/{sender}/")[1]["balance"]
+
+    with runbank(tmp_path / "old", *options) as bank:
+        wait_until_ready(bank, 1)
+        assert add_cluster(bank, "one")[0] == 201
+        clusters = Clusters(bank.url)
+        sender = clusters.wait(clusters.fill(2)).moves[0][0]
+        paid = pay(bank)
+        assert paid[0]["clusters"][0] == 2
+        assert manage("backup", file, "--bank", tmp_path / "old").returncode == 0
+    with runbank(tmp_path / "new", *options) as bank:
+        wait_until_ready(bank, 1)
+        restored = manage("restore", file, "--bank", tmp_path / "new")
+        assert restored.returncode == 0 and "cluster 1 takes" in restored.stderr, restored.stderr
+        assert pay(bank) == paid
+        assert bank.rest("GET", f"transactions/{paid[0]['id']}/steps/")[0] == 200
+        for page in ("/", f"/accounts/{sender}/", f"/transactions/{paid[0]['id']}/", "/shards/"):
+            bank.page(page)
+        assert Clusters(bank.url).add("two").id == 3
+    with runbank(tmp_path / "new") as bank:
+        wait_until_ready(bank, 2)
+        assert pay(bank) == paid
+        with connect(tmp_path / "new") as client:
+            statement = client.statement(sender)
+        assert statement.complete and len(statement.results) == 1
+    assert errors_of_site(tmp_path / "new") == []
 
 
 @pytest.mark.timeout(240)

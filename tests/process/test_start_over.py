@@ -100,8 +100,6 @@ def test_add_fill_drain_start_over_and_judge(tmp_path):
         assert bank.rest("GET", f"transactions/{paid['id']}/")[1]["undone"] is True
         assert bank.rest("GET", f"testsets/{grown_run['id']}/")[1] == grown_run
 
-        with pytest.raises(AssertionError, match="add a cluster"):
-            command("restore", backup, "--bank", data_dir)
         wait_until_ready(bank, 3)
         assert add_cluster(bank, "one")[0] == 409, "that key has added a cluster to the former bank"
         assert add_cluster(bank, "two")[0] == 201
@@ -168,8 +166,6 @@ def test_the_folder_of_release_0_8_starts_over(tmp_path):
             assert {row["id"] for row in before[name]} <= {row["id"] for row in fetch_all_rows(bank, name)}
         assert "stored" in {row["name"] for row in fetch_all_rows(bank, "scenarios")}
 
-        with pytest.raises(AssertionError, match="add a cluster"):
-            command("restore", data_dir / "backup.zip", "--bank", data_dir)
         with pytest.raises(ClientError, match="before the bank started over"):
             Clusters(bank.url).add(ADDING_KEY)
         assert Clusters(bank.url).add("a key of the new bank").id == 4

@@ -39,11 +39,15 @@ def rebuild(recovered: Recovered, topology: Topology, cluster: Cluster) -> Rebui
     damage = ""
     is_learner = recovered.learner
     try:
-        state = BankState.restore(recovered.rows) if recovered.rows else genesis(topology, cluster)
+        state = (
+            BankState.restore(recovered.rows)
+            if recovered.rows
+            else genesis(topology, cluster, recovered.incarnation)
+        )
     except StateError as error:
         damage = f"the checkpoint is damaged: {error}"
         is_learner = True
-        state = genesis(topology, cluster)
+        state = genesis(topology, cluster, recovered.incarnation)
     log = Log(state.slot)
     promised = BALLOT_NONE
     watermark = 0
@@ -98,7 +102,15 @@ def restore_watermark(log: Log, watermark: int) -> None:
     log.advance()
 
 
-def genesis(topology: Topology, cluster: Cluster) -> BankState:
-    return BankState.genesis(
-        topology.accounts, cluster.first_account, cluster.last_account, topology.initial_balance
-    )
+def genesis(topology: Topology, cluster: Cluster, incarnation: int = 1) -> BankState:
+    """An heir also begins with the ranges of the clusters that have retired in earlier incarnations.
+
+    Those of this one do not count: their accounts came through the log, which a learner may replay.
+    """
+    balance = topology.initial_balance
+    state = BankState.genesis(topology.accounts, cluster.first_account, cluster.last_account, balance)
+    for retired in topology.retired:
+        if retired.id != cluster.id and topology.heir_of(retired.id, before=incarnation) == cluster.id:
+            for account in range(retired.first_account, retired.last_account + 1):
+                state.accounts.add(account, balance, version=0, epoch=0)
+    return state

@@ -1,0 +1,156 @@
+"""What an heir's node keeps of the retired clusters: a copy of each one's history, and its origin.
+
+A copy is fetched from the *donors*, the nodes that have retired into this cluster, and from the other
+members. Once it is *filled*, the donors are never asked again. See docs/protocol/history.md.
+"""
+
+import time
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from consensus.client.history import Replicas, donors_of
+from consensus.core.bank.origin import Origin
+from consensus.core.replica.replica import Replica
+from consensus.history.blocks import Sealed
+from consensus.history.holdings import Excuses, Holdings, common, is_filled
+from consensus.node.history import History, StoredHistory, on_a_thread
+from consensus.node.history_filling import Filling
+from consensus.protocol.types import ClusterId, NodeId, Slot, majority
+from consensus.storage.files import Files
+from consensus.storage.history import HistoryFiles
+
+PATIENCE_S: Final = 30.0
+"""How long a copy waits for a silent minority of the donors, which may have what the others lack."""
+
+type Connect = Callable[[ClusterId, Sequence[NodeId]], Replicas | None]
+
+
+class Copy(StoredHistory):
+    """A retired cluster's history up to ``last_slot``. Once filled, it answers as that one's leader would."""
+
+    def __init__(self, files: HistoryFiles, last_slot: Slot) -> None:
+        super().__init__(files)
+        self._last_slot = last_slot
+
+    @property
+    def applied(self) -> Slot:
+        return self._last_slot
+
+    @property
+    def is_filled(self) -> bool:
+        return is_filled(self.files.marks.excuses, self._last_slot)
+
+    def holdings(self) -> Holdings:
+        return Holdings(self._spans(), self.excuses, self._last_slot, self.is_filled, self.times())
+
+    def learn_from(self, peer: Holdings) -> None:
+        """That a peer's copy is filled does not fill this one."""
+        excuses: Excuses = {cause: slot for cause, slot in peer.excuses.items() if cause != "lost"}
+        super().learn_from(replace(peer, excuses=excuses))
+
+
+class _Copying(Filling):
+    def __init__(self, copy: Copy, cluster: ClusterId, replica: Replica, connect: Connect) -> None:
+        self._copy, self._donors = copy, list[NodeId]()
+        self._patient_until_s: float | None = None
+
+        def connect_to_all() -> Replicas | None:
+            self._donors = [] if copy.is_filled else donors_of(replica.ctx.topology, cluster)
+            return connect(cluster, [*replica.ctx.others, *self._donors])
+
+        super().__init__(copy, replica.ctx.others, connect_to_all)
+
+    @property
+    def is_active(self) -> bool:
+        return not self._copy.is_filled or super().is_active
+
+    async def _fill_from(self, peers: Replicas) -> None:
+        await super()._fill_from(peers)
+        copy = self._copy
+        if not copy.is_filled and self._has_all_that_exists(peers):
+            await self._write(partial(copy.files.write, [], copy.excuses | {"lost": copy.applied}))
+
+    def _has_all_that_exists(self, peers: Replicas) -> bool:
+        gaps, last_slot, heard = self._copy.gaps(), self._copy.applied, peers.holdings
+        if any(common(gaps, each.spans) for each in heard.values()):
+            return False
+        if not gaps or any(is_filled(each.excuses, last_slot) for each in heard.values()):
+            return True
+        count = sum(node in heard and heard[node].applied >= last_slot for node in self._donors)
+        if count < majority(len(self._donors)):
+            return False
+        self._patient_until_s = self._patient_until_s or time.monotonic() + PATIENCE_S
+        return count == len(self._donors) or time.monotonic() > self._patient_until_s
+
+    async def _store(self, blocks: list[Sealed]) -> bool:
+        """On a nearly full disk it waits, because giving way would drop what the donors still have."""
+        files = self._copy.files
+        await on_a_thread(partial(files.room.bound, files.size, 2 * sum(len(each.data) for each in blocks)))
+        if blocks and files.room.gives_way:
+            files.trouble = "the disk has no room for the history of a retired cluster"
+            return False
+        return await super()._store(blocks)
+
+
+class Inheritance:
+    """Lasts for one incarnation."""
+
+    def __init__(self, replica: Replica, own: History, files: Files, connect: Connect) -> None:
+        self._replica, self._folder, self._files = replica, own.folder, files
+        self._connect = connect
+        self._copies: dict[ClusterId, Copy] = {}
+        self._copyings: list[_Copying] = []
+        self.review(lacks_history=own.excuses.get("restore") == replica.applied)
+
+    def review(self, lacks_history: bool = False) -> None:
+        """Begin the copies that are due. ``lacks_history``: the state is from a restore without any."""
+        for cluster, last_slot in self._last_slots().items():
+            if cluster not in self._copies:
+                topology = self._replica.topology
+                files = HistoryFiles(
+                    self._files, self._folder, topology, {}, is_in_use=False, retired=cluster
+                )
+                copy = self._copies[cluster] = Copy(files, last_slot)
+                if last_slot:
+                    self._copyings.append(_Copying(copy, cluster, self._replica, self._connect))
+                    if lacks_history:
+                        files.write([], {"restore": last_slot})
+
+    def _last_slots(self) -> dict[ClusterId, Slot]:
+        """A cluster that retired before a reset has no log, so its last slot is 0.
+
+        A node that has applied nothing cannot tell, since its state may be a placeholder.
+        """
+        replica = self._replica
+        topology, retired = replica.ctx.topology, replica.machine.state.retired
+        holders = {replica.ctx.cluster.id, *retired} if replica.applied else set()
+        first_heirs = {each.id: topology.heir_of(each.id, replica.incarnation) for each in topology.retired}
+        without_log = {id: 0 for id, heir in first_heirs.items() if heir != id and heir in holders}
+        return without_log | {id: each.last_slot for id, each in retired.items()}
+
+    def stop(self) -> None:
+        for copying in self._copyings:
+            copying.stop()
+        for copy in self._copies.values():
+            copy.files.is_closed = True
+
+    def copy_of(self, cluster: ClusterId) -> Copy | None:
+        self.review()
+        return self._copies.get(cluster)
+
+    def origin_of(self, cluster: ClusterId) -> Origin | None:
+        if retired := self._replica.machine.state.retired.get(cluster):
+            return Origin.decode(retired.origin)
+        return Origin(complete=True) if cluster in self._last_slots() else None
+
+    def add_to_status(self, status: dict[str, Any]) -> dict[str, Any]:
+        """``status`` is that of the node's own history."""
+        self.review()
+        for each in (copying.status(awaits_state=False) for copying in self._copyings):
+            status |= {name: status[name] + each[name] for name in ("missing_slots", "bytes")}
+            status |= {name: status[name] or each[name] for name in ("filling", "trouble")}
+        copied = sorted(cluster for cluster, copy in self._copies.items() if copy.is_filled)
+        return status | {"copied": copied} if copied else status

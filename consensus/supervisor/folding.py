@@ -1,0 +1,162 @@
+"""Fits the states of a backup to the clusters that the bank has now (docs/protocol/retiring.md).
+
+The bank may have retired a cluster since, or may be a new one that never had the backup's later clusters. The
+state of such a cluster is *folded* into one that serves. Nothing may then be in flight to it, so all
+transactions and batches are first settled as an audit counts them, and the states are built anew.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from consensus.core.bank.machine import Machine
+from consensus.core.bank.migration_rules import NO_OUTCOMES, MigrationRules
+from consensus.core.bank.migration_state import Forward
+from consensus.core.bank.origin import Ancestor, Origin
+from consensus.core.bank.sessions import FORGETFUL, Session, may_have_forgotten
+from consensus.core.bank.state import BankState
+from consensus.core.replica.recovery import genesis
+from consensus.protocol.messages.entries import LIST_LEVEL
+from consensus.protocol.messages.migration import MovedSession, Retired
+from consensus.protocol.shard_map import ShardMap
+from consensus.protocol.topology import Cluster, Topology
+from consensus.protocol.types import SESSIONS_MAX, AccountId, ClusterId, Slot
+from consensus.supervisor.backup_file import BackupError, Contents
+
+type States = dict[ClusterId, BankState]
+
+EMPTY_LOG_SLOT: Final = 1
+"""The slot of a folded state without a log. At slot 0, a learner would take the initial state instead."""
+
+
+def adopted(contents: Contents, topology: Topology) -> tuple[Cluster, ...]:
+    """The backup's clusters that the bank has never had. They join its list as retired ones, without nodes.
+
+    Each goes to a cluster that had retired into it, or else to the one with the fewest accounts.
+    """
+    metadata, heirs = contents.metadata, dict[ClusterId, ClusterId]()
+    unknown = [id for id in map(int, metadata.clusters) if id not in topology.listed_by_id]
+    sizes = Counter(dict.fromkeys(topology.cluster_by_id, 0))
+    for id in contents.states.keys() - unknown:
+        sizes[topology.heir_of(id)] += len(contents.states[id].accounts)
+    for id in (id for id in unknown if id in contents.states):
+        former = [each for each in sizes if metadata.heir_of(each) == id]
+        heirs[id] = min(former or sizes, key=sizes.__getitem__)
+        sizes[heirs[id]] += len(contents.states[id].accounts)
+    return tuple(
+        Cluster(id, (), *metadata.clusters[str(id)], retired_into=heirs.get(id) or metadata.heir_of(id))
+        for id in unknown
+    )
+
+
+def needs_folding(contents: Contents, topology: Topology) -> bool:
+    """Also if a cluster was retiring. It is open again afterwards, unless the bank has retired it since."""
+    metadata = contents.metadata
+    has_other_heir = any(topology.heir_of(id) != metadata.heir_of(id) for id in map(int, metadata.clusters))
+    return has_other_heir or any(state.moves.last_batch for state in contents.states.values())
+
+
+def first_states(contents: Contents, topology: Topology) -> States:
+    """What each cluster that serves begins with. It uses up the states of ``contents``.
+
+    Raises:
+        BackupError: a folded bank would differ from the backup's.
+    """
+    for own, state in contents.states.items():
+        state.origin = _inherited(contents, state.origin, state.slot)
+        for id, each in state.retired.items():
+            origin = _inherited(contents, Origin.decode(each.origin), each.last_slot)
+            state.retired[id] = replace(each, origin=origin.encode())
+        state.clusters = ()  # the seal carries the list
+        Machine(state, own).abort_prepared()
+    if not needs_folding(contents, topology):
+        return {
+            each.id: contents.states.get(each.id) or genesis(topology, each) for each in topology.clusters
+        }
+    states = _folded(contents, topology)
+    if sorted(Contents(contents.metadata, None, states).accounts()) != sorted(contents.accounts()):
+        raise BackupError("the backup's accounts could not be fitted to this bank; nothing was changed")
+    return states
+
+
+def _inherited(contents: Contents, origin: Origin, slot: Slot) -> Origin:
+    if (cut := contents.cut) is None:
+        return Origin.unnamed(slot)
+    return origin.restored_from(Ancestor(cut.incarnation, slot, bank=cut.bank))
+
+
+def _folded(contents: Contents, topology: Topology) -> States:
+    old = contents.states
+    states = {id: BankState(topology.accounts) for id in topology.cluster_by_id}
+    for state in states.values():
+        state.slot, state.origin = EMPTY_LOG_SLOT, Origin(complete=True)
+        state.level = max(LIST_LEVEL, *(each.level for each in old.values()))
+        for each in old.values():
+            state.learn_births(each.births)
+    for id, log in logs_in(old).items():
+        if (heir := topology.heir_of(id)) == id:  # its log goes on, even if it had retired
+            states[id].slot = max(EMPTY_LOG_SLOT, log.last_slot)
+            states[id].origin = Origin.decode(log.origin)
+        else:
+            states[heir].retired[id] = replace(log, heir=topology.listed_by_id[id].retired_into)
+    owners = _place_accounts(contents, topology, states)
+    for own, state in states.items():
+        # Whoever has sent a bulk to a cluster will ask for it here, so that cluster's memory must come along.
+        ids = (id for id in map(int, contents.metadata.clusters) if topology.heir_of(id) == own)
+        sources = sorted({contents.metadata.heir_of(id) for id in ids})
+        _take_sessions(state, own, {id: old[id] for id in sources})
+        for account in {account for id in sources for account in old[id].moves.forwards}:
+            if owners[account].cluster != own:
+                state.moves.forward(account, owners[account])
+    return states
+
+
+def logs_in(states: States) -> dict[ClusterId, Retired]:
+    """The last slot and the origin of every cluster that has a log in the backup."""
+    retired = {id: each for state in states.values() for id, each in state.retired.items()}
+    return retired | {id: Retired(id, 0, state.slot, state.origin.encode()) for id, state in states.items()}
+
+
+def _place_accounts(contents: Contents, topology: Topology, states: States) -> dict[AccountId, Forward]:
+    """Returns where each account is, unless it has never moved. A fold counts as a move."""
+    shards, owners = ShardMap(topology), {}
+    shards.learn_births(next(iter(states.values())).births)
+    epochs = _epochs(contents.states.values())
+    for former, accounts in contents.accounts_by_cluster().items():
+        owner = topology.heir_of(former)
+        for account, balance, version in accounts:
+            home, epoch = shards.owner(account), epochs.get(account, 0)
+            assert home is not None
+            if epoch or owner != former or owner != home:
+                owners[account] = Forward(owner, epoch := epoch + 1)
+            states[owner].accounts.add(account, balance, version, epoch)
+            if owner != home:
+                states[home].moves.forward(account, owners[account])
+    return owners
+
+
+def _epochs(states: Iterable[BankState]) -> dict[AccountId, int]:
+    """Of the accounts that have moved. Only its forward has the epoch of one that is in flight."""
+    claims: list[tuple[AccountId, int]] = []
+    for state in states:
+        claims += (each for each in zip(state.accounts.ids, state.accounts.epochs, strict=True) if all(each))
+        claims += ((account, forward.epoch) for account, forward in state.moves.forwards.items())
+    return dict(sorted(claims))
+
+
+def _take_sessions(state: BankState, own: ClusterId, sources: Mapping[ClusterId, BankState]) -> None:
+    """Those of other clusters arrive as in a last batch: unopened, and with a mark if some may be gone."""
+    if own in sources:
+        state.sessions = {
+            id: Session.of_columns(id, *each.columns()) for id, each in sources[own].sessions.items()
+        }
+        state.touched_sessions.update(state.sessions)
+    rules = MigrationRules(state, own)
+    for sessions in (source.sessions for id, source in sources.items() if id != own):
+        if may_have_forgotten(sessions, SESSIONS_MAX):
+            rules.merge(state.slot, MovedSession(FORGETFUL, 1, NO_OUTCOMES))
+        for each in sessions.values():
+            if each.outcomes or each.settled_below:
+                rules.merge(state.slot, MovedSession(each.id, each.settled_below, each.pack()))
