@@ -104,6 +104,7 @@ def test_another_placement_is_not_the_end_of_the_story(visit: Visit) -> None:
     page.get_by_role("button", name="Back to the story").click()
     expect(page.locator("[data-caption]")).to_contain_text("A hash spreads the busy accounts")
     expect(page).to_have_url(re.compile("&at=2"))
+    expect(page.get_by_role("button", name="Play", exact=True)).to_be_focused()
     play_to_the_end(page)
     choose(page, "[data-id=placement]", "Ranges")
     expect(page.locator("[data-part=lead]")).to_have_text("Next story")

@@ -5,7 +5,10 @@ const FRAMING = ["need", "needs", "happen", "happens", "mean", "means", "work", 
 /** Each pair of words means the same. The cards have the second, and may lack the first. */
 const SYNONYMS = [
   ["quorum", "majority"],
+  ["failover", "election"],
+  ["rebalance", "resharding"],
   ["rebalancing", "resharding"],
+  ["redistribution", "resharding"],
 ];
 /** What may still be missing from a form of a word that no card has, as from "loggi". */
 const ENDINGS = ["ing", "ed", "es", "ion", "ity"].flatMap((ending) => [...ending].map((_, cut) => ending.slice(cut)));

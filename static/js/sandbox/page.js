@@ -259,7 +259,9 @@ export class SandboxPage {
     const { sandbox, parts, banner } = this;
     const { beat, player } = sandbox;
     const isOver = player.index === player.beats.length - 1 && beat.end;
-    if (!this.exercise && this.telling.isReadersTurn) player.play(false);
+    // Whoever presses Play at their turn wants to see the story's move.
+    if (!this.exercise && this.telling.isReadersTurn && beat !== this.lastShown) player.play(false);
+    this.lastShown = beat;
     this.#noteProgress();
     banner.showBeat();
     parts.answer.classList.toggle("button-main", banner.isSolved && this.exercise.solution.length === 0);
@@ -297,9 +299,13 @@ export class SandboxPage {
 
   /** What returns to the story, if the visitor has left it by a move or by another setup. */
   get #backToStory() {
-    const [{ wayBack }, link] = [this.telling, history.state?.story];
-    if (wayBack) return () => this.sandbox.inTurn(() => this.sandbox.show(wayBack.branch, wayBack.index));
-    return link && (() => location.assign(link));
+    const [{ sandbox }, { wayBack }, link] = [this, this.telling, history.state?.story];
+    if (!wayBack && !link) return undefined;
+    return () => {
+      sandbox.player.parts.play.focus({ preventScroll: true }); // the button itself is about to go
+      if (wayBack) sandbox.inTurn(() => sandbox.show(wayBack.branch, wayBack.index));
+      else location.assign(link);
+    };
   }
 
   #leadFromExercise(end) {
