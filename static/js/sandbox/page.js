@@ -13,6 +13,7 @@ import { Asking } from "../stage/asking.js";
 import { offerMessagesView } from "../stage/viewswitch.js";
 import { isAllowed, thingsToClick } from "./allowed.js";
 import { PASS, movesOf, pathOf } from "./branches.js";
+import { isSwitched, leadBack, playWith } from "./detours.js";
 import { ExerciseBanner, exerciseFieldsOf, exerciseOf, firstTurnIn } from "./exercise.js";
 import { linkText, parseLink } from "./link.js";
 import { isUnreplicated } from "./offers.js";
@@ -49,7 +50,7 @@ export class SandboxPage {
     const drawWith = (drawing, view) => this.sandbox.drawBankWith(drawing, view);
     const stage = { picture: { onPick: picture.onPick, tip: picture.tip, drawWith }, player };
     this.chooseMessages = offerMessagesView(stage, this.parts.messages);
-    this.forms = new SetupForms(this.parts, (setup) => this.#playWith(setup));
+    this.forms = new SetupForms(this.parts, (setup) => playWith(setup, this.sandbox, this.telling));
     // A beat may have rewritten the address before this event arrives.
     addEventListener("hashchange", ({ newURL }) => {
       const { hash } = new URL(newURL);
@@ -88,25 +89,6 @@ export class SandboxPage {
         else act();
       });
     }
-  }
-
-  /** A story's words do not fit another setup. The browser's history keeps its link, for the way back. */
-  async #playWith(setup) {
-    const { sandbox, telling } = this;
-    await sandbox.making;
-    const isStory = telling.hasWords && !this.exercise;
-    const story = isStory ? this.#linkToStory() : history.state?.story;
-    location.hash = linkText({ ...setup, ...sandbox.played });
-    history.replaceState({ isSwitched: true, story }, "");
-  }
-
-  /** To the last beat of the story that the visitor has come by. */
-  #linkToStory() {
-    const { wayBack, path } = this.telling;
-    const place = wayBack
-      ? { moves: movesOf(path), told: undefined, at: wayBack.index }
-      : { at: this.sandbox.player.index };
-    return linkText({ ...parseLink(currentAddress().hash), ...place });
   }
 
   open(hash = location.hash) {
@@ -177,8 +159,7 @@ export class SandboxPage {
     const { at, moves } = this.link;
     const last = shown.beats.length - 1;
     // A variant may end the run sooner.
-    if (at > last && !history.state?.isSwitched)
-      toast(`The link asks for beat ${at}, but its moves end with beat ${last}.`, "warn");
+    if (at > last && !isSwitched()) toast(`The link asks for beat ${at}, but its moves end with beat ${last}.`, "warn");
     if (at === "end" && !this.sandbox.setup.one) return last;
     if (at === "end") return Math.min(last, beatsIn(moves ?? this.given.moves, shown));
     return at ?? (isStory ? 0 : Math.max(firstTurnIn(shown), lastBeatOf(moves, shown)));
@@ -291,21 +272,11 @@ export class SandboxPage {
       return ["Make that move", () => sandbox.make(next)];
     }
     if (this.exercise) return this.#linkTo(this.#leadFromExercise(end));
-    if (this.#backToStory) return ["Back to the story", this.#backToStory];
+    const back = leadBack(sandbox, this.telling);
+    if (back) return back;
     if (end === "broken" && sandbox.setup.one && !listed)
       return this.#linkTo(["With all rules", linkText({ one: sandbox.setup.one, ...sandbox.played })]);
     return listed && isOver ? this.#linkTo(this.#leadAfter(listed)) : [];
-  }
-
-  /** What returns to the story, if the visitor has left it by a move or by another setup. */
-  get #backToStory() {
-    const [{ sandbox }, { wayBack }, link] = [this, this.telling, history.state?.story];
-    if (!wayBack && !link) return undefined;
-    return () => {
-      sandbox.player.parts.play.focus({ preventScroll: true }); // the button itself is about to go
-      if (wayBack) sandbox.inTurn(() => sandbox.show(wayBack.branch, wayBack.index));
-      else location.assign(link);
-    };
   }
 
   #leadFromExercise(end) {
