@@ -211,12 +211,11 @@ class LiveFeed(Listener):
     def on_topology(self) -> None:
         self.tick()
         shown, serving = self.state["clusters"], events.plain_topology(topology().clusters)["clusters"]
+        for cluster in [cluster for cluster in serving if str(cluster["id"]) not in shown]:
+            self.on_event({"k": "cluster.add", **cluster})
         for id in [int(id) for id in shown if int(id) not in topology().cluster_by_id]:
             heir = topology().heir_of(id)
             self.on_event({"k": "cluster.remove", "id": id} | ({"heir": heir} if heir != id else {}))
-        for cluster in serving:
-            if str(cluster["id"]) not in shown:
-                self.on_event({"k": "cluster.add", **cluster})
 
     def on_event(self, event: dict[str, Any]) -> None:
         self._add({"ts": now_us(), **event})
@@ -387,6 +386,10 @@ def _has_priority(event: dict[str, Any]) -> bool:
 def _new_run() -> tuple[str, dict[str, Any]]:
     run = f"live-{secrets.token_hex(8)}"
     plain_topology = events.plain_topology(topology().clusters)
+    heirs = {cluster["id"]: cluster for cluster in plain_topology["clusters"]}
+    for each in topology().retired:
+        ranges = heirs[topology().heir_of(each.id)].setdefault("inherited", [])
+        ranges.append({"id": each.id, "first": each.first_account, "last": each.last_account})
     return run, events.header(run=run, source="live", t0=now_us(), topology=plain_topology)
 
 

@@ -35,9 +35,8 @@ KEY: Final = OpenApiParameter(
 )
 _ON_KUBERNETES: Final = (
     "on Kubernetes, a cluster is added with Helm: raise `clusters` in values.yaml, and run "
-    "`paxos-bank secret --values values.yaml`, `sh config/kubernetes/rollout.sh pause`, "
-    "`helm upgrade bank config/kubernetes/chart --values values.yaml`, `kubectl rollout status deploy/site`, "
-    "`kubectl exec deploy/site -- pod init` and `sh config/kubernetes/rollout.sh resume`"
+    "`paxos-bank secret --values values.yaml`, `helm upgrade bank config/kubernetes/chart --values "
+    "values.yaml`, and `pod init` in one of the new pods"
 )
 
 

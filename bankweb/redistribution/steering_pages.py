@@ -211,7 +211,7 @@ async def new_cluster(request: HttpRequest) -> HttpResponse:
     await processes.refresh()
     context = {
         "title": "Add a cluster",
-        "size": len(topology().clusters[-1].members),
+        "size": len(topology().clusters[0].members),
         "refusal_parts": growth.refusal().split("`") if growth.refusal() else [],
         "progress": growth.progress(),
         "unfinished": growth.unfinished(),

@@ -112,7 +112,7 @@ def _new_cluster(description: dict[str, Any]) -> dict[str, Any]:
         "elections": 0,
         "election": None,  # the election in progress
     }
-    return {**cluster, "names": description["names"]} if "names" in description else cluster
+    return cluster | {key: description[key] for key in ("names", "inherited") if key in description}
 
 
 def _new_node(node: int, cluster: int) -> dict[str, Any]:
@@ -183,6 +183,9 @@ def _on_cluster_remove(draft: CopyOnWrite, event: TraceEvent) -> None:
     draft.part("paxos").pop(str(event["id"]), None)
     for node in cluster["nodes"] if cluster else ():
         draft.part("nodes").pop(str(node), None)
+    if cluster and (heir := draft.entry("clusters", str(event.get("heir")))):
+        own = {key: cluster[key] for key in ("id", "first", "last")}
+        heir["inherited"] = [*heir.get("inherited", ()), *cluster.get("inherited", ()), own]
     _add_to_feed(draft, event)
 
 

@@ -177,7 +177,7 @@ class Recorder:
         )
         self._bytes_in_segment = 0
         self._header["truncated"] = self._drop_oldest_segments()
-        described = ("id", "nodes", "first", "last", "names")  # they may have changed since the first segment
+        described = ("id", "nodes", "first", "last", "names", "inherited")  # the clusters come and go
         clusters = [{key: c[key] for key in described if key in c} for c in self.state["clusters"].values()]
         self._write_line(self._header | {"topology": {"clusters": clusters}})
         self._write_keyframe()

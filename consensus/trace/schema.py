@@ -44,6 +44,14 @@ Bins = dict[Digits, Int]
 """Counts whose keys are numbers: the index of a histogram's bin, or an account."""
 
 
+class Inherited(Struct):
+    """A retired cluster, with its initial range of accounts."""
+
+    id: Int
+    first: Int
+    last: Int
+
+
 class TopologyCluster(Struct):
     """A cluster, as a recording's header describes it.
 
@@ -56,6 +64,7 @@ class TopologyCluster(Struct):
     first: Int
     last: Int
     names: dict[Digits, Word] | UnsetType = UNSET
+    inherited: list[Inherited] | UnsetType = UNSET
 
 
 class Topology(Struct):

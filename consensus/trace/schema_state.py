@@ -8,7 +8,19 @@ from typing import Any
 
 from msgspec import UNSET, Struct, UnsetType, field
 
-from consensus.trace.schema import Ballot, Bins, Counts, Digits, Int, Number, Path, Text, Time, Word
+from consensus.trace.schema import (
+    Ballot,
+    Bins,
+    Counts,
+    Digits,
+    Inherited,
+    Int,
+    Number,
+    Path,
+    Text,
+    Time,
+    Word,
+)
 
 type Ints = list[Int]
 
@@ -32,6 +44,7 @@ class Cluster(Struct):
     elections: Int  # the number of changes of leader
     election: Election | None
     names: dict[Digits, Word] | UnsetType = UNSET  # the node names of a third-party program
+    inherited: list[Inherited] | UnsetType = UNSET
 
 
 class Timer(Struct):

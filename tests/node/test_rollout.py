@@ -105,7 +105,7 @@ async def test_bank_gains_a_cluster_while_it_serves_transfers(tmp_path: Path) ->
                 "a client with the old topology discovers the new cluster"
             )
             # A consistent snapshot (a cut) cannot be taken with the old topology.
-            with pytest.raises(CutError, match="has grown to 2 clusters, and this topology has 1"):
+            with pytest.raises(CutError, match="has just gained cluster 2"):
                 await take_cut(old_topology, admin.ask_one, lambda cluster: cluster.members, timeout_s=WAIT_S)
             assert not await form(grown_topology, SECRET)
 

@@ -75,7 +75,8 @@ function freshCluster(definition) {
     id: definition.id, nodes: [...definition.nodes], first: definition.first, last: definition.last,
     leader: 0, ballot: [0, 0], watermark: 0, elections: 0, election: null,
   };
-  return "names" in definition ? { ...cluster, names: definition.names } : cluster;
+  for (const key of ["names", "inherited"]) if (key in definition) cluster[key] = definition[key];
+  return cluster;
 }
 
 function freshNode(id, cluster) {
@@ -125,7 +126,12 @@ function onClusterAdd(draft, event) {
 }
 
 function onClusterRemove(draft, event) {
-  for (const node of draft.state.clusters[event.id]?.nodes ?? []) delete draft.part("nodes")[node];
+  const [cluster, heir] = [draft.state.clusters[event.id], draft.entry("clusters", event.heir)];
+  for (const node of cluster?.nodes ?? []) delete draft.part("nodes")[node];
+  if (cluster && heir) {
+    const { id, first, last, inherited = [] } = cluster;
+    heir.inherited = [...(heir.inherited ?? []), ...inherited, { id, first, last }];
+  }
   delete draft.part("clusters")[event.id];
   delete draft.part("paxos")[event.id];
   addToFeed(draft, event);

@@ -189,13 +189,15 @@ export function figures(state) {
   };
 }
 
-/** Where accounts began, as `{id, first, last}`: each cluster's initial range, and then those that were opened. */
+/** Where accounts began, as `{id, first, last}`: each cluster's initial range, then those of its retired ones and the opened ones. */
 export function homeRanges({ clusters, births = [] }) {
   // `births` is a flat list of pairs: last account, cluster. The first pair only ends the initial accounts.
   const opened = [];
   for (let at = 2; at < births.length; at += 2)
     opened.push({ id: births[at + 1], first: births[at - 2] + 1, last: births[at] });
-  return [...Object.values(clusters), ...opened];
+  const retired = Object.values(clusters).flatMap(({ id, inherited = [] }) => inherited.map((each) => ({ ...each, heir: id })));
+  const atHeir = (range) => ({ ...range, id: retired.find(({ id }) => id === range.id)?.heir ?? range.id });
+  return [...Object.values(clusters), ...[...retired, ...opened].map(atHeir)];
 }
 
 /** The id of the cluster in which an account began, given the `homeRanges`. */

@@ -27,11 +27,6 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{- define "bank.topology" -}}
-# A process reads the topology when it starts, so a new number of clusters must restart it.
-annotations: {paxos-bank/clusters: "{{ .Values.clusters }}"}
-{{- end }}
-
 {{/* A certificate's name as Django's host check wants it: a wildcard is a leading dot, and IPv6 is in brackets. */}}
 {{- define "bank.allowedHost" -}}
 {{ if regexMatch "^[0-9a-fA-F]*:.*:" . }}[{{ . }}]{{ else }}{{ replace "*." "." . }}{{ end }}

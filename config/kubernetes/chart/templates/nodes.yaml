@@ -37,7 +37,6 @@ spec:
   template:
     metadata:
       labels: {{ $labels }}
-      {{- include "bank.topology" $ | nindent 6 }}
     spec:
       terminationGracePeriodSeconds: 20
       {{- include "bank.pod" $ | nindent 6 }}

@@ -34,7 +34,6 @@ spec:
   template:
     metadata:
       labels: {app: paxos-bank-site}
-      {{- include "bank.topology" . | nindent 6 }}
     spec:
       {{- include "bank.pod" . | nindent 6 }}
       containers:
