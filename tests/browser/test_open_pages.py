@@ -49,6 +49,8 @@ def test_the_open_page_of_a_paid_file_follows_a_reset(visitor: Visitor) -> None:
     expect(page.locator("#bulk .answer")).to_contain_text(re.compile(r"committed\s+2"))
     api_post(visitor, "/api/reset/")
     expect(page.locator("#bulk .answer")).to_contain_text(re.compile(r"undone\s+2"))
+    page.goto("/transactions/")
+    expect(page.locator("#bulks .tag").first).to_have_text("undone")
     assert visitor.page_problems == []
 
 

@@ -71,6 +71,7 @@ test("a refusal says that nothing has changed only of a transfer that is in no l
     const { caption, phase } = told([...ROUND, refusal(350, why)]);
     assert.deepEqual([/may still commit/.test(caption), phase], [true, "Undecided"]);
   }
+  assert.doesNotMatch(JSON.stringify(told([...ROUND, refusal(350, "in_doubt")]).scene), /refused/);
   assert.match(told([ROUND[0], refusal(105, "overloaded")]).caption, /Nothing has changed/);
 });
 

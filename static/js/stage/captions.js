@@ -6,27 +6,14 @@ import { CAPTIONS as SHARED, MOVE_STEPS } from "../base/vocabulary.js";
 import { inWords } from "../base/words.js";
 import { isZero } from "../feed/fold/tx.js";
 import { reachesMajority } from "../feed/select.js";
-import { ballotText, filled, isBetweenClusters } from "./notation.js";
+import { ballotText, filled } from "./notation.js";
 import { clusterOf, list, membersOf, rangeText, sent, slotsText, they, valueWords } from "./phrases.js";
+import { isSentAgain, others, resend } from "./resends.js";
 import { promise, proposeView } from "./takeover.js";
 import { accountsText } from "./storycards.js";
 import { entryOf, messageLabel } from "./storyscene.js";
 
 const because = (why) => (why ? `: ${inWords(why)}` : "");
-
-function others(moment, sends) {
-  const ids = sends.map(({ to }) => clusterOf(moment, to));
-  return `cluster${new Set(ids).size > 1 ? "s" : ""} ${list(ids)}`;
-}
-
-const MOVE_NEWS = {
-  "move.reserve": "announces the batch to",
-  "move.install": "sends the copy to",
-  "move.flip": "reports the flip to",
-  "move.rollback": "reports the rollback to",
-  "move.activate": "confirms the activation to",
-  "move.resolve": "has heard no decision, and asks",
-};
 
 /** What the slot at node `n` does for the subject. */
 export const wordAt = ({ story, world }, n, slot) =>
@@ -241,38 +228,6 @@ function choiceText(moment) {
       nodes[b[1]].up === "up" && !acceptances.choiceOf(cluster, s) && acceptances.awaitsLeader(cluster, s, b),
   );
   return near.length > 0 ? ` Once n${near[0].b[1]} has it on disk too, ${areChosen(near)}.` : "";
-}
-
-/** Whether the message of `head` was sent in an earlier beat. Between clusters, an earlier leader may have sent it. */
-function isSentAgain(moment) {
-  const { head, events, done } = moment;
-  const isInside = clusterOf(moment, head.n) === clusterOf(moment, head.to);
-  const endOf = (node) => (isInside ? node : clusterOf(moment, node));
-  const keyOf = ({ m, s, b, tx, move, step, n, to }) => [m, s, b, tx, move, step, endOf(n), endOf(to)].join();
-  const isEarlier = (event) => event.m === head.m && event.mid !== head.mid && !events.includes(event);
-  return [...done].some((event) => isEarlier(event) && keyOf(event) === keyOf(head));
-}
-
-function resendAccept(moment, to) {
-  const { head, world } = moment;
-  return world.nodes[head.n].chosen >= head.s
-    ? `n${head.n} had repeated its Accept for slot ${head.s}, which leaves for ${to} only now. The slot is chosen already.`
-    : `n${head.n} has no answer from ${to} yet, and sends Accept for slot ${head.s} again.`;
-}
-
-function resend(moment) {
-  const { head, heads } = moment;
-  const again = isSentAgain(moment) ? " again" : "";
-  const sends = sent(moment, head.m).filter(({ n }) => n === head.n);
-  const isInside = clusterOf(moment, head.n) === clusterOf(moment, head.to);
-  if (isInside && isBetweenClusters(head.m)) return `${they(heads, "forward")} it to the leader, n${head.to}.`;
-  if (head.move)
-    return `n${head.n} ${MOVE_NEWS[head.m] ?? `reports “${messageLabel(head, moment)}” to`} ${others(moment, sends)}${again}.`;
-  if (head.m === "tx.prepare") return `n${head.n} has no vote yet, and asks ${others(moment, sends)} for one.`;
-  if (head.m === "tx.vote") return `n${head.n} sends its cluster's vote to n${head.to}${again}.`;
-  const to = list(sends.map((send) => `n${send.to}`));
-  if (head.m === "accept" && again) return resendAccept(moment, to);
-  return `n${head.n} sends ${messageLabel(head, moment)} to ${to}${again}.`;
 }
 
 function request(moment) {

@@ -36,11 +36,13 @@ export function phaseOf(moment, previous) {
   return (isZero(moment.story.subject.tx) && WITHOUT_LOCKS[phase]) || phase;
 }
 
+const phaseOfRefusal = (moment) => (isLeftOpen(moment) ? "Undecided" : "Refused");
+
 function phaseOfPayment(moment, previous) {
   const { kind, head, story, world } = moment;
   if (kind === "caught up" && previous === "Snapshot") return "";
   if (story.batch && (kind === "request" || kind === "reply")) return "Transfer";
-  if (head.outcome === "refused") return isLeftOpen(moment) ? "Undecided" : "Refused";
+  if (head.outcome === "refused") return phaseOfRefusal(moment);
   if (story.clusters.length > 1 && ELECTION.has(kind))
     return reachesMajority(world, world.nodes[head.n]) ? "Election" : "No majority";
   if (kind === "vote" && previous === "Late lock") return "";

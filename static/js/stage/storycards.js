@@ -42,6 +42,10 @@ function requestText(request) {
 const outcomeOf = (event, { request }) =>
   request.bulk && event?.outcome === "committed" ? "answered" : event?.outcome;
 
+/** The client has asked for the outcome, and there is none yet. */
+const isUndecided = (event) => event?.k === "tx.reply" && event.why === "in_doubt";
+const replyLabel = (reply, story) => (isUndecided(reply) ? "undecided" : outcomeOf(reply, story));
+
 /** What the client has really been answered. A replay takes a thousand times as long to get there. */
 function endingOf(story) {
   const reply = [...story.own].find(({ k, outcome }) => k === "tx.reply" && outcome !== "refused");
@@ -57,7 +61,7 @@ export function requestsOf(past, { story, world, done }) {
   const { request, rivals, batch } = story;
   const latest = past.findLast(({ k }) => /^(tx|read)\.(submit|ask|reply)$/.test(k));
   if (!request || (batch && !latest)) return [];
-  const outcome = outcomeOf(latest, story);
+  const outcome = isUndecided(latest) ? undefined : outcomeOf(latest, story);
   const why = outcome && latest.why ? `: ${inWords(latest.why)}` : "";
   const state = outcome ? outcome + why : request.read ? `${request.level} read` : "no answer yet";
   const own = {
@@ -88,7 +92,7 @@ export function clientMessages({ kind, head, story }) {
   if (kind === "request")
     return [{ ...trip, from: "client", to: head.n, label: head === story.request ? "request" : "again" }];
   return kind === "reply"
-    ? [{ ...trip, from: head.n, to: "client", label: head.balances?.map(count).join(", ") ?? outcomeOf(head, story) }]
+    ? [{ ...trip, from: head.n, to: "client", label: head.balances?.map(count).join(", ") ?? replyLabel(head, story) }]
     : [];
 }
 
