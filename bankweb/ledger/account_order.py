@@ -71,7 +71,7 @@ def pending_entries(account: AccountId) -> list[Entry]:
             created,
         )
         for record, created in unstored().newest()
-        if account in record.legs[::2]
+        if account in record.legs[::2] and not record.is_opening
     ]
 
 

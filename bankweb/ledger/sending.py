@@ -66,7 +66,7 @@ async def send(items: list[Record], key: str, owner: str) -> list[Told]:
 
 async def _send(items: list[Record], key: Key | None) -> list[Told]:
     is_batch = items[0].is_item
-    keep = not is_batch and _allowance.should_trace(items[0].source)
+    keep = not is_batch and not items[0].is_opening and _allowance.should_trace(items[0].source)
     if key is None:
         claim, reservation = None, await keys.announce(items, keep=keep)
     else:

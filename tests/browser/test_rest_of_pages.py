@@ -120,7 +120,7 @@ def test_an_account_is_found_by_its_number(visit: Visit) -> None:
     page = visit().open_live_page()
     page.get_by_role("link", name="Accounts").click()
     page.get_by_label("Another account").fill("765")
-    page.get_by_role("button", name="Open", exact=True).click()
+    page.get_by_role("button", name="Show", exact=True).click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Statement of account 765")
     page.locator("main").get_by_role("link", name="Send a transfer").click()
     expect(page).to_have_url(re.compile(r"/\?sender=765$"))

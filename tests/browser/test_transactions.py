@@ -69,7 +69,7 @@ def test_account_page_lists_its_transactions_and_updates_live(visit: Visit, axe:
     api_post(visitor, "/api/transactions/", sender=2861, receiver=2862, amount=3)
     page = visitor.open_live_page("/accounts/")
     page.get_by_label("Another account").fill("2861")
-    page.get_by_role("button", name="Open", exact=True).click()
+    page.get_by_role("button", name="Show", exact=True).click()
     expect(page.get_by_role("heading", level=1)).to_have_text("Statement of account 2861")
     balances = page.locator("[data-replica] strong")
     expect(balances).to_have_text(["7", "7", "7"])

@@ -83,6 +83,25 @@ def test_after_a_reset_the_keys_of_an_opening_and_of_its_payments_answer_undone(
     until(lambda: sizes(bank) == [1, 1, 1], "the map has only the initial accounts")
 
 
+def test_after_a_restore_no_key_gets_an_id_that_was_given_before(bank, tmp_path):
+    def opened(key):
+        _, body = bank.rest("POST", "accounts/", None, **{"Idempotency-Key": key})
+        return body.get("opened", {}).get("first") or body.get("reason")
+
+    def command(*words):
+        manage = [sys.executable, "manage.py", *words, "--data-dir", bank.folder]
+        result = subprocess.run(manage, cwd=ROOT, capture_output=True, text=True, check=False)
+        assert result.returncode == 0, result.stdout + result.stderr
+
+    assert opened("before") == 4
+    command("backup", tmp_path / "backup")
+    assert opened("after") == 5
+    command("restore", tmp_path / "backup")
+    until(lambda: opened("after") == "undone", "the site has heard of the restore")
+    assert (opened("before"), opened("anew")) == (4, 6)
+    assert get(bank, "accounts/5/statement/")["closing_balance"] == 0
+
+
 @pytest.mark.parametrize("is_by_site", [True, False])
 def test_the_shell_opens_accounts(bank, is_by_site):
     target = ["--site", bank.url] if is_by_site else ["--nodes", "1", "--accounts", "3"]

@@ -51,7 +51,18 @@ async def test_lost_answer_is_fetched_by_the_key_or_the_id(site, bank):
 async def test_opening_is_no_transaction_of_the_last_initial_account(site, workers):
     await site.post(URL)
     assert (await site.get("/api/transactions/?account=60")).json["results"] == []
+    page = await site.get((await site.get("/api/transactions/")).json["results"][0]["url"])
+    assert "Opening of account 61" in page.text and "nothing to replay" in page.text
     assert re.search(r"opens <a[^>]*>account 61<", (await site.get("/transactions/")).text)
+
+
+async def test_opening_that_waits_for_the_database_is_listed_under_no_account(site, workers, monkeypatch):
+    from bankweb.ledger import account_order, records
+    from bankweb.ledger.unstored import unstored
+
+    row = await records.Kept.objects.aget(tx=(await site.post(URL)).json["id"])
+    monkeypatch.setattr(unstored(), "newest", lambda: [(records.record_from_row(row), row.created)])
+    assert account_order.pending_entries(60) == []
 
 
 async def test_reset_undoes_an_opening_and_the_payments_to_it(site, bank, workers):
