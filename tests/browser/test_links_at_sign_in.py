@@ -36,7 +36,7 @@ def test_a_wrong_token_in_a_link_is_called_wrong_and_the_right_one_leads_on(visi
     visitor.page.goto("/transactions/?q=7&token=stale")
     expect(visitor.page.get_by_role("alert")).to_contain_text("token in your link")
     sign_in(visitor)
-    expect(visitor.page).to_have_url(f"{visitor.origin}/transactions/?q=7")
+    expect(visitor.page).to_have_url(f"{visitor.origin}{visitor.prefix}/transactions/?q=7")
 
 
 def test_each_kind_of_link_opens_after_signing_in(visit: Visit) -> None:

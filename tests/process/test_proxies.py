@@ -26,12 +26,13 @@ pytestmark = [pytest.mark.deep, pytest.mark.timeout(1_800)]
 GUIDE = ROOT / "docs" / "howto" / "prefix.md"
 WAIT_MS = 180_000
 MAIN_PAGES = (
+    # This one needs the busiest account, so it comes before the benchmark.
+    "test_rest_of_pages.py::test_shard_map_responds_to_keys_and_clicks_and_links_to_accounts",
     "test_first_visit.py::test_first_visit_covers_transfer_failover_benchmark_and_replay",
     "test_links_at_sign_in.py",
     "test_transfer.py::test_shard_map_and_transfer_form_and_fault_buttons_work_without_javascript",
     "test_recordings.py::test_recordings_are_saved_downloaded_uploaded_played_and_deleted",
     "test_rest_of_pages.py::test_a_route_is_tried_with_its_body_and_headers",
-    "test_rest_of_pages.py::test_shard_map_responds_to_keys_and_clicks_and_links_to_accounts",
     "test_saved_page.py",
     "test_uploads.py::test_file_of_transfers_shows_its_statuses",
     "test_people.py::test_viewer_has_read_only_access_in_the_browser_and_by_token",
