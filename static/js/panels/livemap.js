@@ -347,7 +347,11 @@ export class LiveMap extends EventTarget {
   }
 
   #linksOf(account) {
-    const why = make("a", { href: sitePath(`redistributions/${this.key && `${this.key}/`}?account=${account}#why`) }, "Why?");
+    const why = make(
+      "a",
+      { href: sitePath(`redistributions/${this.key && `${this.key}/`}?account=${account}#why`) },
+      "Why?",
+    );
     if (this.isPlanPage) {
       why.addEventListener("click", (event) => {
         event.preventDefault();
