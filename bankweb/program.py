@@ -23,7 +23,7 @@ HELP_GROUPS: Final = {
     "Start with these": (RUN, "bankshell", "testset", "scenario", "bench"),
     "Teach and mark": ("report", "mark", "judge", "maelstrom"),
     "Check for faults": ("verify", "simulate", "check-history"),
-    "Place accounts": ("redistribute", "partition"),
+    "Place accounts": ("redistribute", "partition", "retire"),
     "Keep the data": ("backup", "restore", "unseal", "history"),
     "Set up several hosts": ("topology", "certificates", "secret", "units", "node", "init", "site"),
     "Operate several hosts": ("rollout", "replace", "grow"),

@@ -4,7 +4,7 @@
 * A **teller** may also pay, singly or from files, and open accounts.
 * An **operator** may also inject faults, reset the bank, redistribute accounts, make recordings, and run
   benchmarks, test sets and lab experiments.
-* An **admin** may do everything, including adding, draining and rejoining clusters, and managing users.
+* An **admin** may do everything, including adding, draining and retiring clusters, and managing users.
 
 Viewers, tellers and operators are the members of the Django groups with those names. Superusers are admins,
 and so is anyone who has the bank's shared token.

@@ -78,7 +78,7 @@ class Range(NamedTuple):
 
 
 def ranges() -> list[Range]:
-    return [_ambient_range(cluster) for cluster in topology().clusters if not cluster.begins_empty]
+    return [_ambient_range(cluster) for cluster in topology().first_clusters]
 
 
 def _ambient_range(cluster: Cluster) -> Range:

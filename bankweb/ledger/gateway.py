@@ -354,7 +354,8 @@ def _problem_for(error: ClientError) -> Problem:
 
 
 def has_any_account_moved() -> bool:
-    return any(view.status.get("epoch") for view in connections().nodes.values())
+    """After a reset, an heir begins with the accounts of retired clusters, although none has migrated."""
+    return bool(topology().retired) or any(view.status.get("epoch") for view in connections().nodes.values())
 
 
 def incarnation() -> int:

@@ -16,6 +16,11 @@ urlpatterns = [
         name="api-cluster-drain",
     ),
     path(
+        "clusters/<int:cluster>/retire/",
+        changed_by_admins(clusters_api.Retire.as_view()),
+        name="api-cluster-retire",
+    ),
+    path(
         "clusters/<int:cluster>/rejoin/",
         changed_by_admins(clusters_api.Rejoin.as_view()),
         name="api-cluster-rejoin",

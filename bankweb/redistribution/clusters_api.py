@@ -1,4 +1,4 @@
-"""REST views that list the clusters, and add, drain, rejoin or fill one."""
+"""REST views that list the clusters, and add, drain, rejoin, retire or fill one."""
 
 from django.http import HttpRequest
 
@@ -7,7 +7,7 @@ from bankweb.identity.request_keys import owner_of
 from bankweb.ledger import scope
 from bankweb.orchestration import growth, processes
 from bankweb.orchestration.schemas import ClusterPage, ClusterStanding
-from bankweb.redistribution import clusters, documents, schemas, steering
+from bankweb.redistribution import clusters, documents, retiring, schemas, steering
 from bankweb.rest.bodies import Answer, read_body
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.schema import documented
@@ -46,14 +46,26 @@ class Clusters(BankView):
 
 
 class Drain(BankView):
-    @documented("Drain a cluster", errors=(404, 409, 503))
+    @documented("Drain a cluster", body=schemas.DrainOptions, is_body_optional=True, errors=(404, 409, 503))
     async def post(self, request: HttpRequest, cluster: int) -> schemas.RedistributionDetail:
-        """Moves the cluster's accounts to their partners. From now on, the site moves no account into it.
+        """Moves the cluster's accounts to their partners, or all `into` one cluster.
 
-        It needs an admin. If accounts were left behind, a second request moves them. A cluster that is down
-        is closed only if the leaders of all other active clusters confirm that it has no account.
+        It needs an admin. From now on, the site moves no account into the cluster. If accounts were left
+        behind, a second request moves them. A cluster that is down is closed only if the leaders of all other
+        active clusters confirm that it has no account.
         """
-        return documents.detail(await steering.drain(cluster, actor_of(request)))
+        options = read_body(request, schemas.DrainOptions) if read_bytes(request) else schemas.DrainOptions()
+        return documents.detail(await steering.drain(cluster, actor_of(request), options.into))
+
+
+class Retire(BankView):
+    @documented("Retire a cluster", body=schemas.Heir, errors=(404, 409, 503, 504))
+    async def post(self, request: HttpRequest, cluster: int) -> schemas.Retirement:
+        """Removes a drained cluster from the bank for good, and answers when its nodes may be switched off.
+
+        It needs an admin. If the answer is 504, or none comes, repeat the request.
+        """
+        return await retiring.retire(cluster, read_body(request, schemas.Heir).into, actor_of(request))
 
 
 class Rejoin(BankView):

@@ -12,6 +12,7 @@ from bankweb.decisions import write_and_confirm
 from bankweb.identity.models import Action
 from bankweb.ledger.gateway import identity, incarnation
 from bankweb.ledger.undone import is_past
+from bankweb.orchestration.bank import topology
 from bankweb.redistribution.models import Drain
 from bankweb.redistribution.records import ActionLogEntry
 from bankweb.rest.problems import Problem
@@ -31,9 +32,17 @@ class Drains:
     @property
     def closed(self) -> set[ClusterId]:
         """The clusters that are draining or drained."""
-        return {cluster for cluster, row in self._rows.items() if not is_past(row.incarnation, row.bank)}
+        closed = {cluster for cluster, row in self._rows.items() if not is_past(row.incarnation, row.bank)}
+        return closed - _retired()
+
+    @property
+    def barred(self) -> set[ClusterId]:
+        """Those that get no accounts: the closed and the retired ones."""
+        return self.closed | _retired()
 
     def require_open(self, clusters: set[ClusterId]) -> None:
+        if retired := clusters & _retired():
+            raise Problem("conflict", f"cluster {min(retired)} is retired, and takes no accounts")
         if closed := clusters & self.closed:
             raise Problem("conflict", f"cluster {min(closed)} takes no accounts until it has rejoined")
 
@@ -60,6 +69,10 @@ class Drains:
             await store_with(entry)
         self._rows.pop(cluster, None)
         self._change_count += 1
+
+
+def _retired() -> set[ClusterId]:
+    return {cluster.id for cluster in topology().retired}
 
 
 def _after(change: Callable[[], object], entry: ActionLogEntry) -> ActionLogEntry:

@@ -126,11 +126,17 @@ class Execution:
             await self._move_and_measure()
         except Exception as error:
             is_reset = isinstance(error, ExceptionGroup) and error.split(BankResetError)[1] is None
-            await self._end(ABORTED if is_reset else FAILED, OUTLIVED if is_reset else CRASHED)
+            why = self._lost_cluster() or OUTLIVED
+            await self._end(ABORTED if is_reset else FAILED, why if is_reset else CRASHED)
             if not is_reset:
                 raise
         finally:
             await self.load.stop()
+
+    def _lost_cluster(self) -> str:
+        """A command can retire a cluster while the moves are paused."""
+        retired = self._clusters & {cluster.id for cluster in topology().retired}
+        return f"cluster {min(retired)} is retired" if retired else ""
 
     async def _move_and_measure(self) -> None:
         row, mover = self.row, self.mover
@@ -250,7 +256,7 @@ class Execution:
         ago_s = (records.now() - (row.started or row.created)).total_seconds()
         started_ms = now_ms() - 1_000 * max(ago_s, 0.0, *(earlier[0] for earlier in row.series))
         while True:
-            if is_outlived(row):  # a paused mover would not notice
+            if is_outlived(row) or self._lost_cluster():  # a paused mover would not notice
                 raise BankResetError
             if self.obstacle:
                 await self.load.stop()

@@ -72,6 +72,25 @@ class NewCluster(RequestBody):
     ) = UNSET
 
 
+class DrainOptions(RequestBody):
+    into: Annotated[int | None, about("The cluster that gets all accounts, if one should."), example(2)] = (
+        None
+    )
+
+
+class Heir(RequestBody):
+    into: Annotated[int, about("The cluster that takes over its history and its outcomes."), example(2)]
+
+
+class Retirement(Body):
+    """A cluster that nobody needs any more."""
+
+    cluster: int
+    into: int
+    nodes: Annotated[list[int], about("They may be switched off. A bank on one machine stops them itself.")]
+    detail: str
+
+
 class AccountsToMove(FillOptions, kw_only=True):
     """Name accounts in `accounts`, in `ranges`, or in both."""
 

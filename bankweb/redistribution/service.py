@@ -219,7 +219,7 @@ class Redistributions:
         ]
         if not moves:
             raise Problem("conflict", "already taken back: none of its accounts is still where it put them")
-        closed = drains().closed - {rejoining}
+        closed = drains().barred - {rejoining}
         if all(move[2] in closed for move in moves):
             drains().require_open(closed & {move[2] for move in moves})
         staying_count = sum(move[2] in closed for move in moves)

@@ -115,6 +115,10 @@ class _Planner:
         return moves
 
     def _place(self, sample: Sample, groups: Ints) -> Ids:
+        if into := self._row.options.get("into"):
+            blocks = self._placement.blocks.copy()
+            blocks[blocks == self._block] = self._placement.block_of[into]
+            return blocks
         place = fill_drain.drained if self._row.purpose == DRAIN else fill_drain.filled
         return place(sample, groups, self._placement.blocks, self._block, self._is_open)
 

@@ -66,12 +66,14 @@ async def fill(cluster: ClusterId, actor: str, *, dry_run: bool = False) -> Redi
     return await (_keep(row) if dry_run else _carry_out(row, moves, {"cluster": cluster}))
 
 
-async def drain(cluster: ClusterId, actor: str) -> Redistribution:
-    """Close ``cluster``, and move its accounts away. A second call moves those that are left.
+async def drain(cluster: ClusterId, actor: str, into: ClusterId | None = None) -> Redistribution:
+    """Close ``cluster``, and move its accounts away, or ``into`` one cluster. A second call moves those left.
 
     A cluster that is down can be closed only if it has no account.
     """
     _require_cluster(cluster)
+    if into is not None and into not in topology().cluster_by_id.keys() - {cluster}:
+        raise invalid("into", f"cluster {into} is not another cluster that serves")
     execution = redistributions().execution
     if execution and execution.mover.state == ABORTED and execution.obstacle and outage({cluster}):
         raise redistributions().refusal_during(execution.row, "unavailable")  # as for any doubt about it
@@ -82,11 +84,12 @@ async def drain(cluster: ClusterId, actor: str) -> Redistribution:
             "conflict", f"redistribution {unfinished[0].key} is {unfinished[0].status}; one at a time"
         )
     _require_another_active(cluster)
+    drains().require_open({into} if into else set())
     if outage({cluster}):
         await clusters.require_needless(cluster)
     else:
         _require_all_up()
-    row, moves = await _planned(DRAIN, cluster, actor)
+    row, moves = await _planned(DRAIN, cluster, actor, into=into)
     _require_another_active(cluster)
     _require_no_replay()
     return await _carry_out(row, moves, {"cluster": cluster})
@@ -134,7 +137,10 @@ def _checked(field: str, ranges: Iterable[Sequence[AccountId]]) -> list[tuple[Ac
 
 def _require_cluster(cluster: ClusterId) -> None:
     if cluster not in topology().cluster_by_id:
-        raise Problem("not_found", f"there is no cluster {cluster}")
+        is_retired = cluster in topology().listed_by_id
+        raise Problem(
+            "not_found", f"cluster {cluster} is retired" if is_retired else f"there is no cluster {cluster}"
+        )
 
 
 def _require_another_active(cluster: ClusterId) -> None:
@@ -177,11 +183,15 @@ async def _prepare() -> None:
 
 
 async def _planned(
-    purpose: str, cluster: ClusterId, actor: str, ranges: Sequence[tuple[AccountId, AccountId]] = ()
+    purpose: str,
+    cluster: ClusterId,
+    actor: str,
+    ranges: Sequence[tuple[AccountId, AccountId]] = (),
+    into: ClusterId | None = None,
 ) -> tuple[Redistribution, list[list[int]]]:
     from bankweb.redistribution.steered_plan import plan_into  # it needs NumPy
 
-    row = new_row({}, actor)
+    row = new_row({"into": into} if into else {}, actor)
     row.purpose, row.cluster = purpose, cluster
     return row, await plan_into(row, ranges)
 

@@ -1,4 +1,4 @@
-"""The forms with which a user moves accounts, and adds, drains, rejoins or fills a cluster.
+"""The forms with which a user moves accounts, and adds, drains, rejoins, retires or fills a cluster.
 
 The map loads them as fragments, and sends them with ``Accept: application/json`` so that its dots stay where
 they are. Without scripts, each is a page that redirects to its result.
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from django.contrib import messages
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
-from django.template.defaultfilters import pluralize
+from django.template.defaultfilters import capfirst, pluralize
 from django.urls import reverse
 from django.views.decorators.http import require_POST, require_safe
 
@@ -23,7 +23,7 @@ from bankweb.identity.request_keys import idempotency_key, owner_of
 from bankweb.orchestration import births, faults, growth, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.nodes import cluster_row
-from bankweb.redistribution import clusters, map_now, records, steering
+from bankweb.redistribution import clusters, map_now, records, retiring, steering
 from bankweb.redistribution.forms import MoveForm
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.service import redistributions
@@ -42,9 +42,9 @@ _JSON: Final = "application/json"
 
 
 def _form_view(
-    act: Callable[..., Awaitable[Redistribution | None]],
+    act: Callable[..., Awaitable[Redistribution | str | None]],
 ) -> Callable[..., Awaitable[HttpResponse]]:
-    """Answers with the redistribution that ``act`` has begun, if any."""
+    """Answers with the redistribution that ``act`` has begun, or with the sentence that it returns."""
 
     @require_POST
     @wraps(act)
@@ -56,6 +56,11 @@ def _form_view(
             if is_from_script:
                 return to_response(problem)
             messages.error(request, problem.detail)
+            return redirect("shards")
+        if isinstance(row, str):
+            if is_from_script:
+                return answer({"redistribution": None, "message": row})
+            messages.success(request, row)
             return redirect("shards")
         if is_from_script:
             return answer({"redistribution": row.key if row else None})
@@ -85,7 +90,19 @@ async def add(request: HttpRequest) -> None:
 
 @_form_view
 async def drain(request: HttpRequest, cluster: ClusterId) -> Redistribution:
-    return await steering.drain(cluster, actor_of(request))
+    into = _into(request) if request.POST.get("into") else None
+    return await steering.drain(cluster, actor_of(request), into)
+
+
+@_form_view
+async def retire(request: HttpRequest, cluster: ClusterId) -> str:
+    return f"{capfirst((await retiring.retire(cluster, _into(request), actor_of(request))).detail)}."
+
+
+def _into(request: HttpRequest) -> ClusterId:
+    if (into := request.POST.get("into")) not in map(str, topology().listed_by_id):
+        raise Problem("invalid", "Choose one of the other clusters.")
+    return int(into)
 
 
 @_form_view
@@ -196,6 +213,7 @@ async def cluster_menu(request: HttpRequest, cluster: ClusterId) -> HttpResponse
         "has_faults": faults.links_of(cluster) or any(node.state in ENDING for node in row.nodes),
         "cluster": cluster,
         "standing": standing,
+        "others": [id for id, each in standings.items() if each.state == "active" and id != cluster],
         "is_last": standing.state == "active" and active_count == 1,
         "is_below_share": standing.state == "active"
         and standing.accounts < births.last_account() // active_count,

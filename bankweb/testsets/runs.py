@@ -106,6 +106,8 @@ class Runs:
 
     async def add(self, name: str, data: bytes, sizes: Sizes, *, on_show: bool = False) -> Run:
         """Create the run of a file. With ``on_show`` it uses the live bank, and ``sizes`` is ignored."""
+        if on_show and (gone := live_topology().why_first_are_gone()):
+            raise Problem("conflict", f"a test set cannot run on the live bank: {gone}")
         if on_show:
             sizes = live_bank_sizes()
         topology = live_topology() if on_show else sizes.topology()

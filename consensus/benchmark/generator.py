@@ -31,7 +31,7 @@ class Accounts:
     """The accounts of every cluster that has any, and the popularity of each, which ``seed`` decides."""
 
     def __init__(self, topology: Topology, mix: Mix, seed: int) -> None:
-        self.clusters = [cluster for cluster in topology.clusters if _account_count(cluster) > 0]
+        self.clusters = list(topology.first_clusters)
         self._by_cluster: dict[ClusterId, tuple[AccountId, int, Picker]] = {}
         has_transfers_within_cluster = mix.cross_pct < 100 and mix.read_pct < 100
         for cluster in self.clusters:

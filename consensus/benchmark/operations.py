@@ -69,10 +69,8 @@ class Branch(NamedTuple):
 def branches(topology: Topology, mix: Mix, seed: int, width: int) -> dict[ClusterId, Branch]:
     """Divide each cluster's accounts into customers, of ``width`` accounts each, and vaults."""
     branch_by_cluster: dict[ClusterId, Branch] = {}
-    for cluster in topology.clusters:
+    for cluster in topology.first_clusters:
         account_count = cluster.last_account - cluster.first_account + 1
-        if account_count <= 0:
-            continue
         vault_count = max(1, int(account_count * VAULT_SHARE))
         customer_count = (account_count - vault_count) // width
         if customer_count < 2:

@@ -87,6 +87,8 @@ class Host(Protocol):
     def owner_of(self, account: AccountId) -> ClusterId | None:
         """None if the client knows no such account."""
 
+    def heir_of(self, cluster: ClusterId) -> ClusterId: ...
+
     def clusters_of_accounts(self, accounts: tuple[AccountId, ...]) -> tuple[ClusterId, ...]: ...
 
     def give_up(self, pending: Pending) -> None:

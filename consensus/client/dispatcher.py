@@ -109,7 +109,7 @@ class Dispatcher:
         self._loop = asyncio.get_running_loop()
         self.links.is_open = True
         self.rerouting.start()
-        self._eager_clusters = set(self.channels if clusters is None else clusters)
+        self._eager_clusters = set(self.channels if clusters is None else map(self.heir_of, clusters))
         for cluster in self._eager_clusters:
             self.channels[cluster].open_session(self.sessions.current)
         self._timer = self._loop.call_later(TICK_S, self._tick)
@@ -136,7 +136,7 @@ class Dispatcher:
         self, tx_id: TxId | str, payers: Iterable[AccountId], *, timeout_s: float | None = None
     ) -> bool:
         session, _ = self.sessions.find_reserved(check_tx_id(tx_id))
-        if len(session.opened) == len(self.channels):
+        if session.opened >= self.channels.keys():
             return True  # every cluster has opened the session
         payers = flatten(payers, 1, "payers")
 
@@ -212,7 +212,10 @@ class Dispatcher:
             if clusters[0] != pending.clusters[0]:
                 pending.refusal = 0  # the former owner's refusal is not why the new one may fail
             pending.clusters = clusters
-        self.channels[pending.clusters[0]].submit(pending)
+        if (channel := self.channels.get(pending.clusters[0])) is None:
+            self.give_up(pending)  # the heir could not tell whether the retired cluster has run it
+        else:
+            channel.submit(pending)
 
     def give_up(self, pending: Pending) -> None:
         """Complete ``pending`` as ``unknown`` if an attempt is unanswered, and otherwise as ``refused``."""
@@ -221,7 +224,7 @@ class Dispatcher:
             return
         pending.done = True
         reason = refusal_name(pending.refusal)  # `refusal` is 0 if no node has refused the transaction
-        detail = self._outage_message(pending.clusters[0])
+        detail = self._outage_message(pending.clusters[0]) if pending.clusters[0] in self.channels else ""
         if self.links.secret_refused:
             reason, detail = WRONG_SECRET, SECRET_REFUSED
         elif detail and pending.refusal in (0, Refusal.NOT_LEADER):
@@ -308,7 +311,7 @@ class Dispatcher:
         owner = self.owner_of(payer) if payer is not None else None
         if owner is not None:
             return (owner,)
-        if cluster in self.channels:
+        if cluster in self.topology.listed_by_id:
             return (cluster,)
         raise UnknownTransactionError(
             f"{tx_id} is not open in this client; name the paying account or the coordinating cluster"
@@ -368,7 +371,7 @@ class Dispatcher:
         self._follow_identity()
         self._update_members(link.welcome)
         self._readiness_changed.set()
-        if self._adopt_incarnation(incarnation):
+        if self._adopt_incarnation(incarnation) and link.node.id in self.topology.nodes:
             self._channel_by_node[link.node.id].link_up(link)
 
     def link_lost(self, link: NodeLink) -> None:
@@ -457,7 +460,6 @@ class Dispatcher:
             self._follow(self._heard.topology)
 
     def _follow(self, topology: Topology) -> None:
-        """A cluster that leaves the list keeps its channel, in which requests may still wait."""
         is_eager_everywhere = self._eager_clusters >= self.topology.cluster_by_id.keys()
         self.topology = topology
         self.links.follow(topology)
@@ -469,7 +471,27 @@ class Dispatcher:
                 self._channel_by_node |= dict.fromkeys(cluster.members, channel)
         serving = topology.cluster_by_id.keys()
         self._eager_clusters = set(serving) if is_eager_everywhere else serving & self._eager_clusters
+        for channel in [each for each in self.channels.values() if each.id not in serving]:
+            self._drop_channel(channel)
         self._readiness_changed.set()
+
+    def _drop_channel(self, channel: ClusterChannel) -> None:
+        """Its cluster has left the bank. What waits for it follows its accounts, or goes to its heir."""
+        del self.channels[channel.id]
+        self.links.drop(channel.leadership.cluster.members)
+        channel.reset()
+        self._settling.hand_over(channel.id, self.heir_of(channel.id))
+        self.reads.release_moved(channel.id)
+        self.resolves.follow_heirs()
+        for session in self.sessions.all():
+            if session.bulks_in == channel.id:
+                self.sessions.retire(session)
+            for pending in [each for each in session.pending.values() if each.clusters[0] == channel.id]:
+                pending.queued = True
+                self.route(pending)
+
+    def heir_of(self, cluster: ClusterId) -> ClusterId:
+        return self.topology.heir_of(cluster)
 
     def _follow_identity(self) -> None:
         """Start over in a bank that was formed anew, so that it gets nothing meant for the former one."""

@@ -26,9 +26,6 @@ class Inquiries:
     def _cannot_ask(self, tx: TxId, cluster: ClusterId) -> TxResult | None:
         if is_closed(self._bulks.host):
             return TxResult(tx, UNKNOWN, "closed", (cluster,), (), None, 0, 0.0, "the client was closed")
-        if cluster not in self._bulks.channels:  # added to the bank, which this client has yet to hear
-            detail = f"this client does not know cluster {cluster}"
-            return TxResult(tx, UNKNOWN, "unavailable", (cluster,), (), None, 0, 0.0, detail)
         return None
 
     async def open(self, cluster: ClusterId, opener: Open, unsettled: int | None = None) -> TxResult | None:

@@ -1,7 +1,7 @@
 """A client's connections to the nodes, and the addresses at which the nodes are now."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Protocol
 
 from consensus.client.connection import BankIdentity, LinkOwner, NodeLink
@@ -29,6 +29,7 @@ class Links:
         self._name = name
         self._is_own_node = is_own_node
         self._links: dict[NodeId, NodeLink] = {}
+        self._closing: set[asyncio.Task[None]] = set()
         self._nodes: dict[NodeId, Node] = {}
         self._added: set[NodeId] = set()
         self.follow(owner.topology)
@@ -47,7 +48,7 @@ class Links:
                 is_added=node in self._added,
             )
             self._links[node] = link
-            if self.is_open:
+            if self.is_open and node in self._owner.topology.nodes:
                 link.open()
         return link
 
@@ -65,6 +66,12 @@ class Links:
         self._nodes |= topology.listed_nodes
         self._added |= {node for each in topology.listed if each.begins_empty for node in each.members}
 
+    def drop(self, nodes: Iterable[NodeId]) -> None:
+        for link in [self._links.pop(node) for node in nodes if node in self._links]:
+            task = asyncio.create_task(link.close())
+            self._closing.add(task)
+            task.add_done_callback(self._closing.discard)
+
     @property
     def is_any_up(self) -> bool:
         return any(link.up for link in self._links.values())
@@ -81,4 +88,4 @@ class Links:
     async def close(self) -> None:
         links = list(self._links.values())
         self._links.clear()
-        await asyncio.gather(*(link.close() for link in links))
+        await asyncio.gather(*(link.close() for link in links), *self._closing)

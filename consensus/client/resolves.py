@@ -63,6 +63,7 @@ class PendingResolve(msgspec.Struct, eq=False):
         unsettled: another number of the session; ``opener`` fails if the cluster has settled it.
         first_serial: of the first request since the last redirect or Opened; 0 until that is sent.
         ahead_in: the cluster that has said once that the number is too far ahead; 0 if none has.
+        is_inherited: whether it follows no payer, and goes to the heir of the cluster that it was meant for.
     """
 
     tx_id: TxId
@@ -82,6 +83,7 @@ class PendingResolve(msgspec.Struct, eq=False):
     unsettled: int | None = None
     first_serial: int = 0
     ahead_in: ClusterId = 0
+    is_inherited: bool = False
 
     def is_answered_by(self, refusal: Refused, cluster: ClusterId) -> bool:
         """False for a late refusal, whose cause a redirect or an Open may have removed.
@@ -119,7 +121,23 @@ class Resolves:
             earlier_request.payer = earlier_request.payer or resolve.payer
             earlier_request.deadline_s = max(earlier_request.deadline_s, resolve.deadline_s)
             return
+        self._follow_heir(resolve)
         self._send_soon()
+
+    def follow_heirs(self) -> None:
+        for resolve in list(self._pending.values()):
+            self._follow_heir(resolve)
+
+    def _follow_heir(self, resolve: PendingResolve) -> None:
+        if (cluster := resolve.clusters[0]) in self._channels:
+            return
+        if (heir := self._host.heir_of(cluster)) not in self._channels:
+            self._give_up(resolve, "unavailable", f"this client does not know cluster {cluster}")
+            return
+        is_opening = resolve.is_opening
+        self._redirect(resolve, heir)
+        resolve.is_opening, resolve.resend_s, resolve.owner = is_opening, 0.0, None
+        resolve.is_inherited = self._host.owner_of(resolve.payer) is None
 
     def open(
         self,
@@ -191,7 +209,9 @@ class Resolves:
         if (own_session := self._host.session(session)) is not None:
             nodes = channel.leadership.cluster.members
             only_here |= {number for number in numbers if not own_session.may_have_run_outside(number, nodes)}
-        link.send(codec.encode(ResolveRequest(session, numbers, payers, serial, tuple(sorted(only_here)))))
+        inherited = tuple([resolve.tx_id.number for resolve in resolves if resolve.is_inherited])
+        request = ResolveRequest(session, numbers, payers, serial, tuple(sorted(only_here)), inherited)
+        link.send(codec.encode(request))
 
     def leader_up(self, cluster: ClusterId) -> None:
         """Resend all requests of a cluster, because it has a new leader or the leader has reconnected."""
@@ -273,7 +293,9 @@ class Resolves:
         for resolve in self._opening(message.session):
             if resolve.clusters[0] != message.cluster:
                 continue
-            if (resolve.unsettled or resolve.tx_id.number) < message.settled_below:
+            # An heir's session says nothing about the one that the retired cluster may have evicted.
+            may_be_lost = resolve.is_inherited and message.is_forgetful
+            if may_be_lost or (resolve.unsettled or resolve.tx_id.number) < message.settled_below:
                 resolve.refusal = Refusal.SESSION_EXPIRED
                 self._give_up_unanswered(resolve)
             elif resolve.tx_id.number >= message.settled_below + OPEN_NUMBERS_MAX:

@@ -56,7 +56,8 @@ class Settling:
         if below == session.answered_below and self._sessions.drop_if_finished(session):
             clusters = list(self._channels) if below > 1 else []  # a payer may have moved to any of them
         else:
-            clusters = [each for each in session.opened if _is_worth_telling(session, each, below)]
+            clusters = [each for each in self._channels if each in session.opened]
+            clusters = [each for each in clusters if _is_worth_telling(session, each, below)]
         for cluster in clusters:
             session.told_below[cluster] = below
             self._unconfirmed.setdefault(session.id, {})[cluster] = _Notice(below, cluster in session.opened)
@@ -73,6 +74,12 @@ class Settling:
             notice.rounds += 1
             if notice.rounds > _ROUNDS_TO_CONFIRM:  # the leader may be dead, or deposed without knowing it
                 channel.probe()
+
+    def hand_over(self, cluster: ClusterId, heir: ClusterId) -> None:
+        """``cluster`` has left the bank. Its heir, if it has one, holds its outcomes."""
+        for notices in self._unconfirmed.values():
+            if (notice := notices.pop(cluster, None)) is not None and heir in self._channels:
+                notices[heir] = notice
 
     def on_settled(self, message: Settled) -> None:
         notices = self._unconfirmed.get(message.session, {})

@@ -1,4 +1,4 @@
-"""Moves accounts, and adds, fills, drains and rejoins clusters, through a bank's site. Every call blocks."""
+"""Moves accounts, and adds, fills, drains, rejoins and retires clusters, through a site. Each call blocks."""
 
 import json
 import operator
@@ -102,8 +102,13 @@ class Clusters:
     def fill(self, cluster: ClusterId) -> Redistribution:
         return self._ask(Redistribution, "POST", f"clusters/{cluster:d}/fill/")
 
-    def drain(self, cluster: ClusterId) -> Redistribution:
-        return self._ask(Redistribution, "POST", f"clusters/{cluster:d}/drain/")
+    def drain(self, cluster: ClusterId, into: ClusterId | None = None) -> Redistribution:
+        body = None if into is None else {"into": operator.index(into)}
+        return self._ask(Redistribution, "POST", f"clusters/{cluster:d}/drain/", body)
+
+    def retire(self, cluster: ClusterId, into: ClusterId) -> None:
+        """Returns when the nodes of the drained ``cluster`` may be switched off."""
+        self._ask(dict, "POST", f"clusters/{cluster:d}/retire/", {"into": operator.index(into)})
 
     def rejoin(self, cluster: ClusterId) -> ClusterState:
         return self._ask(ClusterState, "POST", f"clusters/{cluster:d}/rejoin/")

@@ -16,11 +16,11 @@ import msgspec
 from msgspec.structs import replace
 
 from consensus import project
-from consensus.core.bank import audit
+from consensus.core.bank import audit, last_batch
 from consensus.core.replica import inspect
 from consensus.core.replica.replica import Replica
 from consensus.core.replica.transfer import StateReader
-from consensus.core.step_io import Cut, Hold, Move
+from consensus.core.step_io import Cut, Hold, Move, Retire
 from consensus.history.holdings import LINES_MAX
 from consensus.net.wire import Wire
 from consensus.node import keyed_sessions
@@ -239,6 +239,11 @@ class _MoveTimesArgs(_Args):
     batch: Count
 
 
+class _RetireArgs(_Args):
+    heir: int
+    incarnation: Count
+
+
 class _HeldArgs(_Args):
     move: str
     span_ms: Annotated[float, msgspec.Meta(ge=0, le=1e12)]
@@ -339,6 +344,8 @@ class CommandHandler:
                 _MoveTimesArgs,
                 lambda args, wire: inspect.move_times(node.replica, args.source, args.batch),
             ),
+            "retire": (_RetireArgs, self._retire),
+            "standing": (_Args, lambda args, wire: msgspec.to_builtins(node.standing)),
             "held": (_HeldArgs, self._held),
             "move_room": (_Args, self._move_room),
             "batches": (_Args, lambda args, wire: inspect.batches(node.replica)),
@@ -625,6 +632,18 @@ class CommandHandler:
             "incarnation": replica.incarnation,
             **inspect.part(replica, plan, args.part),
         }
+
+    def _retire(self, args: _RetireArgs, wire: Wire) -> dict[str, Any]:
+        """Start the cluster's last batch, unless it is under way or something is in its way."""
+        replica = self._node.replica
+        if args.heir not in replica.topology.listed_by_id or args.heir == replica.ctx.cluster.id:
+            return {"leads": False}  # the node may be about to hear of an added cluster
+        leads = replica.established and not replica.frozen and args.incarnation == replica.incarnation
+        if leads:
+            self._node.engine.step(Retire(args.heir))
+        state = replica.machine.state
+        obstacle = "" if state.moves.last_batch else last_batch.obstacle(state)
+        return {"leads": leads, "accounts": len(state.accounts), "obstacle": obstacle}
 
     def _held(self, args: _HeldArgs, wire: Wire) -> dict[str, Any]:
         """A watcher that asks has all other events of this node before it has the answer."""

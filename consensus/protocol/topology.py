@@ -153,6 +153,11 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
         """The clusters that begin with accounts, unlike those that were added."""
         return tuple(cluster for cluster in self.listed if not cluster.begins_empty)
 
+    def why_first_are_gone(self) -> str:
+        """For what is written for the first clusters, such as a test set; "" if they all serve."""
+        gone = [cluster.id for cluster in self.first_clusters if cluster.retired_into]
+        return f"it needs cluster {gone[0]}, which is retired until the bank starts over" if gone else ""
+
     def heir_of(self, cluster: ClusterId, before: int | None = None) -> ClusterId:
         """The cluster that serves in its place, which may be itself.
 

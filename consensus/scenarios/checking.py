@@ -269,6 +269,8 @@ def misfit(scenario: Scenario, topology: Topology) -> str:
         if len(topology.clusters) < 2 or topology.accounts < TRADERS_MIN:
             return f"it needs two clusters and {TRADERS_MIN} accounts"
         return ""
+    if gone := topology.why_first_are_gone():
+        return gone
     expected_topology = topology_file.generate(
         clusters=CLUSTERS, nodes=NODES_PER_CLUSTER, accounts=scenario.accounts, balance=scenario.balance
     )

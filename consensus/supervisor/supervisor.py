@@ -16,7 +16,7 @@ import msgspec
 
 from consensus import project
 from consensus.protocol.types import NodeId
-from consensus.supervisor import control_socket
+from consensus.supervisor import control_socket, retired_nodes
 from consensus.supervisor.folder import DataFolder, FolderError
 from consensus.supervisor.growth import Growth
 from consensus.supervisor.launcher import PROJECT, READY_TIMEOUT_S, LocalBank, StartError, Status
@@ -277,6 +277,8 @@ class Supervisor:
             if self._site is not None and self.site_process is not None:
                 await self._site.wait_for(self.site_process.child, timeout_s, self._report)
             await self._wait_for_leaders(timeout_s)
+            watching = retired_nodes.watch(self.bank, self._drop_node, self._report)
+            self._background_tasks.append(asyncio.create_task(watching, name="stop retired nodes"))
         except OSError as error:
             await self.stop()
             if isinstance(error, FolderError):
@@ -302,6 +304,12 @@ class Supervisor:
             self._supervise(node)
         elif not self.processes[node].child.running:
             self.processes[node].restart()
+
+    async def _drop_node(self, node: NodeId) -> None:
+        if (process := self.processes.pop(node, None)) is not None:
+            process.should_run = False
+            await process.child.stop(_SITE_STOP_TIMEOUT_S)
+            del self.bank.children[node]
 
     def _start_watching(self, process: SupervisedProcess) -> None:
         self._background_tasks.append(

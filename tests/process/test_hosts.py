@@ -168,16 +168,14 @@ class Operator:
         return int(self.rest("clusters/")["results"][3]["accounts"])
 
     def free_a_host(self) -> None:
-        """Cluster 4 is drained, its node on the added host moves away, and that host is unplugged."""
+        """Cluster 4 is drained and retired, and the added host is unplugged."""
         self.begin_step("a drain")
         assert "id" in (drain := self.rest("clusters/4/drain/", {})), drain
         until_blocking(lambda: self.rest("clusters/")["results"][3]["state"] == "drained", "the drain", 300)
         self.follow(OPERATIONS_GUIDE, "Free a host")
         self.hosts.cut(ADDED)
-        self.wait_for_voters(12)
-        cluster = self.rest("clusters/")["results"][3]
-        assert (cluster["state"], cluster["accounts"]) == ("drained", 0)
-        assert {node["host"] for node in cluster["nodes"]} == {FIRST, SECOND, SPARE}
+        self.wait_for_voters(9)
+        assert [cluster["id"] for cluster in self.rest("clusters/")["results"]] == [1, 2, 3]
 
     def back_up_and_pay(self) -> list[Any]:
         """Make a backup, then commit one more transfer. Returns the balances at the time of the backup."""
@@ -236,7 +234,7 @@ def test_guides_set_up_and_operate_a_bank_on_three_hosts(operator: Operator) -> 
         WAIT_S,
     )
     operator.follow(OPERATIONS_GUIDE, "Restore")
-    operator.wait_for_voters(12)
+    operator.wait_for_voters(9)
     assert operator.balances() == backup_balances
 
 

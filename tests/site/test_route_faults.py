@@ -339,12 +339,13 @@ EXEMPT_ROUTES = {
     "api-partitions", "api-partition", "partitions", "partition", "partition-cancel", "by-hand",
     "sign-in", "sign-out", "tokens", "token-revoke", "cluster", "consensus-first", "consensus", "help",
     "people", "person", "api-clusters", "cluster-add", "start-over", "move-effect", "api-loaded", "books",
-    "api-renewals",
+    "api-renewals", "api-cluster-retire", "cluster-retire",
 }  # fmt: skip
 """Routes that need no scenario: they do not change the bank, or they treat a POST like a GET.
 
 ``verdict-next`` only lets a lab job continue. That job acts on the bank through other routes. The supervisor
 adds a cluster and starts over, and the tests ``test_growth.py`` and ``test_start_over.py`` kill it meanwhile.
+Retiring stores nothing in the site, and ``test_retiring.py`` interrupts it.
 """
 
 

@@ -37,7 +37,7 @@ class TransferGenerator:
         self._rng = random.Random(seed)
         self._cross_share = cross_share
         self._account_ranges = [
-            (cluster.first_account, cluster.last_account) for cluster in topology.clusters
+            (cluster.first_account, cluster.last_account) for cluster in topology.first_clusters
         ]
 
     def next(self) -> dict[str, int]:

@@ -67,6 +67,8 @@ class SetRunner:
         """Reset the bank, run one set and return its report. Nodes that are down at the end stay down."""
         test_set = replace(test_set, live=live_at_start(test_set, self.topology))
         async with AdminClient(self.topology, self._secret) as admin:
+            if gone := (await admin.follow()).why_first_are_gone():
+                raise OperatorError(f"set {test_set.number} cannot run on this bank: {gone}")
             try:
                 await admin.reset(RESET_TIMEOUT_S + len(self.topology.nodes), hold_s=ELECTION_HOLD_S)
                 client = BankClient(self.topology, self._secret, name=f"testset-{test_set.number}")

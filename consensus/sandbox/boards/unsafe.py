@@ -229,6 +229,6 @@ def outcomes_stay_behind(patch: Patch) -> None:
     """Defect 14: a payer's account moves to another cluster without the outcomes of its transactions."""
 
     def chunks_without_sessions(self: Source, number: int, since: int) -> Iterator[Chunk]:
-        yield accounts_to_send(self._state(), number), []
+        yield Chunk(accounts_to_send(self._state(), number), [])
 
     patch.setattr(Source, "_split_into_chunks", chunks_without_sessions)

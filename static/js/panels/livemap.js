@@ -414,11 +414,12 @@ export class LiveMap extends EventTarget {
   /** Returns the id of the redistribution that the form has begun, if any. */
   async #send(form, address) {
     try {
-      const { redistribution } = await fetchJson(address, {
+      const { redistribution, message } = await fetchJson(address, {
         method: "POST",
         body: new FormData(form),
         headers: { accept: "application/json" },
       });
+      if (message) toast(message, "info", { isLasting: true });
       await this.#polling;
       this.store.resume();
       return redistribution;

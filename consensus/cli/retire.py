@@ -1,0 +1,53 @@
+"""Retire a cluster for good, so that its machines can be switched off.
+
+Its remaining accounts and its history move to another cluster. If the command is interrupted, repeat it.
+"""
+
+import argparse
+import sys
+from pathlib import Path
+from typing import Any, Final
+
+from consensus.cli.common import command, target_bank, topology_edit
+from consensus.client import retirement
+from consensus.protocol.cluster_list import merged
+from consensus.protocol.topology import Topology
+from consensus.redistribution import retiring
+from consensus.supervisor.temporary_bank import to_stderr
+
+NAME: Final = "retire"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("cluster", type=int, help="the cluster that retires")
+    parser.add_argument("--into", type=int, required=True, metavar="CLUSTER", help="its heir")
+    target_bank.add_arguments(parser)
+
+
+def main(options: dict[str, Any]) -> int:
+    """Exit status 0: the cluster is retired, and nobody needs its machines any more."""
+    return command.run(NAME, _run(options))
+
+
+async def _run(options: dict[str, Any]) -> int:
+    cluster, heir = options["cluster"], options["into"]
+    async with target_bank.connected(options, what=NAME, title=f"Retiring cluster {cluster}") as admin:
+        if reason := retirement.refusal(await admin.follow(), cluster, heir):
+            raise command.UsageError(reason)
+        await retiring.retire(admin, cluster, heir, to_stderr)
+    is_local = target_bank.folder_of(options) is not None
+    sys.stdout.write(f"{retirement.in_words(cluster, heir, is_local=is_local)}\n")
+    if options["topology"] and not is_local:
+        _record(options["topology"], admin.topology)
+    return 0
+
+
+def _record(path: Path, bank: Topology) -> None:
+    """The file only helps programs to find the bank, so the retirement stands without it."""
+    try:
+        listed = [each for each in bank.listed if each.nodes]
+        topology_edit.edit(path, lambda file: file.with_list(merged(file.listed, listed)))
+    except OSError as error:
+        to_stderr(f"{NAME}: {path} still lists the cluster as serving: {error.strerror}")
+    else:
+        sys.stdout.write(f"{path} now says so; give it to the programs that use the bank\n")

@@ -1,0 +1,106 @@
+"""Retires a cluster that has no accounts, and waits until its machines may be switched off.
+
+The nodes' answers say which step is next (docs/protocol/retiring.md), so each function can be interrupted
+at any point and repeated. Each raises :class:`OperatorError` if it waits too long for one thing.
+"""
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+import msgspec
+
+from consensus.client.admin_client import AdminClient
+from consensus.client.errors import OperatorError
+from consensus.client.history import copies_filled
+from consensus.protocol import seals
+from consensus.protocol.topology import Topology
+from consensus.protocol.types import ClusterId
+
+POLL_S: Final = 0.05
+STALL_S: Final = 30.0
+
+type Report = Callable[[str], None]
+
+
+class NotDrainedError(OperatorError):
+    """The cluster owns accounts."""
+
+
+def refusal(topology: Topology, cluster: ClusterId, heir: ClusterId) -> str:
+    """Why ``cluster`` cannot retire into ``heir``; "" if it can, or has done so."""
+    if missing := [each for each in (cluster, heir) if each not in topology.listed_by_id]:
+        return f"there is no cluster {missing[0]}"
+    if cluster == heir:
+        return f"cluster {cluster} cannot be its own heir; name another cluster"
+    if earlier := topology.listed_by_id[cluster].retired_into:
+        return "" if earlier == heir else f"cluster {cluster} is retired already, into cluster {earlier}"
+    return "" if heir in topology.cluster_by_id else f"cluster {heir} is retired, and cannot be an heir"
+
+
+def in_words(cluster: ClusterId, heir: ClusterId, *, is_local: bool) -> str:
+    fate = "the bank stops its nodes" if is_local else "its machines may be switched off"
+    return f"cluster {cluster} is retired into cluster {heir}, and {fate}"
+
+
+async def retire_drained(
+    admin: AdminClient, cluster: ClusterId, heir: ClusterId, report: Report = lambda _: None
+) -> None:
+    """Raises NotDrainedError if it owns accounts, and BankBusyError during a backup, reset or the like."""
+
+    async def take_next_step() -> str:
+        if reason := refusal(admin.topology, cluster, heir):
+            raise OperatorError(reason)
+        if cluster not in admin.topology.cluster_by_id:
+            return ""
+        # What it has inherited must be whole before it is passed on.
+        if gap := await copies_filled(admin.ask_one, admin.topology, cluster):
+            return gap
+        replies = await _ask_members(admin, cluster, "retire", heir=heir, incarnation=incarnation)
+        leader = next((reply for reply in replies.values() if reply["leads"]), None)
+        if leader is None:
+            return f"cluster {cluster} has no leader"
+        if leader["accounts"]:
+            raise NotDrainedError(f"cluster {cluster} owns accounts; drain it first")
+        if leader["obstacle"]:
+            return f"cluster {cluster} cannot close yet, since {leader['obstacle']}"
+        await _ask_members(admin, heir, "clock")  # a connection to the heir brings the news
+        return f"cluster {heir} has yet to take over the last batch"
+
+    await admin.follow()
+    async with admin.exclusive(f"Retiring cluster {cluster}") as incarnation:
+        await _repeat(take_next_step, report)
+        await until_needless(admin, cluster, report)
+
+
+async def until_needless(admin: AdminClient, cluster: ClusterId, report: Report = lambda _: None) -> None:
+    """Wait until no reset can undo the retirement of ``cluster``, and its heir has copied its history."""
+
+    async def what_is_missing() -> str:
+        topology = admin.topology
+        if (heir := topology.heir_of(cluster)) == cluster:
+            raise OperatorError(f"cluster {cluster} serves again, since the bank was reset or restored")
+        replies = await _ask_members(admin, heir, "standing")
+        standings = msgspec.convert(replies, dict[int, seals.Standing])
+        members = topology.cluster_by_id[heir].members
+        if not standings or not seals.counts(topology.listed_by_id[cluster], members, standings):
+            return f"too few nodes of cluster {heir} have stored that cluster {cluster} is retired"
+        return await copies_filled(admin.ask_one, topology, heir)
+
+    await _repeat(what_is_missing, report)
+
+
+async def _ask_members(admin: AdminClient, cluster: ClusterId, command: str, **args: int) -> dict[int, Any]:
+    return await admin.ask(admin.topology.listed_by_id[cluster].members, command, timeout_s=1.0, **args)
+
+
+async def _repeat(step: Callable[[], Awaitable[str]], report: Report) -> None:
+    """``step`` returns what it waits for, or "" when it is done."""
+    since_s: dict[str, float] = {}
+    while awaited := await step():
+        if awaited not in since_s:
+            report(awaited)
+        if time.monotonic() - since_s.setdefault(awaited, time.monotonic()) > STALL_S:
+            raise OperatorError(f"{awaited}; start the nodes that are down, and repeat this")
+        await asyncio.sleep(POLL_S)

@@ -1,0 +1,181 @@
+"""Clients of a bank whose cluster 1, with the accounts 1 to 10, retires and is switched off."""
+
+import asyncio
+
+import pytest
+
+from consensus.client import retirement
+from consensus.client.errors import OperatorError
+from consensus.client.inquiries import Inquiries
+from consensus.client.results import SESSION_EXPIRED
+from consensus.client.resuming import check_fences
+from consensus.protocol.messages.entries import EvictSessions, OpenSession
+from consensus.redistribution import retiring
+from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
+from tests.virtual.bank import Setup, on_virtual_bank, until
+
+SMALL = Setup(accounts=30)
+FEW_SESSIONS = Setup(accounts=30, constants=dict.fromkeys(SESSION_LIMIT_NAMES, 40))
+SENDERS, RECEIVERS, AMOUNTS = [1, 2], [3, 4], [5, 7]
+
+
+class Crash(Exception):
+    pass
+
+
+async def retire(bank, cluster=1, heir=2):
+    async with bank.admin() as admin:
+        await retiring.retire(admin, cluster, heir, lambda text: None)
+    for node in bank.topology.cluster_by_id[cluster].members:
+        bank.kill(node)
+
+
+async def balances(bank, accounts):
+    async with bank.client() as client:
+        return list((await client.balances(accounts)).values())
+
+
+async def interrupted_call(bank, *, has_run):
+    """Returns a progress with a bulk in flight."""
+    saved = []
+
+    async def save(progress):
+        saved.append(progress)
+        if len(saved) > has_run:
+            raise Crash
+
+    async with bank.client() as client:
+        with pytest.raises(Crash):
+            await client.transfer_many(SENDERS, RECEIVERS, AMOUNTS, save=save)
+    return saved[0]
+
+
+async def resume(bank, progress):
+    async with bank.client() as client:
+        return await client.transfer_many(SENDERS, RECEIVERS, AMOUNTS, resume=progress)
+
+
+@on_virtual_bank(SMALL)
+async def test_payments_go_on_while_two_clusters_retire_one_after_the_other(bank):
+    paid, is_over = [0, 0], False
+
+    async def pay_singly(client):
+        while not is_over:
+            for payer, payee in ((1, 21), (21, 1)):
+                assert (await client.transfer(payer, payee, 1)).outcome == "committed"
+            paid[0] += 1
+
+    async def pay_in_bulks(client):
+        while not is_over:
+            assert (await client.transfer_many([2, 12, 22], [12, 22, 2], [1, 1, 1])).committed == 3
+            paid[1] += 1
+
+    async with bank.client() as client, asyncio.TaskGroup() as group:
+        group.create_task(pay_singly(client))
+        group.create_task(pay_in_bulks(client))
+        await retire(bank, 1, 2)
+        await retire(bank, 2, 3)
+        before = list(paid)
+        await until(lambda: min(paid[0] - before[0], paid[1] - before[1]) > 2)
+        is_over = True
+        assert list(client.leaders) == [3]
+    async with bank.client() as client:  # it has the old file
+        assert set((await client.balances(range(1, 31))).values()) == {100}
+        assert (await client.read([2])).values[2][0] >= paid[1]
+
+
+@pytest.mark.parametrize("has_run", [False, True])
+@on_virtual_bank(SMALL)
+async def test_a_call_from_before_pays_once_however_often_it_is_resumed(bank, has_run):
+    progress = await interrupted_call(bank, has_run=has_run)
+    await retire(bank)
+    results = await asyncio.gather(resume(bank, progress), resume(bank, progress))
+    assert sorted(each.committed for each in results) == [2 * has_run, 2]
+    assert await balances(bank, [1, 2]) == [95, 93]
+
+
+@on_virtual_bank(SMALL)
+async def test_a_resume_at_the_heir_knows_of_one_at_the_retired_cluster(bank):
+    progress = await interrupted_call(bank, has_run=False)
+    assert (await resume(bank, progress)).committed == 2
+    await retire(bank, 1, 3)
+    assert (await resume(bank, progress)).reason == "resumed"
+    assert await balances(bank, [1, 2]) == [95, 93]
+
+
+@pytest.mark.parametrize("has_run", [False, True])
+@on_virtual_bank(SMALL)
+async def test_a_bulk_without_an_answer_is_resolved_at_the_heir(bank, has_run):
+    async with bank.client() as client:
+        await client.transfer_many([9], [10], [1])
+        for node in (1, 2, 3):
+            replica = bank.nodes[node].replica
+            if has_run:
+                replica.admission._reply_to_bulk = lambda *_: None
+            else:
+                replica.admission.submit_bulk = lambda *_: None
+        paying = asyncio.create_task(client.transfer_many(SENDERS, RECEIVERS, AMOUNTS, deadline_s=30))
+        await asyncio.sleep(0.1)
+        await retire(bank)
+        assert (await paying).committed == 2
+    assert await balances(bank, [1, 2]) == [95, 93]
+
+
+@on_virtual_bank(FEW_SESSIONS)
+async def test_a_commit_that_the_retired_cluster_has_evicted_is_not_paid_again(bank):
+    progress = await interrupted_call(bank, has_run=True)
+    leader = bank.leader(1).replica
+    (session,) = [each.id for each in leader.machine.state.sessions.values() if each.outcomes]
+    assert bank.leader(2).replica.machine.state.sessions[session].opened
+    for number in range(25):
+        leader.queue.add_control(OpenSession(b"%16d" % number))
+    leader.queue.add_control(EvictSessions([session]))
+    await retire(bank)
+    result = await resume(bank, progress)
+    assert (result.committed, result.reason) == (0, SESSION_EXPIRED)
+    assert await balances(bank, [1, 2]) == [95, 93]
+
+
+@on_virtual_bank(FEW_SESSIONS)
+async def test_a_forgetful_heir_does_not_vouch_for_what_the_retired_cluster_was_told(bank):
+    async with bank.client() as client:
+        await client.ready()
+        for number in range(25):
+            bank.leader(1).replica.queue.add_control(OpenSession(b"%16d" % number))
+        await retire(bank)
+        await until(lambda: client.topology.retired)
+        inquiries, fenced = Inquiries(client.dispatcher.bulks, lambda: 3.0), [client.new_tx_id()]
+        assert await check_fences(inquiries, fenced, [2, 3]) is None
+        assert (await check_fences(inquiries, fenced, [1, 2, 3]))[0] == SESSION_EXPIRED
+
+
+@pytest.mark.parametrize("after_s", [0.01, 0.03, 0.06, 0.1, 0.15, 0.25])
+@on_virtual_bank(SMALL)
+async def test_retiring_is_completed_after_its_command_and_both_leaders_were_killed(bank, after_s):
+    progress = await interrupted_call(bank, has_run=True)
+    operator = bank.process("operator")
+    operator.spawn(retiring.retire(bank.admin(), 1, 2, lambda text: None))
+    await asyncio.sleep(after_s)
+    operator.kill()
+    for node in (1, 4):
+        bank.kill(node)
+        bank.start(node)
+    await retire(bank)
+    async with bank.admin() as admin:
+        await retiring.retire(admin, 1, 2, lambda text: None)
+        with pytest.raises(OperatorError, match="retired already, into cluster 2"):
+            await retiring.retire(admin, 1, 3, lambda text: None)
+    assert (await resume(bank, progress)).committed == 2
+    assert await balances(bank, [1, 2]) == [95, 93]
+
+
+@on_virtual_bank(SMALL)
+async def test_nothing_may_be_switched_off_while_a_node_of_the_heir_is_down(bank):
+    bank.kill(6)
+    async with bank.admin() as admin:
+        with pytest.raises(retirement.NotDrainedError):
+            await retirement.retire_drained(admin, 1, 2)
+        with pytest.raises(OperatorError, match="node 6"):
+            await retiring.retire(admin, 1, 2, lambda text: None)
+    bank.start(6)
+    await retire(bank)
