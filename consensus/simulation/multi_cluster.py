@@ -35,7 +35,7 @@ def draw_run(seed: int, schedule: list[Fault] | None = None) -> Config:
     """The configuration for ``seed``, with one or more clusters. ``schedule`` replaces the random faults."""
     config, replace = _draw_paying_run(seed, schedule), msgspec.structs.replace
     if seed >= FIRST_OPENING_SEED and seed % 5 in (1, 2) and not config.habits.alone:
-        share = SeededRandom(seed, "openings").pick((0.01, 0.1))
+        share = SeededRandom(seed, "openings").pick((0.03, 0.15))
         config = replace(config, habits=replace(config.habits, openings=share))
     if seed < FIRST_ZERO_SEED or seed % 5 != 1:
         return config

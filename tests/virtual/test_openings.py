@@ -13,6 +13,7 @@ from consensus.protocol.messages.client import Read, ReadItem, Refusal, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.topology import Node
 from consensus.protocol.types import ACCOUNTS_MAX
+from consensus.redistribution import retiring
 from tests.mutations import openings as mutations
 from tests.virtual.bank import Setup, on_virtual_bank, until
 
@@ -229,3 +230,14 @@ async def test_an_opening_beyond_the_limit_opens_nothing(bank):
     async with bank.client() as client:
         assert (await client.open_accounts(6)).reason == "account_limit"
         assert (await client.open_accounts(5)).opened == range(31, 36)
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_cluster_that_retired_before_the_first_opening_calls_no_id_unknown(bank):
+    async with bank.admin() as admin:
+        await retiring.retire(admin, 1, 2, lambda text: None)
+    await opened(bank)
+    node = bank.nodes[1].replica
+    read = Requests(0, [Read([ReadItem(1, (N + 1,))])])
+    outputs = [node.step(node.ctx.now_us, each) for each in (read, Wake())]
+    assert [reply.message.reason for out in outputs for reply in out.replies] == [Refusal.WRONG_OWNER]

@@ -6,6 +6,7 @@ from functools import partial
 import pytest
 
 from consensus.client.errors import UnknownAccountError
+from consensus.redistribution import retiring
 from consensus.supervisor import backup, backup_file, backup_history
 from consensus.supervisor.audit import audit
 from consensus.supervisor.backup_file import BackupError
@@ -122,3 +123,21 @@ async def test_a_backup_that_lacks_an_opened_account_is_torn(bank):
     assert not contents.faults()
     contents.states[3].accounts.remove(32)
     assert contents.faults() == ["1 accounts are missing, account 32 first"]
+
+
+@on_virtual_bank(SINGLES)
+async def test_accounts_outlive_their_birthplace_also_in_a_backup_from_before(bank):
+    await opened(bank, 2)
+    await save(bank)
+    await opened(bank)
+    async with bank.admin() as admin:
+        await retiring.retire(admin, 3, 1, lambda text: None)
+    bank.kill(3)
+    for last in (34, 35):
+        assert await opened(bank) == range(last, last + 1)
+        for account in range(N + 1, last + 1):
+            async with bank.client(raises=True) as client:
+                await client.transfer(11, account, 2)
+                await client.transfer(account, 12, 1)
+                assert [line.amount for line in (await client.statement(account)).results] == [-1, 2]
+        await restore(bank)

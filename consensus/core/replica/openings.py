@@ -18,9 +18,10 @@ from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.types import ClusterId
 
 
-def is_newcomer(ctx: Context, state: BankState) -> bool:
-    """Whether the cluster may have been added after openings began, and so cannot say that an id is free."""
-    return ctx.cluster.begins_empty and not state.epoch and not state.births
+def may_be_left_out(ctx: Context, state: BankState) -> bool:
+    """Whether openings may have begun without this cluster: before it was added, or after it has retired."""
+    is_new = ctx.cluster.begins_empty and not state.epoch
+    return not state.births and (is_new or state.moves.last_batch is not None)
 
 
 class Openings:
