@@ -401,7 +401,7 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, injector: FaultInjector, mach
         return (await make_plan())[0]
 
     async def ask_node(node: int, name: str, **_: Any) -> Any:
-        return {"leads": True, "over": False} if name == "move" else None
+        return {"leads": True, "over": False, "phase": "taken"} if name == "move" else None
 
     watch_writes(monkeypatch, injector)
     monkeypatch.setattr(

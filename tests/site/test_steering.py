@@ -44,7 +44,7 @@ class Node(FakeWorker):
 
     def move(self, accounts, to, **_):
         if self.nodes.is_stuck:
-            return {"leads": True, "over": False}
+            return {"leads": True, "over": False, "phase": "taken"}
         for account in accounts:
             assert self.nodes.owner(account) == self.node
             self.nodes.moved[account] = (to, self.nodes.moved.get(account, (0, 0))[1] + 1)
