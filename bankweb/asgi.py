@@ -51,6 +51,7 @@ from bankweb.redistribution import owners
 from bankweb.redistribution.last_traffic import keeper
 from bankweb.redistribution.partitions import partitions
 from bankweb.redistribution.partitions import records as partition_records
+from bankweb.redistribution.resizing import resizing
 from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.trigger import trigger
 from bankweb.rest.body_limit import BodyLimit
@@ -143,6 +144,7 @@ runs.runs().restore()
 # These functions run when the first node (a "worker") connects.
 run_at_first_connection(lazy_imports.preload_packages)
 run_at_first_connection(_tune_garbage_collector)
+run_at_first_connection(resizing().resume)
 run_at_first_connection(trigger().start_if_enabled)
 run_at_first_connection(benchmark_records.fail_unfinished)
 run_at_first_connection(lab_records.fail_unfinished)

@@ -22,6 +22,7 @@ _DEEDS: Final = {
     "reset": "reset the bank",
     "lost-keys-accept": "accepted the loss of keys",
     "start-over": "started over with a new bank",
+    "cluster-resize": "began to give cluster {cluster} {nodes} nodes",
     "recording": "kept a recording",
     "benchmark": "started a benchmark",
     "partition": "partitioned a graph",

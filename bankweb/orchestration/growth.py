@@ -48,6 +48,12 @@ def refusal() -> str:
     return _ON_KUBERNETES if processes.is_on_kubernetes() else commands_for_hosts(topology())
 
 
+def can_add() -> bool:
+    """Whether the supervisor may change this bank's topology file, as of the last ``processes.refresh``."""
+    status = processes.growth()
+    return status is not None and status.owns_file
+
+
 def progress() -> str | None:
     """What the adding does, as of the last ``processes.refresh``; None if none is at work."""
     status = processes.growth()
@@ -79,6 +85,20 @@ async def add_cluster(actor: str, key: str = "", owner: str = "", size: int = 0)
 
     await run_logged(actor, "add-cluster", arguments, add)
     return arguments["cluster"]
+
+
+async def add_in_place_of(cluster: ClusterId, size: int, actor: str) -> ClusterId:
+    """The first step of resizing. A repeated call gives the same cluster."""
+    arguments = {"cluster": cluster, "nodes": size}
+
+    async def add() -> None:
+        if not processes.has_supervisor():
+            raise Problem("conflict", refusal())
+        arguments["into"] = await processes.ask_supervisor("resize", cluster=cluster, size=size)
+        await _wait_until_complete(arguments["into"])
+
+    await run_logged(actor, "cluster-resize", arguments, add)
+    return arguments["into"]
 
 
 async def _wait_until_complete(cluster: ClusterId) -> None:

@@ -17,7 +17,7 @@ from django.urls import reverse
 from django.views.decorators.http import require_http_methods, require_POST
 
 from bankweb.identity.action_log import actor_of
-from bankweb.orchestration import actions, processes
+from bankweb.orchestration import actions, growth, processes
 from bankweb.orchestration import start_over as starting_over
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.forms import LinkForm
@@ -61,10 +61,14 @@ async def reset(request: HttpRequest) -> HttpResponse:
     await processes.refresh()
     dropped = starting_over.droppable()
     nodes = [node for node, cluster in topology().cluster_by_node.items() if cluster.id in dropped]
+    retired_at_first = [cluster.id for cluster in topology().first_clusters if cluster.retired_into]
+    returning = retired_at_first if growth.can_add() else []
     context = {
         "dropped": numbered("cluster", dropped) if dropped else "",
+        "returning": numbered("cluster", returning) if returning else "",
         "dropped_nodes": dict.fromkeys(nodes, "dropped"),
         "identity": bank_identity(),
+        "may_start_over": (dropped or returning) and bank_identity(),
     }
     return render(request, "reset.html", context)
 

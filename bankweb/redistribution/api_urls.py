@@ -21,6 +21,11 @@ urlpatterns = [
         name="api-cluster-retire",
     ),
     path(
+        "clusters/<int:cluster>/resize/",
+        changed_by_admins(clusters_api.Resize.as_view()),
+        name="api-cluster-resize",
+    ),
+    path(
         "clusters/<int:cluster>/rejoin/",
         changed_by_admins(clusters_api.Rejoin.as_view()),
         name="api-cluster-rejoin",

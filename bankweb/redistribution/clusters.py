@@ -76,7 +76,8 @@ async def rows() -> dict[ClusterId, schemas.ClusterStanding]:
 
 def _needs_placement() -> bool:
     """It loads NumPy, which the site of a bank that never opens or moves an account can do without."""
-    return bool(gatherer.cache_info().currsize) or has_any_account_moved() or bool(births.reported())
+    has_changed = has_any_account_moved() or births.reported() or topology().retired
+    return bool(gatherer.cache_info().currsize or has_changed)
 
 
 async def _sizes() -> dict[ClusterId, int]:

@@ -6,8 +6,10 @@ from bankweb.identity.action_log import actor_of
 from bankweb.identity.request_keys import owner_of
 from bankweb.ledger import scope
 from bankweb.orchestration import growth, processes
+from bankweb.orchestration.bank import topology
 from bankweb.orchestration.schemas import ClusterPage, ClusterStanding
 from bankweb.redistribution import clusters, documents, retiring, schemas, steering
+from bankweb.redistribution.resizing import resizing
 from bankweb.rest.bodies import Answer, read_body
 from bankweb.rest.parsers import read_bytes
 from bankweb.rest.schema import documented
@@ -68,13 +70,27 @@ class Retire(BankView):
         return await retiring.retire(cluster, read_body(request, schemas.Heir).into, actor_of(request))
 
 
+class Resize(BankView):
+    @documented("Resize a cluster", body=schemas.Size, errors=(404, 409, 503, 504), statuses=(202,))
+    async def post(self, request: HttpRequest, cluster: int) -> Answer[ClusterStanding]:
+        """Adds a cluster of that many `nodes`, drains this one into it, and retires this one.
+
+        It needs an admin, and a bank on one machine. The answer is the new cluster, as soon as it serves. The
+        resizing is over when the old one has left the list of clusters. The request is safe to repeat.
+        """
+        size = read_body(request, schemas.Size).nodes
+        heir = await resizing().begin(cluster, size, actor_of(request))
+        return Answer((await clusters.rows())[topology().heir_of(heir)], status=202)
+
+
 class Rejoin(BankView):
     @documented("End a cluster's drain", errors=(404, 409, 503))
     async def post(self, request: HttpRequest, cluster: int) -> ClusterStanding:
         """The cluster may get accounts again, for example by `fill/`. It needs an admin.
 
-        If the drain's moves are not over, they are aborted.
+        If the drain's moves are not over, they are aborted. If the cluster is being resized, that ends.
         """
+        await resizing().end(cluster)
         await steering.rejoin(cluster, actor_of(request))
         return (await clusters.rows())[cluster]
 

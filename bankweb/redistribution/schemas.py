@@ -91,6 +91,10 @@ class Retirement(Body):
     detail: str
 
 
+class Size(RequestBody):
+    nodes: Annotated[int, Meta(ge=1, le=30), example(5)]
+
+
 class AccountsToMove(FillOptions, kw_only=True):
     """Name accounts in `accounts`, in `ranges`, or in both."""
 

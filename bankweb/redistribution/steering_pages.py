@@ -26,6 +26,7 @@ from bankweb.orchestration.nodes import cluster_row
 from bankweb.redistribution import clusters, map_now, records, retiring, steering
 from bankweb.redistribution.forms import MoveForm
 from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.resizing import heir_of, resizing
 from bankweb.redistribution.service import redistributions
 from bankweb.redistribution.traffic import gatherer
 from bankweb.rest.problems import Problem, to_response
@@ -39,6 +40,8 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Sample
 
 _JSON: Final = "application/json"
+SIZES: Final = (1, 3, 5, 7)
+"""The menu offers these. An even number survives no more failures than the one below it."""
 
 
 def _form_view(
@@ -106,7 +109,16 @@ def _into(request: HttpRequest) -> ClusterId:
 
 
 @_form_view
+async def resize(request: HttpRequest, cluster: ClusterId) -> Redistribution | str:
+    if (size := request.POST.get("nodes")) not in map(str, SIZES):
+        raise Problem("invalid", "Choose one of the numbers of nodes.")
+    heir = await resizing().begin(cluster, int(size), actor_of(request))
+    return await resizing().drain() or f"Cluster {heir} takes the place of cluster {cluster}."
+
+
+@_form_view
 async def rejoin(request: HttpRequest, cluster: ClusterId) -> None:
+    await resizing().end(cluster)
     await steering.rejoin(cluster, actor_of(request))
 
 
@@ -200,6 +212,7 @@ async def _effects(sample: Sample, ranges: list[tuple[AccountId, AccountId]]) ->
 @require_safe
 async def cluster_menu(request: HttpRequest, cluster: ClusterId) -> HttpResponse:
     """``/shards/clusters/<id>/``: a cluster's state, and what can be done with it."""
+    await processes.refresh()
     standings = await clusters.standings()
     if cluster not in standings:
         raise Http404(f"There is no cluster {cluster}.")
@@ -218,6 +231,11 @@ async def cluster_menu(request: HttpRequest, cluster: ClusterId) -> HttpResponse
         "is_below_share": standing.state == "active"
         and standing.accounts < births.last_account() // active_count,
         "busy": redistributions().active,
+        "size": len(row.nodes),
+        "sizes": [size for size in SIZES if size != len(row.nodes)] if growth.can_add() else [],
+        "usual_size": 5 if len(row.nodes) == 3 else 3,
+        "heir": heir_of(cluster),
+        "obstacle": resizing().obstacle,
         "snippets": post_snippets(request, f"api-cluster-{command}", {}, cluster),
     }
     return _render(request, "partials/cluster_menu.html", context)

@@ -31,6 +31,7 @@ urlpatterns = [
     path(f"{CLUSTER_PATH}drain/", changed_by_admins(steering_pages.drain), name="cluster-drain"),
     path(f"{CLUSTER_PATH}rejoin/", changed_by_admins(steering_pages.rejoin), name="cluster-rejoin"),
     path(f"{CLUSTER_PATH}retire/", changed_by_admins(steering_pages.retire), name="cluster-retire"),
+    path(f"{CLUSTER_PATH}resize/", changed_by_admins(steering_pages.resize), name="cluster-resize"),
     path(f"{CLUSTER_PATH}fill/", open_to_operators(steering_pages.fill), name="cluster-fill"),
     path("redistributions/", open_to_viewers(pages.redistributions), name="redistributions"),
     path("partitions/", open_to_viewers(partition_pages.start), name="partitions"),

@@ -95,9 +95,16 @@ class Clusters:
         body = {"accounts": singles, "ranges": ranges, "to": operator.index(to)}
         return self._ask(Redistribution, "POST", "redistributions/move/", body)
 
-    def add(self, key: str = "") -> ClusterState:
+    def add(self, key: str = "", nodes: int | None = None) -> ClusterState:
         headers = {"Idempotency-Key": key or secrets.token_hex(16)}
-        return self._ask(ClusterState, "POST", "clusters/", None, headers)
+        body = None if nodes is None else {"nodes": operator.index(nodes)}
+        return self._ask(ClusterState, "POST", "clusters/", body, headers)
+
+    def resize(self, cluster: ClusterId, nodes: int) -> ClusterState:
+        """Returns the cluster that takes its place. ``cluster`` leaves :meth:`states` when that is over."""
+        return self._ask(
+            ClusterState, "POST", f"clusters/{cluster:d}/resize/", {"nodes": operator.index(nodes)}
+        )
 
     def fill(self, cluster: ClusterId) -> Redistribution:
         return self._ask(Redistribution, "POST", f"clusters/{cluster:d}/fill/")

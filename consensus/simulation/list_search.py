@@ -28,7 +28,17 @@ from consensus.protocol.types import NodeId, majority
 from consensus.simulation.breadth_first import BreadthFirstSearch, Found, Step
 from consensus.simulation.small_world import ViolationError
 
-SAFEGUARDS: Final = ("ticket", "sealed", "ask-on", "count", "held", "unused", "own-list", "carry", "catch-up")
+SAFEGUARDS: Final = (
+    "ticket",
+    "sealed",
+    "ask-on",
+    "count",
+    "held",
+    "enrolled",
+    "own-list",
+    "carry",
+    "catch-up",
+)
 """What a search can leave out, to show that it is needed."""
 _EMPTY: Final = Standing(0, votes=False)
 
@@ -138,8 +148,7 @@ class ListSearch(BreadthFirstSearch[State]):
             return
         for seal in state.joins:
             is_held = all(seal.id in node.taken for node in state.nodes if node.cluster == 2)
-            is_new = is_unused(seal.listed[1], state.decided)
-            if (is_held or self._without == "held") and (is_new or self._without == "unused"):
+            if (is_held or self._without == "held") and is_unused(seal.listed[1], state.decided):
                 yield replace(state, decided=state.decided | {seal.listed[1]})
         if self._scope.retires and self._serves(state, 2):
             yield replace(
@@ -191,7 +200,8 @@ class ListSearch(BreadthFirstSearch[State]):
 
     def _begins(self, state: State, me: NodeId) -> Iterator[State]:
         node = state.nodes[me]
-        news = [(seal, False) for seal in state.joins if seal.listed[1] in state.acted]
+        takes_any = self._without == "enrolled" and bool(state.acted)
+        news = [(seal, False) for seal in state.joins if takes_any or seal.listed[1] in state.acted]
         news += [(state.reset, False)] if state.reset and state.has_begun else []
         for peer in state.nodes:
             if peer.cluster == node.cluster and peer.own.votes:

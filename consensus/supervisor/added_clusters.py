@@ -27,6 +27,8 @@ class AddedCluster(msgspec.Struct, frozen=True):
     keys: tuple[str, ...] = ()
     """The idempotency keys of the requests that have begun or continued the adding."""
     is_complete: bool = False
+    replaces: ClusterId = 0
+    """The cluster that is resized by being drained and retired into this one."""
 
 
 class _Document(msgspec.Struct):

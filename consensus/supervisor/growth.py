@@ -64,6 +64,10 @@ class GrowthStatus(msgspec.Struct, frozen=True):
     """Why it has stopped."""
     droppable: tuple[ClusterId, ...] = ()
     """The clusters that starting over would drop; empty if this bank cannot start over."""
+    owns_file: bool = False
+    """Whether the topology is the supervisor's to change, and not a user's file."""
+    resizing: tuple[ClusterId, ClusterId] | None = None
+    """A cluster that still serves, and the one that is to take its place. The site moves the accounts."""
 
 
 class Processes(Protocol):
@@ -89,10 +93,20 @@ class Growth:
         self._step = self._failure = ""
 
     def status(self) -> GrowthStatus:
-        status, unfinished = GrowthStatus(droppable=self._droppable()), self._unfinished()
+        status = GrowthStatus(
+            droppable=self._droppable(), owns_file=self._owns_file(), resizing=self._resizing()
+        )
+        unfinished = self._unfinished()
         if unfinished is None:
             return replace(status, refusal=self._refusal(self._usual_size()))
         return replace(status, cluster=unfinished.id, step=self._step, failure=self._failure)
+
+    def _owns_file(self) -> bool:
+        return self._users_file is None and len(nodes_by_host(self._bank.topology)) == 1
+
+    def _resizing(self) -> tuple[ClusterId, ClusterId] | None:
+        serving = self._bank.topology.cluster_by_id
+        return next(((each.replaces, each.id) for each in self._added if each.replaces in serving), None)
 
     def _unfinished(self) -> AddedCluster | None:
         return next((cluster for cluster in reversed(self._added) if not cluster.is_complete), None)
@@ -181,7 +195,38 @@ class Growth:
             except OSError as error:
                 raise GrowthError(f"no cluster can be added: {cause_of(error)}") from error
 
-    async def _begin_or_continue(self, key: str, size: int) -> ClusterId:
+    async def begin_resizing(self, cluster: ClusterId, size: int) -> ClusterId:
+        """Like :meth:`begin`, for a cluster that takes the place of ``cluster``. It can be repeated."""
+        async with self._beginning:
+            earlier = next((each for each in self._added if each.replaces == cluster), None)
+            if earlier and len(self._bank.topology.listed_by_id[earlier.id].nodes) != size:
+                raise GrowthError(
+                    f"cluster {earlier.id}, of another size, takes the place of cluster {cluster}"
+                )
+            if earlier and (earlier.is_complete or self._step):
+                return earlier.id
+            if not self._has_started:
+                raise GrowthError(_NOT_RUNNING)
+            if not earlier:
+                self._require_resizable(cluster, size)
+            return await self._begin_or_continue("", size, cluster)
+
+    def _require_resizable(self, cluster: ClusterId, size: int) -> None:
+        serving = self._bank.topology.cluster_by_id
+        if cluster not in serving:
+            raise GrowthError(f"cluster {cluster} is retired")
+        if len(serving[cluster].nodes) == size:
+            raise GrowthError(f"cluster {cluster} has that number of nodes already")
+        if resizing := self._resizing():
+            raise GrowthError(f"cluster {resizing[0]} is being resized; one at a time")
+        if unfinished := self._unfinished():
+            raise GrowthError(f"cluster {unfinished.id} is being added; finish that first")
+
+    def end_resizing(self, cluster: ClusterId) -> None:
+        """Both clusters stay."""
+        self._store([replace(each, replaces=0) if each.replaces == cluster else each for each in self._added])
+
+    async def _begin_or_continue(self, key: str, size: int, replaces: ClusterId = 0) -> ClusterId:
         is_new = self._unfinished() is None
         if is_new and (refusal := self._refusal(size) or self._lack_of_memory(size)):
             raise GrowthError(refusal)
@@ -192,7 +237,9 @@ class Growth:
                 await held.enter_async_context(admin.exclusive(TITLE))
             except ClientError as error:
                 raise GrowthError(str(error)) from error
-            cluster = self._extend_topology(admin.topology, key, size) if is_new else self._note_key(key)
+            cluster = (
+                self._extend_topology(admin.topology, key, size, replaces) if is_new else self._note_key(key)
+            )
             self._start(held.pop_all())
         return cluster
 
@@ -215,7 +262,7 @@ class Growth:
         finally:
             lock.release()
 
-    def _extend_topology(self, listed: Topology, key: str, size: int) -> ClusterId:
+    def _extend_topology(self, listed: Topology, key: str, size: int, replaces: ClusterId) -> ClusterId:
         """``listed`` has the bank's own list, in which a restore may have used further ids."""
         file = self._bank.topology
         further = (cluster for cluster in listed.retired if cluster.id not in file.listed_by_id)
@@ -223,7 +270,10 @@ class Growth:
         hosts = [before.clusters[0].nodes[0].host] * size
         all_ports = [node.port for node in before.nodes.values()] + ports.free_ports(len(hosts), hosts[0])
         topology = topology_file.with_ports(with_new_cluster(before, hosts), all_ports)
-        added = [*self._added, AddedCluster(topology.clusters[-1].id, (key,) if key else ())]
+        added = [
+            *self._added,
+            AddedCluster(topology.clusters[-1].id, (key,) if key else (), replaces=replaces),
+        ]
         added_clusters.store(self._bank.folder, added)
         self._bank.folder.store_topology(topology)
         self._added, self._bank.topology = added, topology
@@ -255,7 +305,7 @@ class Growth:
         return topology.with_clusters(replace(cluster, retired_into=0, retired_in=0) for cluster in first)
 
     def _why_no_start_over(self) -> str:
-        if self._users_file is not None or len(nodes_by_host(self._bank.topology)) > 1:
+        if not self._owns_file():
             return (
                 "the bank runs from your topology file, which it does not edit. For a new bank, take the "
                 "added clusters out of that file, and start it with empty data folders"

@@ -449,7 +449,7 @@ class Supervisor:
     def handle(self, request: dict[str, Any]) -> Any:
         """Execute a request from the control socket; returns the status of the node, or of all processes.
 
-        For ``grow`` and ``start-over``, it returns an awaitable of the added cluster or of the new bank.
+        For ``grow``, ``resize`` and ``start-over``, it returns an awaitable of the new cluster or bank.
 
         Raises:
             ValueError: the operation does not exist.
@@ -466,6 +466,10 @@ class Supervisor:
             return self._start_over(str(request.get("key", "")))
         if op == "grow":
             return self._growth.begin(str(request.get("key", "")), int(request.get("size", 0)))
+        if op == "resize":
+            return self._growth.begin_resizing(int(request["cluster"]), int(request["size"]))
+        if op == "end-resize":
+            return self._growth.end_resizing(int(request["cluster"]))
         actions: dict[str, Callable[[SupervisedProcess], None]] = {
             "kill": SupervisedProcess.kill,
             "restart": SupervisedProcess.restart,

@@ -140,7 +140,7 @@ async def test_empty_nodes_that_join_in_the_middle_of_a_restore_keep_their_uploa
     async def after_they_have_joined(admin, *arguments, **options):
         monkeypatch.undo()
         for node in (1, 2):
-            bank.nodes[node].node.hear_of(1, "", is_from_member=True)
+            bank.nodes[node].node.hear_of(1, "", lives={})
         return await begin_anew(admin, *arguments, **options)
 
     monkeypatch.setattr(AdminClient, "begin_anew", after_they_have_joined)

@@ -79,10 +79,15 @@ async def test_bank_gains_a_cluster_while_it_serves_transfers(tmp_path: Path) ->
 
             assert await form(grown_topology, SECRET), "only the new cluster needs to be formed"
             await admin.wait_leaders([2], grown_topology.nodes, WAIT_S)
-            async with asyncio.TaskGroup() as group, service_manager(bank, grown_topology):
+            async with (
+                asyncio.TaskGroup() as group,
+                service_manager(bank, old_topology),
+                service_manager(new_cluster, grown_topology),
+            ):
                 group.create_task(send_transfers())
                 reports: list[str] = []
-                await restart_original_nodes(bank, admin, reports)
+                async with AdminClient(old_topology, SECRET) as with_old_file:
+                    await rollout(with_old_file, reports.append, restart_timeout_s=WAIT_S)
                 round_trips_after_rollout = round_trips
                 await admin.wait_leaders([1, 2], grown_topology.nodes, WAIT_S)
 
@@ -99,7 +104,7 @@ async def test_bank_gains_a_cluster_while_it_serves_transfers(tmp_path: Path) ->
                 async with asyncio.timeout(WAIT_S):
                     assert await mover.run() == "done"
                 stop_load.set()
-            assert round_trips_after_rollout > 0 and reports[0].startswith("node ") and len(reports) == 3
+            assert round_trips_after_rollout > 0 and reports[0].startswith("node ") and len(reports) == 6
             payment = await client.transfer(7, 8, 30, deadline_s=WAIT_S)
             assert (payment.outcome, payment.clusters) == ("committed", (2, 1)), (
                 "a client with the old topology discovers the new cluster"
@@ -121,14 +126,6 @@ async def test_bank_gains_a_cluster_while_it_serves_transfers(tmp_path: Path) ->
     finally:
         await bank.close()
         await new_cluster.close()
-
-
-async def restart_original_nodes(bank: Bank, admin: AdminClient, reports: list[str]) -> None:
-    """Restart the nodes of the original cluster one by one."""
-    async with AdminClient(
-        msgspec.structs.replace(admin.topology, clusters=admin.topology.clusters[:1]), SECRET
-    ) as old_cluster_admin:
-        await rollout(old_cluster_admin, reports.append, restart_timeout_s=WAIT_S)
 
 
 @pytest.mark.long

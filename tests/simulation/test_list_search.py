@@ -15,7 +15,7 @@ FINDINGS = {
     "ask-on": ("add-and-retire", DROPPED),
     "count": ("add-and-reset", DROPPED),
     "held": ("add-three", AGAIN),
-    "unused": ("two-adds", AGAIN),
+    "enrolled": ("two-adds", AGAIN),
     "own-list": ("add-and-reset", CROSSED),
     "carry": ("add-and-reset", CROSSED),
     "catch-up": ("add-and-reset", DROPPED),

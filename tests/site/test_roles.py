@@ -31,7 +31,11 @@ CHANGED_BY_ADMINS: Final = {
     "/reset/start-over/",
     "/lost-keys/",
     "/api/lost-keys/accept/",
-    *(f"/{root}/clusters/1/{command}/" for root in ("api", "shards") for command in ("drain", "rejoin")),
+    *(
+        f"/{root}/clusters/1/{command}/"
+        for root in ("api", "shards")
+        for command in ("drain", "rejoin", "retire", "resize")
+    ),
 }
 """Here the other methods need an admin."""
 CHANGED_BY_TELLERS: Final = {

@@ -339,7 +339,7 @@ EXEMPT_ROUTES = {
     "api-partitions", "api-partition", "partitions", "partition", "partition-cancel", "by-hand",
     "sign-in", "sign-out", "tokens", "token-revoke", "cluster", "consensus-first", "consensus", "help",
     "people", "person", "api-clusters", "cluster-add", "start-over", "move-effect", "api-loaded", "books",
-    "api-renewals", "api-cluster-retire", "cluster-retire",
+    "api-renewals", "api-cluster-retire", "cluster-retire", "api-cluster-resize", "cluster-resize",
 }  # fmt: skip
 """Routes that need no scenario: they do not change the bank, or they treat a POST like a GET.
 

@@ -20,7 +20,7 @@ export function whatBecameOf({ picture, run, batches }, now, head) {
   const [then, sizes] = [ownersAfter(picture, flipped), sizesAfter(picture, flipped)];
   const owners = presentOwners(head, picture, now);
   const stays = (dot) => !owners || owners[dot] === then[dot];
-  const hasSize = (cluster, index) => now.sizes[now.clusters.indexOf(cluster)] === sizes[index];
+  const hasSize = (cluster, index) => (now.sizes[now.clusters.indexOf(cluster)] ?? 0) === sizes[index];
   const hasGrown = now.sizes.reduce((sum, size) => sum + size, 0) > picture.accounts;
   const hasMoved = ![...then.keys()].every(stays) || !(hasGrown || picture.clusters.every(hasSize));
   const since = hasMoved ? "moved" : hasGrown ? "opened" : "";

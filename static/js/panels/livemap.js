@@ -180,8 +180,10 @@ export class LiveMap extends EventTarget {
     else if (!active && isPlanOrResult(this.content.run) && this.#hasBankChanged(now, ofClusters)) this.#turnTo("");
   }
 
-  #hasBankChanged({ states, adding }, { drained, down }) {
-    const { run, down: wasDown = [] } = this.content;
+  #hasBankChanged({ clusters, states, adding }, { drained, down }) {
+    const { run, picture, down: wasDown = [] } = this.content;
+    // A cluster that is resized retires while its drain still plays.
+    if (picture?.clusters.some((cluster) => !clusters.includes(cluster))) return !this.map.player.isPlaying;
     const { inc, moves } = this.store.head;
     const bank = JSON.stringify([inc, states.map((state) => state === "active"), Boolean(adding)]);
     const haveOthersMoved = moves.some(

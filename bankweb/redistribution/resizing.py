@@ -1,0 +1,102 @@
+"""Changes a cluster's number of nodes: adds one of the new size, drains the old one into it, and retires it.
+
+The supervisor records which cluster takes the place of which, and the bank's state says which step is next.
+So a site that starts finds a resizing that was interrupted, and goes on with it.
+"""
+
+import asyncio
+from functools import cache
+from typing import Final
+
+from bankweb.orchestration import growth, processes
+from bankweb.orchestration.bank import topology
+from bankweb.orchestration.node_connections import connections
+from bankweb.redistribution import clusters, retiring, steering
+from bankweb.redistribution.models import Redistribution
+from bankweb.redistribution.service import redistributions
+from bankweb.rest.problems import Problem
+from bankweb.tasks import start
+from consensus.protocol.types import ClusterId
+from consensus.redistribution.mover import ABORTED
+
+POLL_S: Final = 0.2
+RETRY_S: Final = 1.0
+RESUMED_BY: Final = "resizing"
+"""The actor of the steps that a site takes after its start."""
+
+
+class Resizing:
+    def __init__(self) -> None:
+        self.obstacle = ""
+        """Why the last step has failed; it is tried again."""
+        self._actor = RESUMED_BY
+        self._drain: Redistribution | None = None
+        self._task: asyncio.Task[None] | None = None
+
+    async def begin(self, cluster: ClusterId, size: int, actor: str) -> ClusterId:
+        """Returns the new cluster once it serves. The other steps follow in the background.
+
+        Raises:
+            Problem: there is no such cluster (404), or the supervisor refuses (409).
+        """
+        if cluster not in topology().listed_by_id:
+            raise Problem("not_found", f"there is no cluster {cluster}")
+        self._actor, self._drain = actor, None
+        try:
+            return await growth.add_in_place_of(cluster, size, actor)
+        finally:  # also if the caller has left
+            await self.resume()
+
+    async def drain(self) -> Redistribution | None:
+        """Wait for the drain that follows :meth:`begin`; None if it cannot start now."""
+        while True:
+            if self._drain or self.obstacle or self._task is None or self._task.done():
+                return self._drain
+            await asyncio.sleep(POLL_S)
+
+    async def resume(self) -> None:
+        if processes.has_supervisor() and (self._task is None or self._task.done()):
+            self._task = start(self._carry_on())
+
+    async def end(self, cluster: ClusterId) -> None:
+        """Leave both clusters as they are, if ``cluster`` is being resized."""
+        await processes.refresh()
+        if heir_of(cluster):
+            await processes.ask_supervisor("end-resize", cluster=cluster)
+
+    async def _carry_on(self) -> None:
+        while True:
+            try:
+                status = await processes.fresh_growth()
+                if status.resizing is None:
+                    self.obstacle = ""
+                    return
+                if not status.cluster:
+                    await self._take_next_step(*status.resizing)
+                self.obstacle = status.failure
+            except Problem as problem:
+                self.obstacle = problem.detail
+            await asyncio.sleep(RETRY_S if self.obstacle else POLL_S)
+
+    async def _take_next_step(self, cluster: ClusterId, heir: ClusterId) -> None:
+        if heir not in topology().listed_by_id:
+            await connections().follow_topology()
+        elif execution := redistributions().execution:
+            if execution.row.drained_cluster == cluster and execution.mover.state == ABORTED:
+                await self.end(cluster)
+        elif redistributions().active is None and (standing := (await clusters.standings()).get(cluster)):
+            if standing.is_known and standing.state == "drained":
+                await retiring.retire(cluster, heir, self._actor)
+            elif standing.state == "active" or standing.accounts:
+                self._drain = await steering.drain(cluster, self._actor, into=heir)
+
+
+def heir_of(cluster: ClusterId) -> ClusterId:
+    """The cluster that is taking its place, as of the last ``processes.refresh``; 0 if none is."""
+    status = processes.growth()
+    return status.resizing[1] if status and status.resizing and status.resizing[0] == cluster else 0
+
+
+@cache
+def resizing() -> Resizing:
+    return Resizing()
