@@ -45,9 +45,10 @@ def adopted(contents: Contents, topology: Topology) -> tuple[Cluster, ...]:
         former = [each for each in sizes if metadata.heir_of(each) == id]
         heirs[id] = min(former or sizes, key=sizes.__getitem__)
         sizes[heirs[id]] += len(contents.states[id].accounts)
+    ranges = {id: metadata.clusters[str(id)] for id in unknown}
     return tuple(
-        Cluster(id, (), *metadata.clusters[str(id)], retired_into=heirs.get(id) or metadata.heir_of(id))
-        for id in unknown
+        Cluster(id, (), first, last, retired_into=heirs.get(id) or metadata.heir_of(id))
+        for id, (first, last) in ranges.items()
     )
 
 

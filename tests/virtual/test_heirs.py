@@ -9,6 +9,7 @@ from unittest import mock
 import pytest
 
 from consensus.client import formation
+from consensus.client.bulks import decode_progress
 from consensus.client.history import copies_filled
 from consensus.core.bank.sessions import FORGETFUL
 from consensus.core.migration.destination import Destination
@@ -209,7 +210,9 @@ async def test_a_backup_from_the_start_restores_after_no_first_cluster_is_left(b
     for cluster in (1, 2, 3):
         await switch_off(bank, cluster, 4)
     await pay(bank, EVERYWHERE)
+    bank.kill(4)
     await restore(bank)
+    bank.start(4)  # it has missed the restore, and then node 6 is the only one with the folded state
     await lose_disk(bank, 5)
     assert (await audited(bank), await books(bank)) == saved
     assert (await archive.add()).transfers == 1
@@ -249,8 +252,18 @@ async def test_a_backup_after_adding_and_retiring_restores_here_and_on_a_new_mac
 @on_virtual_bank(SINGLES)
 async def test_a_restored_bank_knows_which_bulks_of_a_retired_cluster_it_holds(bank, is_saved_before):
     async def pay_in_bulk():
+        """Its progress with the outcome, and from before, which only a resolve can complete."""
+        saved = []
+
+        async def note(progress):
+            saved.append(progress)
+            if decode_progress(progress).decisions:
+                raise OSError  # so the nodes keep the outcome
+
         async with bank.client() as client:
-            return (await client.transfer_many([1, 2], [2, 3], [1, 1], keep=True)).progress
+            with pytest.raises(OSError):  # noqa: PT011
+                await client.transfer_many([1, 2], [2, 3], [1, 1], save=note)
+        return saved[-1], next(each for each in saved if decode_progress(each).flights)
 
     await named(bank)
     kept = await pay_in_bulk()
@@ -261,8 +274,8 @@ async def test_a_restored_bank_knows_which_bulks_of_a_retired_cluster_it_holds(b
     await (switch_off(bank, 1, 2) if is_saved_before else another_machine(bank))
     await restore(bank)
     async with bank.client() as client:
-        results = [await client.transfer_many([1, 2], [2, 3], [1, 1], resume=each) for each in (kept, undone)]
-        assert [each.statuses.count("committed") for each in results] == [2, 0]
+        results = [await client.resolve_many(progress) for progress in (*kept, *undone)]
+        assert [set(each.statuses) for each in results] == [{"committed"}] * 2 + [{"not_run"}] * 2
         assert await client.balances([1, 3]) == {1: 99, 3: 101}
 
 

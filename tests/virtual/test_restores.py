@@ -7,7 +7,9 @@ from dataclasses import replace
 from itertools import product
 
 import pytest
+from msgspec.structs import replace as replace_fields
 
+from consensus.client import formation
 from consensus.client.admin_client import AdminClient
 from consensus.supervisor import backup
 from tests.sweeps import sweep
@@ -180,11 +182,11 @@ async def test_a_bulk_that_a_slow_save_has_delayed_past_a_restore_deletes_no_out
 
 async def grow(bank):
     (cluster,) = Setup(clusters=2).topology().clusters[1:]
-    for node in list(bank.nodes):
-        await bank.stop(node)
-    bank.topology = bank.topology.with_cluster(2, cluster.nodes)
-    for node in bank.topology.nodes:
-        bank.start(node, bootstrap=True)
+    bank.topology = replace_fields(bank.topology.with_cluster(2, cluster.nodes), init=True)
+    for node in cluster.members:
+        bank.start(node)
+    await asyncio.sleep(0.5)
+    await formation.form(bank.topology, bank.secret)
     await bank.healthy()
 
 
