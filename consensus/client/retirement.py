@@ -102,5 +102,7 @@ async def _repeat(step: Callable[[], Awaitable[str]], report: Report) -> None:
         if awaited not in since_s:
             report(awaited)
         if time.monotonic() - since_s.setdefault(awaited, time.monotonic()) > STALL_S:
-            raise OperatorError(f"{awaited}; start the nodes that are down, and repeat this")
+            raise OperatorError(
+                f"after {STALL_S:g} s, {awaited}. Start any node that is down, and repeat this to go on"
+            )
         await asyncio.sleep(POLL_S)

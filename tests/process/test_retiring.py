@@ -6,7 +6,7 @@ from consensus.client import ClientError, connect
 from consensus.client.site_clusters import Clusters
 from tests.process.growing import HUB, checked_load, supervisor_status, wait_until_ready
 from tests.process.served import runbank
-from tests.process.test_steering import BALANCE, check_statements, command, persistently, sizes
+from tests.process.test_steering import BALANCE, check_statements, command, sizes
 from tests.waiting import until_blocking
 
 pytestmark = pytest.mark.timeout(600)
@@ -22,6 +22,7 @@ def test_two_of_three_clusters_retire_under_load(tmp_path):
     with runbank(data_dir, *options) as bank:
         clusters = Clusters(bank.url)
         wait_until_ready(bank, 3)
+        first_file = (data_dir / "nodes.yaml").read_text()
         with checked_load(data_dir) as load:
             for into, reason in ((2, "drain it first"), (1, "its own heir"), (9, "no cluster 9")):
                 with pytest.raises(ClientError, match=reason):
@@ -37,10 +38,21 @@ def test_two_of_three_clusters_retire_under_load(tmp_path):
             until_blocking(lambda: running_nodes(data_dir) == [3])
             wait_until_ready(bank, 1)
             assert load.unanswered == []
+        command("rollout", "--bank", data_dir)
+        wait_until_ready(bank, 1)
         check_statements(data_dir, load._recorder.events, range(HUB, ACCOUNTS + 1, 30))
+    (data_dir / "nodes.yaml").write_text(first_file)  # as if the bank had been killed before it wrote that
     with runbank(data_dir, *options) as bank, connect(data_dir) as client:
-        assert running_nodes(data_dir) == [3]
+        until_blocking(lambda: running_nodes(data_dir) == [3])
         assert sum(client.balances(range(1, ACCOUNTS + 1)).values()) == ACCOUNTS * BALANCE
-        assert [(each.id, each.accounts) for each in persistently(Clusters(bank.url).states)] == [
-            (3, ACCOUNTS)
-        ]
+    with runbank(data_dir, *options) as bank:
+        assert running_nodes(data_dir) == [3]
+        wait_until_ready(bank, 1)
+        status, problem = bank.rest("POST", "testsets/", {"content": "1,(1,2,3),[n1]", "bank": "live"})
+        assert status == 409 and "cluster 1, which is retired" in problem["detail"]
+        assert "cluster 1, which is retired" in bank.rest("GET", "scenarios/")[1]["results"][0]["misfit"]
+        path = f"benchmarks/{bank.rest('POST', 'benchmarks/', {'bank': 'live', 'duration': 1})[1]['id']}/"
+        until_blocking(
+            lambda: bank.rest("GET", path)[1]["status"] not in ("queued", "running"), timeout_s=120
+        )
+        assert bank.rest("GET", path)[1]["status"] == "done", bank.rest("GET", path)
