@@ -113,7 +113,8 @@ def check_statements(data_dir, events, accounts):
         if operation.outcome == "info":
             unknown.add(operation.id)
         for account, change in operation.invoke.legs if operation.outcome == "ok" else ():
-            told[account][operation.id] = change
+            if change:  # a read names its accounts too
+                told[account][operation.id] = change
     with connect(os.fspath(data_dir)) as client:
         for account in accounts:
             statement, listed = client.statement(account), Counter()
