@@ -93,7 +93,7 @@ def _view(column: array[int]) -> Integers:
 
 
 def _all(flags: NDArray[np.bool_]) -> bool:
-    """``flags.all()``, which takes three times as long to get going."""
+    """The same as ``flags.all()``, which has three times the overhead per call."""
     return False not in flags.tobytes()
 
 

@@ -1,4 +1,4 @@
-"""The steps of a bulk as plain loops. They define its result, which ``bulk_arrays.py`` only gets faster.
+"""The steps of a bulk as plain loops. They define its result; ``bulk_arrays.py`` computes the same faster.
 
 *Legs* are (account, delta) pairs in ascending order of the accounts, and *values* are (version, balance)
 pairs. A commit raises the version of every account in the legs, even if its delta is 0.
@@ -128,7 +128,7 @@ def apply(accounts: Accounts, legs: Pairs, *, commit: bool, hold: bool = False) 
 
 
 def settle(accounts: Accounts, legs: Pairs, *, commit: bool) -> None:
-    """Commit or undo provisional deltas, and let the accounts go."""
+    """Commit or undo provisional deltas, and unlock the accounts."""
     for id, delta in zip(unpack(legs.firsts), unpack(legs.seconds), strict=True):
         if commit:
             accounts[id].version += 1

@@ -55,9 +55,9 @@ type Values = tuple[int, int]
 
 
 class Disbanded(Struct):
-    """The members that a convoy has left without an outcome, and the accounts at which it timed out.
+    """The members of a failed convoy that must run again, and the accounts at which it timed out.
 
-    If a participant has voted no for its values, ``sound`` has the members that were not the cause.
+    If a participant voted no for funds or a condition, ``sound`` has the members that were not the cause.
     """
 
     convoy: TxId
@@ -67,7 +67,7 @@ class Disbanded(Struct):
 
 
 class Trial:
-    """Runs the parts that transactions have in one cluster, one after the other, and changes no account."""
+    """A dry run of transactions in order, limited to one cluster's legs and conditions."""
 
     def __init__(self, cluster: ClusterId, look_up: Callable[[AccountId], Values | None]) -> None:
         self._cluster, self._look_up = cluster, look_up
@@ -95,7 +95,7 @@ class Trial:
         return 0
 
     def run_alone(self, item: CrossItem) -> int:
-        """Its status if none had run before it."""
+        """The status that ``item`` would get if no other transaction had run in this trial."""
         return Trial(self._cluster, self._look_up).run(item)
 
 
@@ -108,7 +108,7 @@ def values_if_free(state: BankState, account: AccountId) -> Values | None:
 
 
 def is_new(state: BankState, session_id: SessionId, number: int) -> bool:
-    """Whether a transaction may start: its session takes it, and no attempt has committed or still may."""
+    """Whether a transaction may start: its session accepts it, and no attempt has committed or is open."""
     session, tx = state.sessions.get(session_id), tx_id((session_id, number))
     if session is None or number in session.outcomes or not session.accepts(number):
         return False
@@ -178,7 +178,7 @@ def decided_by(state: BankState, entry: Decide) -> list[tuple[Prepared, DecideRo
 
 
 def free_values(state: BankState, row: PrepareRow, locked: Container[AccountId]) -> tuple[int, ...]:
-    """For the vote of a convoy that has timed out: the version and balance of each account not to blame."""
+    """The versions and balances for the vote on a convoy that timed out. (-1, -1) marks a locked account."""
     if not row.session.endswith(CONVOY_SUFFIX):
         return ()
     values: list[int] = []
@@ -191,7 +191,7 @@ def free_values(state: BankState, row: PrepareRow, locked: Container[AccountId])
 def answer_members(
     state: BankState, slot: Slot, index: int, ballot: Ballot, convoy: Prepared, decision: DecideRow
 ) -> tuple[list[Applied], Disbanded]:
-    """After the decision, give each member the outcome that it would have had right after the one before."""
+    """After the decision, give each member its outcome, as if the members had run one by one."""
     answers: dict[SessionId, Applied] = {}
     rest = Disbanded(convoy.tx, [], [], set())
     shares = _aborts(state, convoy, decision, rest) if decision.status else _commits(convoy, decision)
@@ -214,7 +214,7 @@ def answer_members(
 
 
 type _Share = tuple[int, Member, CrossItem, int, Flat, tuple[int, ...]]
-"""A member with its index before it. Then come the ``status``, ``legs`` and ``parts`` of its outcome."""
+"""A member's index, the member, its transaction, and ``status``, ``legs`` and ``parts`` of its outcome."""
 
 
 def _commits(convoy: Prepared, decision: DecideRow) -> Iterator[_Share]:

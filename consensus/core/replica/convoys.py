@@ -1,4 +1,4 @@
-"""Forms convoys at the leader: a transaction that is about to be proposed takes along those that wait for it.
+"""Forms convoys at the leader: a transaction about to be proposed takes along the waiters behind it.
 
 docs/protocol/convoys.md has the rules, and ``bank/convoy.py`` applies a convoy.
 """
@@ -47,7 +47,7 @@ class Convoys:
         self._arrivals: dict[TxId, dict[TxId, int]] = {}
         """For each open convoy, when its members first arrived at this leader."""
         self._locked_until_us: dict[AccountId, int] = {}
-        """The accounts at which a convoy has lately timed out."""
+        """The accounts at which a convoy has timed out, and until when their transactions are kept apart."""
         self._reruns: set[AccountId] = set()
         """An account of each transaction that was queued to run again since :meth:`form` last looked."""
 
@@ -99,7 +99,7 @@ class Convoys:
         return members
 
     def _trial(self, state: BankState, scheduler: WoundWait) -> Trial:
-        """It starts from the accounts as the decisions that hand them over will leave them."""
+        """A dry run that starts from the balances after the decisions which are already proposed."""
         handed_over = scheduler.handed_over
         committed: dict[AccountId, Values] = {}
 
@@ -117,7 +117,7 @@ class Convoys:
         return Trial(self._ctx.cluster.id, look_up)
 
     def _company(self, request: Transaction) -> Hashable:
-        """Transactions share a convoy only if this is equal, so that none suffers another's trouble."""
+        """Only transactions with the same key share a convoy, so that one likely to fail delays no others."""
         locked, deaf, now_us = self._locked_until_us, self._ctx.deaf_since_us, self._ctx.now_us
         is_locked = bool(locked) and any(locked.get(account, 0) > now_us for account in request.accounts)
         needed_deaf = frozenset(deaf.keys() & _item(request).homes) if deaf else None
@@ -156,7 +156,7 @@ class Convoys:
         session = self._ctx.first_nonce.to_bytes(SESSION_BYTES - len(CONVOY_SUFFIX)) + CONVOY_SUFFIX
         tx = id_traced_like(members, session, self._formed)
         self._arrivals[tx] = {each.tx: each.arrived_us for each in requests}
-        # Older than each member, since its id must not put it behind their reservations.
+        # Older than each member. With an equal age, a tie on the id could let their reservations block it.
         began_us = max(min(member.began_us for member in members) - 1, _INT64_MIN)
         scheduler.claim(replace(requests[0], tx=tx, accounts=accounts_in(legs), began_us=began_us))
         self._ctx.counters["convoys"] += 1
@@ -170,7 +170,7 @@ class Convoys:
 
 
 def conditions_at_participants(items: list[CrossItem], own: ClusterId) -> tuple[int, ...]:
-    """What the accounts of other clusters must be before ``items``, for each to commit after the one before.
+    """The conditions that accounts of other clusters must meet at first, for ``items`` to commit in order.
 
     For example, an account that pays 3 and then 4 must have 7. So participants need not know the members.
     """

@@ -1,7 +1,7 @@
 """Gives transactions their ages, by a hybrid logical clock (Kulkarni and others, 2014).
 
-The clock follows the wall clock, but never goes back, and jumps past each age that it hears of. So whoever
-arrives after this leader has heard of a waiter is younger, however wrong the wall clocks are.
+The clock follows the wall clock, but never goes back, and jumps past each age that it hears of. So once this
+leader has heard of a waiting transaction, every new one is younger, however wrong the wall clocks are.
 """
 
 from typing import Final
@@ -30,7 +30,7 @@ class Ages:
         return began_us
 
     def of_bulk(self, stamp_us: int) -> int:
-        """A cancelled bulk comes again from its client, with the same stamp, and keeps its age."""
+        """A client resends a cancelled bulk with the same ``stamp_us``, so the bulk keeps its age."""
         if not stamp_us:
             return self.next()
         if stamp_us not in self._by_stamp:

@@ -1,4 +1,4 @@
-"""How requests start, whichever policy makes the others wait. One starts with all its accounts or none."""
+"""What all policies for waiting share. A request starts with all its accounts at once, or waits."""
 
 from abc import abstractmethod
 from collections.abc import Callable, Collection, Iterable
@@ -33,9 +33,9 @@ class Participating(Protocol):
 
 class Scheduler(LockTable):
     has_convoys: ClassVar[bool]
-    """Whether transactions also claim their accounts in other clusters, so that they gather here."""
+    """Whether transactions also claim accounts of other clusters, and so queue here and form convoys."""
     participant: Participating
-    """It is made after the scheduler, and sets this field."""
+    """The participant is created after the scheduler, and sets this field."""
 
     def __init__(
         self, ctx: Context, groups: Groups, state: Callable[[], BankState], coordinator: Coordinating
@@ -60,21 +60,21 @@ class Scheduler(LockTable):
 
     @abstractmethod
     def is_free(self, accounts: Iterable[AccountId], takes_locks: bool = True) -> bool:
-        """Whether a request for ``accounts`` could start whatever its age: the usual case."""
+        """Whether a request for ``accounts`` could start at once, however young it is."""
 
     @abstractmethod
     def is_awaited(self, account: AccountId) -> bool: ...
 
     @abstractmethod
     def _admit(self, request: Request) -> None:
-        """Make a waiter of it, or start it."""
+        """Start ``request``, or add it to the waiters."""
 
     @abstractmethod
     def withdraw(self, waiter: Waiter) -> Request: ...
 
     @abstractmethod
     def dispatch(self) -> None:
-        """Start the waiters that wait for nothing any more."""
+        """Start the waiters whose accounts have become free."""
 
     @abstractmethod
     def wake_us(self) -> int: ...
@@ -83,16 +83,16 @@ class Scheduler(LockTable):
     def on_timer(self) -> None: ...
 
     def on_pending(self, txs: Collection[TxId]) -> None:
-        """Their coordinator has answered that ``txs`` are undecided."""
+        """The coordinator of ``txs`` has answered that they are undecided."""
 
     def on_prepare_repeated(self, tx: TxId, began_us: int) -> None:
-        """A vote on a transaction that :meth:`is_pending` was asked for again."""
+        """The coordinator has repeated the TxPrepare of a transaction that still waits here."""
 
     def on_reservations(self, message: TxReserve) -> None:
         """Another cluster asks this one to keep accounts free for its waiters."""
 
     def on_stall(self, span_us: int) -> None:
-        """This process has stood still."""
+        """This process was paused for ``span_us``, which must not count as another cluster's silence."""
 
     def on_log_busy(self) -> None:
         """A step begins with proposals in flight."""
@@ -102,10 +102,10 @@ class Scheduler(LockTable):
         return []
 
     def flush(self) -> None:
-        """Send what other clusters must know. The prepares of this step have been sent."""
+        """Send the scheduler's messages to other clusters. Call this after the step's prepares are sent."""
 
     def overdue_accounts(self) -> set[AccountId]:
-        """The accounts that bulks must leave alone for now, since they lock without waiting."""
+        """The accounts of long-waiting transactions. Bulks do not queue, so they must leave these alone."""
         return set()
 
     # --- starting ----------------------------------------------------------------------------
@@ -120,7 +120,7 @@ class Scheduler(LockTable):
         return all(not is_open(bulk.tx) if bulk.coordinates else is_decided(bulk) for bulk in bulks)
 
     def request(self, request: Request, is_bulk: bool = False) -> bool:
-        """Start it, or let it wait. Returns False if too many wait, or its transaction does already."""
+        """Start or queue ``request``. Returns False if too many wait, or its transaction already waits."""
         if (is_bulk and self.is_log_clear()) or self.is_free(request.accounts):
             self._start(request)
             return True
@@ -150,7 +150,7 @@ class Scheduler(LockTable):
             self.release(tx, request.accounts)
 
     def pause(self, accounts: frozenset[AccountId]) -> None:
-        """For the sake of a read, prepares claim ``accounts`` but do not run. The empty set ends that."""
+        """Postpone prepares on ``accounts``, so that a read finds them unlocked. An empty set ends this."""
         self.paused = accounts
         if not accounts:
             postponed, self._postponed = self._postponed, {}
@@ -160,7 +160,7 @@ class Scheduler(LockTable):
     # --- turns -------------------------------------------------------------------------------
 
     def take_turn(self, name: TxId, account: AccountId, start: Callable[[], object]) -> None:
-        """A turn is older than everybody. If it times out, it goes on without its account.
+        """Claim ``account`` ahead of its whole queue, then call ``start``. A timeout calls ``start`` too.
 
         ``name`` must be no transaction's id. The claim lasts until :meth:`end_turn`.
         """
@@ -180,14 +180,18 @@ class Scheduler(LockTable):
         return [turn.accounts[0] for name, turn in self._turns.items() if name != besides]
 
     def _is_too_early_for_a_turn(self, account: AccountId) -> bool:
-        """Bulks and moves look at the applied locks, and a bulk takes its own without a claim."""
+        """A turn must find the account unlocked when its entry is applied.
+
+        A bulk in flight may yet lock the account without a claim, and a lock that was handed over is
+        not released yet.
+        """
         return bool(self.bulk_slot) or account in self.handed_over
 
     def on_bulk_proposed(self, slot: Slot) -> None:
         self.bulk_slot = slot
 
     def on_applied(self, batch: Batch, results: list[Result]) -> None:
-        """Call :meth:`dispatch` once the requests that must run again have been made."""
+        """The caller must then repeat the requests that have to run again, and call :meth:`dispatch`."""
         if self._state().slot == self.bulk_slot:
             self.bulk_slot = 0
         if self._turns:

@@ -1,7 +1,7 @@
-"""The lines in which waiters stand, oldest first, and what the first of each line has reserved.
+"""The lock queues, here called *lines*, and the accounts that the first waiter of each line has reserved.
 
-A waiter stands in one line, at an account that is in its way. Only the first of a line is ever examined, so
-what a waiter costs does not grow with its line.
+A waiter stands in one line, at an account that blocks it. Lines are sorted oldest first. Only the first
+waiter of a line is ever examined, so the work for each waiter does not grow with the line's length.
 """
 
 from bisect import bisect_left, insort
@@ -15,8 +15,8 @@ from consensus.protocol.types import AccountId
 LOCAL, TURN, LOCKING = KINDS = range(3)
 """An account has a line for each kind of waiter, and serves them in this order.
 
-A transaction within the cluster takes no lock, and so costs the others nothing. In a shared line, a stream
-of those or of turns would keep the oldest transaction from being the first.
+LOCAL is a transaction within the cluster, which takes no lock and so delays nobody. LOCKING is one across
+clusters. In a shared line, a stream of the other two kinds could keep it from ever reaching the front.
 """
 
 type LineName = tuple[int, AccountId]
@@ -30,7 +30,7 @@ def kind_of(waiter: Waiter) -> int:
 
 
 class Lines:
-    """Others may read its public fields, and write none."""
+    """The public fields are read-only for other classes."""
 
     def __init__(self) -> None:
         self.clear()
@@ -38,9 +38,9 @@ class Lines:
     def clear(self) -> None:
         self.by_kind: list[dict[AccountId, list[Waiter]]] = [{} for _ in KINDS]
         self.reserved: dict[AccountId, list[Waiter]] = {}
-        """For each account, the firsts of lines that need it."""
+        """For each account, the waiters that need it and are first in their line."""
         self.changed: set[LineName] = set()
-        """The lines whose first may be able to go on."""
+        """The lines whose first waiter may no longer be blocked."""
 
     def first(self, name: LineName) -> Waiter | None:
         kind, account = name
@@ -67,7 +67,7 @@ class Lines:
             self._replace_first(line[1] if len(line) > 1 else None, waiter)
 
     def leave(self, waiters: Iterable[Waiter]) -> None:
-        """Takes many at once, so that those in between need not reserve anything."""
+        """Remove all ``waiters`` at once, so that reservations are updated only once for each line."""
         former_firsts: dict[LineName, Waiter] = {}
         for waiter in waiters:
             kind = kind_of(waiter)
@@ -95,13 +95,13 @@ class Lines:
             self.changed.add((kind_of(first), first.waits_at))
 
     def wake(self, accounts: Iterable[AccountId]) -> None:
-        """Mark the lines whose first needs one of ``accounts``."""
+        """Mark as changed the lines whose first waiter needs one of ``accounts``."""
         for account in self.reserved.keys() & accounts:
             for first in self.reserved[account]:
                 self.changed.add((kind_of(first), first.waits_at))
 
     def take_changed(self) -> list[LineName]:
-        """By kind, and then by the age of their first."""
+        """Return and clear the changed lines, sorted by kind and then by the age of their first waiter."""
         changed, self.changed = self.changed, set()
         ranked = [(name[0], first.age, name) for name in changed if (first := self.first(name))]
         return [name for _, _, name in sorted(ranked)]

@@ -1,8 +1,10 @@
-"""Who holds an account, as the leader sees it.
+"""Which transaction holds each account, as the leader sees it.
 
-An account is *held* while a prepared transaction has locked it in the replicated state, or while a request
-has *claimed* it, from its start until its locks have taken over. A commit or a cancellation that is being
-proposed can *hand over* its accounts, which then count as free for the entries behind it.
+A lock exists only once its prepare entry is applied. Until then, a started request *claims* its accounts in
+the leader's memory. An account is *held* while it is locked or claimed.
+
+A commit or a cancellation that is being proposed can *hand over* its accounts. They then count as free,
+since later entries are applied after the locks are released.
 """
 
 from abc import ABC, abstractmethod
@@ -29,7 +31,7 @@ class HandOver(NamedTuple):
 
 
 class LockTable(ABC):
-    """Others may read its public fields, and write none. It reports changes only while somebody waits."""
+    """The public fields are read-only for other classes. Hooks get accounts only while a request waits."""
 
     def __init__(self, state: Callable[[], BankState]) -> None:
         self._state = state
@@ -52,7 +54,7 @@ class LockTable(ABC):
 
     @abstractmethod
     def _on_freed(self, accounts: Iterable[AccountId] | None) -> None:
-        """``accounts`` may be free now. None stands for any."""
+        """``accounts`` may be free now. None means that any account may be."""
 
     def is_held(self, account: AccountId) -> bool:
         if account in self.claims:
@@ -72,7 +74,7 @@ class LockTable(ABC):
         return not self.claims and not self.waiters and not self._state().cross.locks
 
     def claim(self, request: Request) -> None:
-        """A convoy calls this itself, and so takes over the claims of its first member."""
+        """Replaces earlier claims, which lets a convoy take over those of its first member."""
         claims = self.claims
         for account in request.accounts:
             claims[account] = request
@@ -94,7 +96,7 @@ class LockTable(ABC):
 
     def on_applied(self, batch: Batch, results: list[Result]) -> None:
         slot, prepared = self._state().slot, self._state().cross.prepared
-        if self.handed_over:  # a decision that was proposed twice has ended its holder before it is due
+        if self.handed_over:  # if a decision was proposed twice, the holder may end before ``h.slot``
             handed = self.handed_over.items()
             self.handed_over = {a: h for a, h in handed if h.slot > slot and h.holder in prepared}
         for entry in batch.entries if self.claims or self.waiters else ():

@@ -1,4 +1,4 @@
-"""What leaders tell each other about their waiters. All of it is repeated, so any message may be lost."""
+"""Sends waits, wounds and reservations to other clusters. They are repeated, so any message may be lost."""
 
 from collections.abc import Container, Iterable
 from typing import Final
@@ -21,7 +21,7 @@ class Notices:
 
     def clear(self) -> None:
         self.reserved: dict[AccountId, Age] = {}
-        """The accounts that other clusters have reserved here, each for the oldest that needs it."""
+        """The accounts that other clusters have reserved here, each with the oldest reservation's age."""
         self._heard: dict[ClusterId, tuple[int, list[Reservation]]] = {}
         """Each cluster's reservations, with the time at which they lapse."""
         self._told: dict[ClusterId, list[Reservation]] = {}
@@ -67,7 +67,7 @@ class Notices:
         self._told = rows
 
     def on_reservations(self, message: TxReserve) -> list[AccountId]:
-        """They replace that cluster's earlier ones. Returns the accounts that were reserved before."""
+        """Replace the sender's earlier reservations. Returns the accounts that were reserved before."""
         self._heard.pop(message.coordinator, None)
         if message.reservations:
             lapses_us = self._ctx.now_us + RESERVATION_REPEATS * self._ctx.resend_us

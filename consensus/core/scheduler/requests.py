@@ -26,7 +26,10 @@ class Request(Struct, eq=False):
 
 
 class Transaction(Request):
-    """A client's. It shares a convoy only with those of its ``band``, which it may get if it runs again."""
+    """A client's transaction. It shares a convoy only with transactions of the same ``band``.
+
+    The band is None at first. Members of a failed convoy may get one, so that no newcomer fails them again.
+    """
 
     item: Item | CrossItem
     settled_below: int
@@ -35,13 +38,13 @@ class Transaction(Request):
 
 
 class Prepare(Request):
-    """Another cluster's request for a vote. Its transaction holds locks there."""
+    """Another cluster's request for a vote. The transaction holds locks in that cluster."""
 
     row: PrepareRow
 
 
 class TurnRequest(Request):
-    """Bulks and moves leave out the accounts that they find locked. A turn gets them a busy one."""
+    """Bulks and migrations skip locked accounts. A turn gets them an account that is always in demand."""
 
 
 type Holder = Request | Prepared
@@ -54,7 +57,7 @@ age_of: Callable[[Holder], Age] = attrgetter("began_us", "tx")
 class Waiter(Struct, eq=False):
     request: Request
     accounts: Sequence[AccountId]
-    """Those of the request, each once."""
+    """The request's accounts, without duplicates."""
     age: Age
     waits_at: AccountId = 0
     """The account in whose line it stands, if the policy has lines."""

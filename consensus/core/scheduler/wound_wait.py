@@ -1,10 +1,11 @@
 """The bank's rules for waiting: wound-wait (Rosenkrantz, Stearns and Lewis, 1978), with convoys.
 
-1. **Oldest first.** The first of a line reserves all its accounts against younger requests.
-2. **The older wounds.** It also wounds their younger holders. A transaction that is wounded and itself waits
-   is cancelled by its coordinator (``Coordinator.wound``), and runs again with its age.
-3. **Take everybody along.** Whoever starts forms a convoy with those behind it (``replica/convoys.py``), and
-   the end of a holder hands its accounts over.
+1. **Oldest first.** Each account has a *line* of waiters. The first waiter of a line reserves all its
+   accounts against younger requests.
+2. **The older wounds.** That waiter also wounds younger transactions that hold its accounts. If a wounded
+   transaction waits too, its coordinator cancels it (``Coordinator.wound``). It runs again with the same age.
+3. **Take everybody along.** A transaction that starts forms a convoy with the waiters behind it
+   (``replica/convoys.py``). A holder's decision hands its accounts over to the next waiters.
 4. **Only silence ends a wait.** A waiter aborts only if it depends on a cluster that does not answer.
 
 docs/protocol/two-phase-commit.md says why no deadlock lasts and nobody starves.
@@ -30,9 +31,9 @@ from consensus.protocol.messages.txn import TxReserve
 from consensus.protocol.types import AccountId, Slot, TxId
 
 PREPARED_PER_WAITER_MAX: Final = 4
-"""With fewer waiters, nothing is handed over: they would get out of step with the rest, and cost slots."""
+"""If waiters are rarer, nothing is handed over: they would not share the others' slots, and so add slots."""
 LONG_LINE: Final = 4
-"""The first of so many also reserves its accounts in other clusters. Fewer are not worth a message."""
+"""From this length on, a line's first waiter also reserves accounts in other clusters, by a message."""
 
 
 class WoundWait(Scheduler):
@@ -75,9 +76,10 @@ class WoundWait(Scheduler):
     def obstacle(
         self, waiter: Waiter, accounts: Iterable[AccountId], age: Age | None = None
     ) -> AccountId | None:
-        """The first of ``accounts`` that is held, or reserved for an older one if ``waiter`` takes locks.
+        """The first of ``accounts`` that blocks ``waiter``, or None.
 
-        ``age`` replaces the waiter's own.
+        A held account blocks everybody. An older transaction's reservation blocks only waiters that take
+        locks. ``age``, if given, is used instead of the waiter's age.
         """
         kind, age, from_afar = kind_of(waiter), age or waiter.age, self._notices.reserved
         for account in accounts:
@@ -90,7 +92,7 @@ class WoundWait(Scheduler):
         return None
 
     def _admit(self, request: Request) -> None:
-        is_prepare = type(request) is Prepare  # that of a convoy names an account once for each member
+        is_prepare = type(request) is Prepare  # a convoy's prepare names an account once for each member
         accounts = list(dict.fromkeys(request.accounts)) if is_prepare else request.accounts
         waiter = Waiter(request, accounts, age_of(request))
         if (account := self.obstacle(waiter, accounts)) is None:
@@ -105,7 +107,7 @@ class WoundWait(Scheduler):
             self._notices.report(request)
 
     def on_prepare_repeated(self, tx: TxId, began_us: int) -> None:
-        """A deposed leader gave the transaction another age. The present one prevails by asking on."""
+        """Use the latest TxPrepare's age. A deposed leader may have sent another, but soon stops asking."""
         waiter = self.waiters.get(tx)
         if waiter and type(waiter.request) is Prepare and waiter.request.began_us != began_us:
             self._admit(replace(self.withdraw(waiter), began_us=began_us))
@@ -126,7 +128,7 @@ class WoundWait(Scheduler):
                 self._advance(name)
 
     def _advance(self, name: LineName) -> None:
-        """Let the firsts of a line start, or go on to another line, until one must stay."""
+        """Start waiters from the front, or move them to another line, until this account blocks one."""
         while first := self._lines.first(name):
             first.first_since_us = first.first_since_us or self._ctx.now_us
             if self.obstacle(first, (first.waits_at,)) is not None:
@@ -165,8 +167,12 @@ class WoundWait(Scheduler):
     # --- rule 2: the older wounds ----------------------------------------------------------------
 
     def _wound_for(self, first: Waiter, trusts_ages: bool = True) -> None:
-        """The coordinator compares the ages again, since a lock may have the age of an earlier attempt."""
-        if kind_of(first) == TURN:  # it times out, and so is in no lasting cycle
+        """Wound the younger holders of the accounts that ``first`` needs.
+
+        A lock may carry the age of an earlier attempt, so the holder's coordinator compares the ages again.
+        Without ``trusts_ages``, only its comparison counts, and holders that seem older are reported too.
+        """
+        if kind_of(first) == TURN:  # a turn times out, so it cannot stay in a deadlock
             return
         for account in first.accounts:
             for holder in self.holders(account):
@@ -178,7 +184,7 @@ class WoundWait(Scheduler):
                     self._notices.wound(holder, first.age)
 
     def flush(self) -> None:
-        """A prepare thus arrives before its reservation ends."""
+        """This follows the step's prepares, so that a prepare arrives before its reservation is withdrawn."""
         if self._ctx.is_log_stuck:
             return
         audit = self._state().audit
@@ -197,11 +203,11 @@ class WoundWait(Scheduler):
         return self._lines.by_kind[LOCKING].keys()
 
     def line_at(self, account: AccountId) -> Sequence[Waiter]:
-        """Those that stand at ``account`` and will take locks."""
+        """The waiters at ``account`` that will take locks, oldest first."""
         return self._lines.by_kind[LOCKING].get(account, ())
 
     def hand_over(self, slot: Slot, ends: Iterable[tuple[TxId, bool]], being_read: set[AccountId]) -> None:
-        """Free the accounts of the holders that end in ``slot``, unless a read needs a slot between."""
+        """Free the accounts of the holders that ``slot`` decides, unless a read must see them unlocked."""
         cross = self._state().cross
         if PREPARED_PER_WAITER_MAX * len(self.waiters) < len(cross.prepared):
             return
@@ -258,7 +264,7 @@ class WoundWait(Scheduler):
                 self._abort(waiter, Status.LOCK_TIMEOUT, blamed)
 
     def _end_waits_for_silent_participants(self) -> None:
-        """Each has waited for as long as its vote would have, had it been first."""
+        """Abort the waiters that need a silent cluster, once they have waited as long as a vote may take."""
         silent, before_us = self._ctx.silent_clusters(), self._ctx.now_us - self._ctx.vote_timeout_us
         for waiter in list(self.waiters.values()) if silent else ():
             request = waiter.request

@@ -7,7 +7,7 @@ volatile. What an entry does to accounts and locks is in ``bank/twophase.py``.
 A transaction that commits::
 
     Coordinator.begin          CrossPrepare is proposed                 TxPrepare ->
-    Participant.on_prepare     repeat a vote, or go on
+    Participant.on_prepare     repeat a vote, or request the locks
     Scheduler.request          once its accounts are free: queue PartPrepare
     Participant.on_prepared    it is applied: locked                    <- TxVote
     Coordinator.on_prepared    CrossPrepare is applied: locked
