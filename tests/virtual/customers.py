@@ -177,7 +177,7 @@ class Customers:
         async def keep_busy(account):
             while self._world.is_open:
                 await asyncio.sleep(random.uniform(0, 0.02))
-                await self._submit(client, _one_each(account, [there.first_account + account]), 0)
+                await self._submit(client, _one_each(account, [there.first_account + account]))
 
         async with self._world.bank.client() as client, asyncio.TaskGroup() as group:
             await client.ready()
@@ -185,11 +185,11 @@ class Customers:
                 group.create_task(keep_busy(account))
             for payer in (first, second):
                 for _ in range(self._plan.rush // 2):
-                    group.create_task(self._submit(client, _one_each(payer, [far.last_account]), 0))
+                    group.create_task(self._submit(client, _one_each(payer, [far.last_account])))
             for _ in range(3):
                 await asyncio.sleep(random.uniform(0, 0.02))
                 receivers = random.sample([*busy, there.first_account], random.choice((8, LEGS_MAX - 1)))
-                group.create_task(self._submit(client, _one_each(first, receivers), 0))
+                group.create_task(self._submit(client, _one_each(first, receivers)))
 
     # --- bulks ---
 

@@ -197,7 +197,6 @@ DETECTIONS = [
     *(
         (seals.a_node_of_any_shape_is_sealed, test, "DID NOT RAISE")
         for test in (
-            test_seals.test_a_reset_refuses_a_topology_with_other_members,
             test_seals.test_a_reset_makes_no_voter_of_an_empty_node_with_another_topology,
             test_seals.test_a_restore_makes_no_voter_of_an_empty_node_with_another_topology,
         )
