@@ -10,14 +10,14 @@ from django.shortcuts import redirect, render
 from django.utils.html import escape
 from django.views.decorators.http import require_http_methods, require_safe
 
-from bankweb.ledger import history as stored_transactions
-from bankweb.ledger.account_history import chart_of, rows_of
 from bankweb.ledger.forms import OpeningForm
 from bankweb.ledger.gateway import gateway, incarnation
+from bankweb.ledger.lookup import history as stored_transactions
+from bankweb.ledger.lookup.account_history import chart_of, rows_of
+from bankweb.ledger.lookup.replicas import replicas_of
+from bankweb.ledger.lookup.statements import with_references
 from bankweb.ledger.opening_page import open_accounts
-from bankweb.ledger.replicas import replicas_of
 from bankweb.ledger.schemas import AccountReplicas, KeptTransaction
-from bankweb.ledger.statements import with_references
 from bankweb.orchestration import births
 from bankweb.redistribution.account_moves import describe_placement, moves_of
 from bankweb.rest.problems import Problem

@@ -37,9 +37,13 @@ from bankweb.identity.socket_gate import SocketGate
 from bankweb.internals import Handler, share_script_prefix
 from bankweb.lab.models import records as lab_records
 from bankweb.lab.service import lab
-from bankweb.ledger import bulks, gateway, lost_keys, resolver, scope, steps, undone, unstored
-from bankweb.ledger.ambient import ambient
-from bankweb.ledger.visits import Visits
+from bankweb.ledger import gateway
+from bankweb.ledger.background.ambient import ambient
+from bankweb.ledger.background.visits import Visits
+from bankweb.ledger.files import bulks
+from bankweb.ledger.lookup import steps, undone
+from bankweb.ledger.paying import lost_keys, resolver, scope
+from bankweb.ledger.storage import unstored
 from bankweb.observatory.consumers import LiveConsumer
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import start_over

@@ -9,10 +9,11 @@ from django.http import HttpRequest, StreamingHttpResponse
 from drf_spectacular.utils import OpenApiParameter
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import requests, schemas
+from bankweb.ledger import schemas
 from bankweb.ledger.gateway import gateway, has_any_account_moved
-from bankweb.ledger.records import Record
-from bankweb.ledger.replicas import replicas_of, require_account
+from bankweb.ledger.lookup.replicas import replicas_of, require_account
+from bankweb.ledger.paying import requests
+from bankweb.ledger.storage.records import Record
 from bankweb.ledger.transactions import send_one
 from bankweb.orchestration import births, cuts
 from bankweb.orchestration.bank import topology

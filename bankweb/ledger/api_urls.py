@@ -3,7 +3,10 @@
 from django.urls import path
 
 from bankweb.identity.roles import changed_by_admins, changed_by_tellers, open_to_operators, open_to_viewers
-from bankweb.ledger import accounts, bulk_views, by_key, lost_key_views, reset, statements, transactions
+from bankweb.ledger import accounts, reset, transactions
+from bankweb.ledger.files import bulk_views
+from bankweb.ledger.lookup import by_key, statements
+from bankweb.ledger.paying import lost_key_views
 
 urlpatterns = [
     # Django tries these in order, so the busiest comes first. ``bankweb.urls`` has that of one account.

@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 from django.conf import settings
 
-from bankweb.ledger.spared import spared
+from bankweb.ledger.background.spared import spared
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import bank_identity
@@ -66,7 +66,7 @@ def _create_bank_client() -> BankClient:
 
 
 bulk_hindrance: Hindrance | None = None
-"""The site sets it to :func:`.lost_keys.hindrance`, which itself needs the gateway."""
+"""The site sets it to :func:`.paying.lost_keys.hindrance`, which itself needs the gateway."""
 client_factory: Callable[[], BankClient] = _create_bank_client
 
 
@@ -114,9 +114,9 @@ class Gateway:
     def __init__(self) -> None:
         self._client: BankClient | None = None
         self.origins: dict[ClusterId, tuple[int, str, Origin]] = {}
-        """For :mod:`.undone`: each cluster's origin, after the incarnation and the bank that told it."""
+        """For ``undone``: each cluster's origin, after the incarnation and the bank that told it."""
         self.list_read_in = (0, "")
-        """The incarnation and the bank in which :mod:`.undone` has last asked for the list of clusters."""
+        """The incarnation and the bank in which ``undone`` has last asked for the list of clusters."""
         self._batch_slots = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)
         self._large_batches = asyncio.Semaphore(LARGE_BATCHES_MAX)
 

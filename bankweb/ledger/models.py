@@ -21,7 +21,7 @@ def _bank_field() -> models.TextField:
 
 
 class RecordRow(models.Model):
-    """The columns of a :class:`bankweb.ledger.records.Record`."""
+    """The columns of a :class:`bankweb.ledger.storage.records.Record`."""
 
     tx = models.CharField(max_length=64, unique=True)
     outcome = models.CharField(max_length=16)
@@ -63,7 +63,7 @@ class Kept(RecordRow):
 
 
 class Referenced(RecordRow):
-    """A transaction with a reference, sent singly or in a batch (:mod:`bankweb.ledger.references`)."""
+    """A transaction with a reference, sent singly or in a batch (:mod:`.storage.references`)."""
 
     reference = models.CharField(max_length=140)
     spelling = models.BinaryField(null=True)
@@ -96,7 +96,7 @@ class ReferencedLeg(models.Model):
 
 
 class KeptLeg(models.Model):
-    """Lists the stored transactions of an account in order (:mod:`bankweb.ledger.account_order`)."""
+    """Lists the stored transactions of an account in order (:mod:`.lookup.account_order`)."""
 
     account = models.BigIntegerField()
     kept = models.ForeignKey(Kept, models.DO_NOTHING, db_constraint=False, db_index=False)
@@ -185,13 +185,13 @@ class Claim(models.Model):
 
 
 class SpentKey(models.Model):
-    """What is left of a key after its answer (:mod:`bankweb.ledger.spent_keys`)."""
+    """What is left of a key after its answer (:mod:`.storage.spent_keys`)."""
 
     hash = models.BinaryField(unique=True)
 
 
 class StoredSession(models.Model):
-    """How much this database has of a marked session's payments (:mod:`bankweb.ledger.stored_sessions`)."""
+    """How much this database has of a marked session's payments (:mod:`.storage.stored_sessions`)."""
 
     id = models.CharField(max_length=32, primary_key=True)
     """The session's id in hex."""
@@ -206,7 +206,7 @@ class StoredSession(models.Model):
 
 
 class Database(models.Model):
-    """The one row that identifies this database (:mod:`bankweb.ledger.scope`)."""
+    """The one row that identifies this database (:mod:`.paying.scope`)."""
 
     random_id = models.CharField(max_length=32)
     first_site = models.TextField(default="")
@@ -214,7 +214,7 @@ class Database(models.Model):
 
 
 class FormerOwner(models.Model):
-    """A user's id in a database whose keys came with a backup (:mod:`bankweb.ledger.books.owners`).
+    """A user's id in a database whose keys came with a backup (:mod:`.books.owners`).
 
     Each such database also has a row with empty owners. It stands for those that are no user, and so are the
     same everywhere.
@@ -245,7 +245,7 @@ class Switch(models.Model):
 
 
 class Bulk(models.Model):
-    """A request with many transfers, and how far it has got (:mod:`bankweb.ledger.bulks`)."""
+    """A request with many transfers, and how far it has got (:mod:`.files.bulks`)."""
 
     id = models.CharField(max_length=16, primary_key=True)
     owner = models.CharField(max_length=150)
@@ -289,7 +289,7 @@ class BulkTransfers(models.Model):
     columns = models.BinaryField()
     """``[senders, receivers, amounts]`` as MessagePack, compressed with zlib."""
     file = models.BinaryField(null=True)
-    """The :class:`bankweb.ledger.bulk_files.Sheet` that they came from, stored in the same way."""
+    """The :class:`bankweb.ledger.files.bulk_files.Sheet` that they came from, stored in the same way."""
 
     def __str__(self) -> str:
         return f"transfers of {self.bulk_id}"
@@ -306,7 +306,7 @@ class BulkPart(models.Model):
 
 
 class BulkStart(models.Model):
-    """Numbers each start and each continuation of a :class:`Bulk` (:mod:`bankweb.ledger.bulk_starts`)."""
+    """Numbers each start and each continuation of a :class:`Bulk` (:mod:`.files.bulk_starts`)."""
 
     bulk = models.ForeignKey(Bulk, models.CASCADE)
 
@@ -315,7 +315,7 @@ class BulkStart(models.Model):
 
 
 class BulkChanges(models.Model):
-    """What a :class:`Bulk` has changed in one block of accounts (:mod:`bankweb.ledger.change_sources`)."""
+    """What a :class:`Bulk` has changed in one block of accounts (:mod:`.lookup.change_sources`)."""
 
     bulk = models.ForeignKey(Bulk, models.CASCADE)
     block = models.BigIntegerField(db_index=True)

@@ -6,9 +6,9 @@ from django.shortcuts import redirect, render
 from django.views.decorators.cache import never_cache
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import keys, sending
 from bankweb.ledger.forms import OpeningForm
-from bankweb.ledger.records import Record
+from bankweb.ledger.paying import keys, sending
+from bankweb.ledger.storage.records import Record
 from bankweb.rest.problems import Problem
 from bankweb.rest.retry import NO, SAME_KEY
 

@@ -16,25 +16,17 @@ from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_http_methods, require_POST, require_safe
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import (
-    bulks,
-    clips,
-    history,
-    keys,
-    references,
-    requests,
-    search,
-    sending,
-    spent_keys,
-    undone_bulks,
-)
-from bankweb.ledger.ambient import ambient
+from bankweb.ledger.background.ambient import ambient
+from bankweb.ledger.files import bulks, undone_bulks
 from bankweb.ledger.forms import BulkForm, FilterForm, TransferForm, form_with_values, resume_url
-from bankweb.ledger.history import look_up
+from bankweb.ledger.lookup import clips, history, search
+from bankweb.ledger.lookup.history import look_up
+from bankweb.ledger.lookup.steps import steps
 from bankweb.ledger.models import UNFINISHED, Batch
-from bankweb.ledger.records import Record
+from bankweb.ledger.paying import keys, requests, sending
 from bankweb.ledger.schemas import KeptTransaction
-from bankweb.ledger.steps import steps
+from bankweb.ledger.storage import references, spent_keys
+from bankweb.ledger.storage.records import Record
 from bankweb.observatory import recorded_transactions, recording_pages, recordings
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import hosts, processes
@@ -225,8 +217,8 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
     Some transactions, such as those of scenarios, are not in the site's database but only in its current
     recording of trace events. For those, the view redirects to the transaction's steps in that recording.
 
-    ``?part=clip`` is the transaction's clip (:mod:`.clips`), or 204 if it has none. ``?part=outcome`` is the
-    line that the stage shows of it, or 204 while its outcome is unknown.
+    ``?part=clip`` is the transaction's clip (:mod:`.lookup.clips`), or 204 if it has none. ``?part=outcome``
+    is the line that the stage shows of it, or 204 while its outcome is unknown.
     """
     if request.GET.get("part") == "outcome":
         return _outcome_line(request, await look_up(tx_id))

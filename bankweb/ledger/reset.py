@@ -9,10 +9,10 @@ from msgspec import UNSET
 
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.roles import is_admin
-from bankweb.ledger import bulks
+from bankweb.ledger.files import bulks
 from bankweb.ledger.gateway import gateway, identity
 from bankweb.ledger.models import Claim, FormerOwner, SpentKey
-from bankweb.ledger.unstored import unstored
+from bankweb.ledger.storage.unstored import unstored
 from bankweb.orchestration import actions, schemas
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.start_over import start_over

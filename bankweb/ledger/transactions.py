@@ -4,14 +4,17 @@ from django.http import HttpRequest
 from django.urls import reverse
 
 from bankweb.identity.action_log import actor_of
-from bankweb.ledger import by_key, history, keys, outcomes, references, requests, schemas, sending
-from bankweb.ledger.account_gaps import gaps_of
-from bankweb.ledger.ambient import ambient
-from bankweb.ledger.change_sources import gap_document, known_changes
-from bankweb.ledger.history import look_up
-from bankweb.ledger.records import Record
-from bankweb.ledger.replicas import replicas_of
-from bankweb.ledger.steps import steps
+from bankweb.ledger import schemas
+from bankweb.ledger.background.ambient import ambient
+from bankweb.ledger.lookup import by_key, history, outcomes
+from bankweb.ledger.lookup.account_gaps import gaps_of
+from bankweb.ledger.lookup.change_sources import gap_document, known_changes
+from bankweb.ledger.lookup.history import look_up
+from bankweb.ledger.lookup.replicas import replicas_of
+from bankweb.ledger.lookup.steps import steps
+from bankweb.ledger.paying import keys, requests, sending
+from bankweb.ledger.storage import references
+from bankweb.ledger.storage.records import Record
 from bankweb.orchestration import births
 from bankweb.orchestration.bank import topology
 from bankweb.rest.bodies import Answer, Document, read_body

@@ -9,8 +9,10 @@ from bankweb.identity.roles import (
     open_to_operators,
     open_to_viewers,
 )
-from bankweb.ledger import bulk_pages, lost_key_views, pages
+from bankweb.ledger import pages
 from bankweb.ledger.books.view import books
+from bankweb.ledger.files import bulk_pages
+from bankweb.ledger.paying import lost_key_views
 
 urlpatterns = [
     path("", open_to_viewers(pages.cluster), name="cluster"),

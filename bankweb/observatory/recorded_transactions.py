@@ -13,7 +13,7 @@ from consensus.trace import transactions
 from consensus.trace.reader import Recording
 
 STEPS_MAX: Final = 500
-"""Maximum number of events of one transaction, the same as in :mod:`bankweb.ledger.steps`."""
+"""Maximum number of events of one transaction, the same as in :mod:`bankweb.ledger.lookup.steps`."""
 UNRELATED_EVENTS_MAX: Final = 50_000
 """The search for a transaction's events ends after this many unrelated events in a row."""
 ROWS_CACHE_MAX: Final = 4

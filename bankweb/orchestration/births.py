@@ -1,7 +1,7 @@
 """Which accounts the bank has, and where each began, according to the nodes' reports.
 
 A report can be a moment old. That will do for a page or a list. Whoever answers that an account does not
-exist asks the bank's client first, as :func:`bankweb.ledger.replicas.home_of` does.
+exist asks the bank's client first, as :func:`bankweb.ledger.lookup.replicas.home_of` does.
 """
 
 import asyncio

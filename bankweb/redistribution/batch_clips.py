@@ -1,8 +1,8 @@
 """Keeps clips of a few batches of a redistribution, from which the stage plays all their rounds.
 
-A clip is ``{"state": …, "events": […]}``, like that of a transfer (:mod:`bankweb.ledger.clips`). Its events
-are those of the live feed, and those that the nodes have only held (:mod:`consensus.node.held_trace`). A clip
-that lacks a round is not kept.
+A clip is ``{"state": …, "events": […]}``, like that of a transfer (:mod:`bankweb.ledger.lookup.clips`). Its
+events are those of the live feed, and those that the nodes have only held (:mod:`consensus.node.held_trace`).
+A clip that lacks a round is not kept.
 """
 
 import asyncio

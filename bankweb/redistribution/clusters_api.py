@@ -4,7 +4,7 @@ from django.http import HttpRequest
 
 from bankweb.identity.action_log import actor_of
 from bankweb.identity.request_keys import owner_of
-from bankweb.ledger import scope
+from bankweb.ledger.paying import scope
 from bankweb.orchestration import growth, processes
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.schemas import ClusterPage, ClusterStanding

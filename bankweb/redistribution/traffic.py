@@ -10,7 +10,7 @@ import time
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from bankweb.ledger import ambient
+from bankweb.ledger.background import ambient
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.experiments import BENCHMARK, REDISTRIBUTION
 from bankweb.orchestration.node_connections import Listener, connections

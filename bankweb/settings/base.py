@@ -185,7 +185,7 @@ TEMPLATES = [
                 "django.contrib.auth.context_processors.auth",
                 "django.contrib.messages.context_processors.messages",
                 "bankweb.observatory.context.shell",
-                "bankweb.ledger.lost_key_views.context",
+                "bankweb.ledger.paying.lost_key_views.context",
             ],
         },
     }

@@ -41,7 +41,7 @@ CODE = (
         )
     ),
     "consensus/redistribution/mover.py",
-    "bankweb/ledger/keys.py",
+    "bankweb/ledger/paying/keys.py",
 )
 TESTS = (
     *(

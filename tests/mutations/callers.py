@@ -171,7 +171,7 @@ def an_old_answer_about_the_canary_is_trusted(patch):
 
 
 def an_expired_key_leaves_no_hash(patch):
-    patch.setattr("bankweb.ledger.spent_keys.add", lambda keys: None)
+    patch.setattr("bankweb.ledger.storage.spent_keys.add", lambda keys: None)
 
 
 def the_last_site_decides_the_answer_of_a_batch(patch):
@@ -181,11 +181,11 @@ def the_last_site_decides_the_answer_of_a_batch(patch):
     def overwrite(batch_id, body):
         Batch.objects.filter(pk=batch_id).update(body=zlib.compress(body))
 
-    patch.setattr("bankweb.ledger.records._complete_batch", overwrite)
+    patch.setattr("bankweb.ledger.storage.outcome_rows._complete_batch", overwrite)
 
 
 def an_item_of_a_batch_is_resolved_without_its_payer(patch):
-    patch.setattr("bankweb.ledger.records.payer_in_batch", lambda tx_id: 0)
+    patch.setattr("bankweb.ledger.storage.batch_rows.payer_in_batch", lambda tx_id: 0)
 
 
 def any_error_counts_as_a_refusal(patch):

@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from bankweb.ledger.bulk_starts import LOCK
+from bankweb.ledger.files.bulk_starts import LOCK
 from consensus.client.loaded_files import digest
 from consensus.supervisor import ports
 from tests.process import scaleout

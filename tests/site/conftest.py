@@ -92,7 +92,12 @@ async def site(
     """A client for the whole ASGI application, which runs with an empty database and a fake bank."""
     from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab
-    from bankweb.ledger import ambient, bulks, gateway, lost_keys, resolver, spared, steps, unstored
+    from bankweb.ledger import gateway
+    from bankweb.ledger.background import ambient, spared
+    from bankweb.ledger.files import bulks
+    from bankweb.ledger.lookup import steps
+    from bankweb.ledger.paying import lost_keys, resolver
+    from bankweb.ledger.storage import unstored
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
     from bankweb.redistribution import drains, last_traffic, map_now, traffic
@@ -147,7 +152,7 @@ def database(site: Site, monkeypatch: pytest.MonkeyPatch) -> Iterator[database_f
 
     The first key of a session uses the database as later ones do, without the search for lost keys.
     """
-    monkeypatch.setattr("bankweb.ledger.lost_keys.Watch.is_clear", lambda watch, *_: not watch.lost)
+    monkeypatch.setattr("bankweb.ledger.paying.lost_keys.Watch.is_clear", lambda watch, *_: not watch.lost)
     with database_faults.installed() as faults:
         yield faults
 

@@ -632,7 +632,7 @@ async def until(condition: Callable[[], Any], what: str = "") -> None:
 
 def record_of(tx: str, outcome: str, legs: tuple[int, ...], accounts: Any = None, **fields: Any) -> Any:
     """A transaction as the site stores it."""
-    from bankweb.ledger.records import Record
+    from bankweb.ledger.storage.records import Record
 
     result = {"id": tx, "outcome": outcome, "reason": None, "kind": "intra", "clusters": [], "positions": []}
     result |= {"accounts": accounts or {}, "epoch": 0, "latency_ms": 1.5}

@@ -31,7 +31,10 @@ async def kill_site() -> None:
     finds a freshly started site, which opens a new session with the bank.
     """
     from bankweb import tasks
-    from bankweb.ledger import bulks, gateway, keys, lost_keys, resolver, unstored
+    from bankweb.ledger import gateway
+    from bankweb.ledger.files import bulks
+    from bankweb.ledger.paying import keys, lost_keys, resolver
+    from bankweb.ledger.storage import unstored
 
     running_tasks = list(tasks._tasks)
     for task in running_tasks:

@@ -231,7 +231,8 @@ async def kill_and_restart_site(injector: FaultInjector, machines: Machines) -> 
     """Simulate ``kill -9`` of the site, and start it again with the same database and bank."""
     from bankweb.benchmarks.models import records as benchmark_records
     from bankweb.lab.models import records as lab_records
-    from bankweb.ledger import bulks, resolver
+    from bankweb.ledger.files import bulks
+    from bankweb.ledger.paying import resolver
     from bankweb.redistribution import service
 
     await end_process(injector)
@@ -248,7 +249,7 @@ async def begin_process(machines: Machines, *recoveries: Callable[[], Awaitable[
     ``recoveries`` handle the unfinished work that earlier processes left in the database. An empty database
     needs no recovery.
     """
-    from bankweb.ledger.ambient import ambient
+    from bankweb.ledger.background.ambient import ambient
     from bankweb.redistribution.trigger import trigger
     from bankweb.runs import records
 
@@ -262,7 +263,7 @@ async def end_process(injector: FaultInjector) -> None:
     """Simulate ``kill -9``: cancel all of the site's tasks, and discard its in-memory state."""
     from bankweb.benchmarks.service import benchmarks
     from bankweb.lab.service import lab
-    from bankweb.ledger import ambient
+    from bankweb.ledger.background import ambient
     from bankweb.observatory import live
     from bankweb.orchestration import experiments, faults, node_connections, processes
     from bankweb.redistribution import drains, latency, service, traffic, trigger

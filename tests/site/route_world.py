@@ -90,9 +90,9 @@ class World:
         from bankweb import tasks
         from bankweb.benchmarks.service import benchmarks
         from bankweb.lab.service import lab
-        from bankweb.ledger import bulks
-        from bankweb.ledger.ambient import ambient
-        from bankweb.ledger.unstored import unstored
+        from bankweb.ledger.background.ambient import ambient
+        from bankweb.ledger.files import bulks
+        from bankweb.ledger.storage.unstored import unstored
         from bankweb.redistribution.service import redistributions
         from bankweb.testsets.runs import runs
 

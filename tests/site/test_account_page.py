@@ -117,7 +117,7 @@ async def test_every_page_says_that_a_reset_has_undone_a_transfer(
 ) -> None:
     bank.incarnation = 1
     tx = await send_transfer(site, 1, 2, 3)
-    monkeypatch.setattr("bankweb.ledger.clips.newest", lambda: [tx])
+    monkeypatch.setattr("bankweb.ledger.lookup.clips.newest", lambda: [tx])
     restore_to(bank, nodes, (1, 0, 0))
     for path in (f"/?tx={tx}", "/recordings/", "/transactions/"):
         page = (await site.get(path)).text
@@ -178,8 +178,8 @@ async def test_page_says_why_it_has_no_statement(site: Site, nodes: Workers, ban
 async def test_history_is_in_the_order_of_versions_and_names_its_gaps(
     site: Site, nodes: Workers, bank: FakeBank
 ) -> None:
-    from bankweb.ledger import records
     from bankweb.ledger.gateway import incarnation
+    from bankweb.ledger.storage import outcome_rows, records
 
     def ended(number: int, version: int, outcome: str = "committed", delta: int = -1) -> records.Record:
         accounts = {"1": {"version": version, "balance": 50 - version}}
@@ -193,7 +193,7 @@ async def test_history_is_in_the_order_of_versions_and_names_its_gaps(
         ended(5, 5),
         ended(6, 4),
     ]
-    await sync_to_async(records.store_transactions)(arrivals)
+    await sync_to_async(outcome_rows.store_transactions)(arrivals)
     bank.versions[1] = 12
     ids, gaps, path = [], [], "/api/transactions/?account=1&limit=2"
     while path:

@@ -85,7 +85,7 @@ async def test_key_that_a_killed_site_failed_to_claim_is_undone_by_a_restore(
     site: Site, bank: FakeBank, workers: dict[int, FakeWorker], database, monkeypatch, path
 ):
     """The retry is the new site's first request, so its client has yet to learn the incarnation."""
-    from bankweb.ledger.unstored import unstored
+    from bankweb.ledger.storage.unstored import unstored
 
     is_batch = "batch" in path
 
@@ -100,7 +100,7 @@ async def test_key_that_a_killed_site_failed_to_claim_is_undone_by_a_restore(
         bank.incarnation = bank.incarnation or int(timeout_s > 0)
         return bank.incarnation > 0
 
-    monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 60.0)
+    monkeypatch.setattr("bankweb.ledger.storage.unstored.RETRY_S", 60.0)
     bank.incarnation = 1
     database.fail("locked", 1)
     assert (await post()).status == 503
@@ -127,7 +127,7 @@ async def ask_under_key(site: Site, is_batch: bool) -> tuple[str, str | None]:
 
 @pytest.fixture
 def no_resolver(monkeypatch):
-    monkeypatch.setattr("bankweb.ledger.resolver.Resolver.add", lambda *_: None)
+    monkeypatch.setattr("bankweb.ledger.paying.resolver.Resolver.add", lambda *_: None)
 
 
 @pytest.mark.parametrize("is_batch", [False, True])
@@ -251,7 +251,7 @@ async def test_a_commit_that_a_restored_bank_told_is_undone_by_an_older_backup(
 @pytest.fixture
 def bank_is_in(monkeypatch):
     def set_incarnation(number):
-        for module in ("bankweb.ledger.undone", "bankweb.redistribution.service"):
+        for module in ("bankweb.ledger.lookup.undone", "bankweb.redistribution.service"):
             monkeypatch.setattr(f"{module}.incarnation", lambda: number)
 
     set_incarnation(1)

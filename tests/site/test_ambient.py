@@ -11,7 +11,14 @@ from typing import Any
 
 import pytest
 
-from bankweb.ledger.ambient import ACCOUNTS_PER_CLUSTER, SWITCH_NAME, Ambient, ambient, ranges, write_switch
+from bankweb.ledger.background.ambient import (
+    ACCOUNTS_PER_CLUSTER,
+    SWITCH_NAME,
+    Ambient,
+    ambient,
+    ranges,
+    write_switch,
+)
 from bankweb.orchestration.experiments import SCENARIO, Experiment, experiments
 from consensus.protocol.types import ZERO_PREFIX
 from tests.site.database_faults import KINDS, DatabaseFaults
@@ -22,7 +29,7 @@ EXPERIMENT = Experiment(SCENARIO, "Kill the leader", "/lab/7/")
 
 @pytest.fixture
 def high_rate(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bankweb.ledger.ambient.RATE_TPS", 2_000.0)
+    monkeypatch.setattr("bankweb.ledger.background.ambient.RATE_TPS", 2_000.0)
 
 
 async def test_traffic_is_off_by_default(site: Site, bank: FakeBank) -> None:
@@ -113,7 +120,7 @@ async def test_traffic_pauses_during_an_experiment(
 def clock(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     """Adding to ``ahead_s`` lets time pass for the ambient traffic alone."""
     clock = SimpleNamespace(ahead_s=0.0, monotonic=lambda: time.monotonic() + clock.ahead_s)
-    monkeypatch.setattr("bankweb.ledger.ambient.time", clock)
+    monkeypatch.setattr("bankweb.ledger.background.ambient.time", clock)
     return clock
 
 

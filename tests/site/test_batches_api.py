@@ -123,7 +123,7 @@ async def test_retried_batch_resolves_unknown_outcomes(site: Site, bank: FakeBan
 async def test_of_two_sites_the_one_that_knows_an_outcome_prevails(site: Site, monkeypatch, outcomes) -> None:
     from msgspec.structs import replace
 
-    from bankweb.ledger import sending
+    from bankweb.ledger.paying import sending
 
     conclude = sending._conclude
 
@@ -146,7 +146,7 @@ async def test_of_two_sites_the_one_that_knows_an_outcome_prevails(site: Site, m
 async def test_batch_interrupted_by_a_crash_gets_its_outcomes_from_the_bank(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.ledger import keys, sending
+    from bankweb.ledger.paying import keys, sending
     from bankweb.store import StoreError
 
     async def crash(*args: Any) -> None:
@@ -172,8 +172,9 @@ async def test_retry_resolves_many_unknown_items_without_a_lookup_per_item(
 
     The stored response of a batch can be megabytes long, so it must be read once, and not once per item.
     """
-    from bankweb.ledger import records, resolver
     from bankweb.ledger.models import Kept
+    from bankweb.ledger.paying import resolver
+    from bankweb.ledger.storage import batch_rows
 
     monkeypatch.setattr(resolver, "RESOLVING_MAX", 100)
     count = 1_050
@@ -184,7 +185,7 @@ async def test_retry_resolves_many_unknown_items_without_a_lookup_per_item(
     first_results = (await site.post("/api/transactions/batch/", items, headers=headers)).json["results"]
     assert {result["outcome"] for result in first_results} == {"unknown"}
     item_lookups: list[Any] = []
-    monkeypatch.setattr(records, "find_batch", item_lookups.append)
+    monkeypatch.setattr(batch_rows, "find_batch", item_lookups.append)
     retry_results = (await site.post("/api/transactions/batch/", items, headers=headers)).json["results"]
     assert [result["outcome"] for result in retry_results] == ["aborted", "committed"] * (count // 2)
     assert [result["id"] for result in retry_results] == [result["id"] for result in first_results]
@@ -248,3 +249,13 @@ async def test_a_resolve_without_the_payer_is_detected(site: Site, bank: FakeBan
     callers.an_item_of_a_batch_is_resolved_without_its_payer(monkeypatch)
     with pytest.raises(AssertionError, match="'unknown' == 'committed'"):
         await test_item_is_resolved_at_its_payer_before_any_node_has_reported(site, bank, True)
+
+
+async def test_lookups_of_a_batchs_items_unpack_it_once(site, bank) -> None:
+    from bankweb.ledger.storage.batch_rows import _unpacked
+
+    results = (await site.post("/api/transactions/batch/", [TRANSFER] * 20)).json["results"]
+    _unpacked.cache_clear()
+    for result in results:
+        assert (await site.get(f"{URL}{result['id']}/")).json["id"] == result["id"]
+    assert _unpacked.cache_info().misses == 1

@@ -17,8 +17,10 @@ from bankweb.identity import personal_tokens
 from bankweb.identity.models import PersonalToken
 from bankweb.identity.people import _store
 from bankweb.identity.roles import Role
-from bankweb.ledger import reset, scope, spent_keys
+from bankweb.ledger import reset
 from bankweb.ledger.models import Bulk, BulkPart, Claim, Database, Referenced, SpentKey, StoredSession
+from bankweb.ledger.paying import scope
+from bankweb.ledger.storage import spent_keys
 from consensus.cli import backup as backup_command
 from consensus.protocol.types import SCOPED_PREFIX
 from consensus.supervisor import backup_archive, site_books

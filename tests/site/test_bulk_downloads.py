@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from bankweb.ledger import bulk_files
+from bankweb.ledger.files import bulk_files
 from consensus.benchmark import csvfile
 from consensus.files.paid_sheet import as_csv, decode
 from consensus.files.payable import Choice

@@ -29,8 +29,8 @@ STATUSES = ["committed", "insufficient_funds", "committed"]
 
 @pytest.fixture(autouse=True)
 def short_waits(monkeypatch):
-    monkeypatch.setattr("bankweb.ledger.keys.STILL_RUNNING_S", -60.0)
-    monkeypatch.setattr("bankweb.ledger.resolver.FIRST_WAIT_S", 0.01)
+    monkeypatch.setattr("bankweb.ledger.paying.keys.STILL_RUNNING_S", -60.0)
+    monkeypatch.setattr("bankweb.ledger.paying.resolver.FIRST_WAIT_S", 0.01)
     monkeypatch.setattr("bankweb.decisions.RETRY_S", 0.01)
 
 
@@ -42,7 +42,7 @@ async def send(site: Site, body=COLUMNS, key="k", **options):
 
 
 async def settled():
-    from bankweb.ledger import bulks
+    from bankweb.ledger.files import bulks
 
     await until(lambda: not bulks._runners and not bulks._settlers)
 
@@ -128,7 +128,7 @@ async def test_the_unknown_is_settled_and_a_repeat_runs_the_rest(site: Site, ban
 async def test_a_repeat_joins_the_running_request(site: Site, bank: FakeBank, monkeypatch):
     bank.gate = asyncio.Event()
     with monkeypatch.context() as patch:
-        patch.setattr("bankweb.ledger.bulk_views.REST_WAIT_S", 0.0)
+        patch.setattr("bankweb.ledger.files.bulk_views.REST_WAIT_S", 0.0)
         answers = [*await asyncio.gather(send(site), send(site)), await send(site)]
     assert {(each.status, each.json["state"], each.json["id"]) for each in answers} == {
         (202, "running", answers[0].json["id"])
@@ -139,7 +139,7 @@ async def test_a_repeat_joins_the_running_request(site: Site, bank: FakeBank, mo
 
 
 async def test_a_running_transaction_does_not_hold_the_key_of_a_bulk(site: Site, bank: FakeBank, monkeypatch):
-    monkeypatch.setattr("bankweb.ledger.bulk_views.REST_WAIT_S", 0.0)
+    monkeypatch.setattr("bankweb.ledger.files.bulk_views.REST_WAIT_S", 0.0)
     bank.gate, transfer = asyncio.Event(), {"sender": 5, "receiver": 6, "amount": 1}
     single = asyncio.create_task(site.post("/api/transactions/", transfer, headers={"Idempotency-Key": "k"}))
     await until(lambda: bank.submitted)
@@ -160,7 +160,7 @@ async def test_a_runner_that_another_site_has_replaced_sends_no_more(site: Site,
 
 
 async def test_the_next_site_settles_what_was_in_flight_and_sends_nothing(site: Site, bank: FakeBank):
-    from bankweb.ledger import bulks
+    from bankweb.ledger.files import bulks
 
     bank.gate = asyncio.Event()
     row = await bulks.send("ann", "ann", "k", bulks.Transfers(*COLUMNS.values()), "", 0.0)
@@ -237,7 +237,7 @@ async def test_a_request_of_release_0_3_is_judged_after_a_restore(site: Site, ba
 async def test_a_request_that_has_begun_has_its_id_while_the_database_is_away(
     site: Site, bank: FakeBank, database, monkeypatch
 ):
-    monkeypatch.setattr("bankweb.ledger.bulk_views.REST_WAIT_S", 0.2)
+    monkeypatch.setattr("bankweb.ledger.files.bulk_views.REST_WAIT_S", 0.2)
     bank.gate = asyncio.Event()
     request = asyncio.create_task(send(site))
     await until(lambda: bank.submitted)
@@ -365,7 +365,7 @@ async def test_an_expired_preview_that_is_confirmed_shows_its_result(clerk: Cler
 
 
 async def test_an_expired_request_answers_until_it_is_deleted(site: Site, monkeypatch):
-    monkeypatch.setattr("bankweb.ledger.bulks.EXPIRED_PER_REQUEST", 1)
+    monkeypatch.setattr("bankweb.ledger.files.bulks.EXPIRED_PER_REQUEST", 1)
     await send(site, key="older")
     first = await send(site)
     await two_days_pass()
@@ -606,7 +606,7 @@ async def test_a_database_that_may_be_older_than_the_bank_calls_nothing_unpaid(s
 
 @pytest.mark.parametrize("event", ["failed repeat", "killed repeat", "restore"])
 async def test_the_rest_of_a_request_stays_in_doubt(site: Site, bank: FakeBank, event):
-    from bankweb.ledger import bulks
+    from bankweb.ledger.files import bulks
     from bankweb.ledger.models import Bulk
 
     bank.incarnation = 1
@@ -637,7 +637,7 @@ async def test_what_is_in_flight_after_a_fence_is_still_settled(site: Site, bank
 
 @pytest.mark.parametrize("reason", OUT_OF_REACH)
 async def test_nobody_keeps_asking_for_a_number_out_of_reach(site: Site, bank: FakeBank, monkeypatch, reason):
-    from bankweb.ledger import resolver
+    from bankweb.ledger.paying import resolver
 
     async def resolve(tx_id, **_):
         return TxResult(tx_id, "unknown", reason, (1,), (), None, 0, 2.0)

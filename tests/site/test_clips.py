@@ -26,7 +26,7 @@ HEADER = {
 
 @pytest.fixture(autouse=True)
 def own_folder(site, tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr("bankweb.ledger.clips._folder", lambda: tmp_path / "clips")
+    monkeypatch.setattr("bankweb.ledger.lookup.clips._folder", lambda: tmp_path / "clips")
 
 
 def marks(first: int, last: int):
@@ -38,7 +38,7 @@ def marks(first: int, last: int):
 
 
 async def test_clip_outlasts_the_rotation_of_its_recording(site, workers, tmp_path) -> None:
-    from bankweb.ledger import clips
+    from bankweb.ledger.lookup import clips
 
     tx = (await site.post("/api/transactions/", {"sender": 1, "receiver": 2, "amount": 3})).json["id"]
     assert (await site.get(f"/transactions/{tx}/?part=clip")).status == 204
@@ -58,7 +58,7 @@ async def test_clip_outlasts_the_rotation_of_its_recording(site, workers, tmp_pa
 
 @pytest.mark.parametrize("limit", ["CLIPS_MAX", "BYTES_MAX"])
 async def test_oldest_clips_are_deleted(tmp_path, monkeypatch, limit) -> None:
-    from bankweb.ledger import clips
+    from bankweb.ledger.lookup import clips
 
     recorder = Recorder(tmp_path / "ring", HEADER)
     recorder.write(marks(1, 10))

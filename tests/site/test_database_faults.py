@@ -45,11 +45,11 @@ async def test_reads_fail_only_while_the_database_is_unreachable(
 async def test_write_with_a_lost_acknowledgement_is_still_committed(
     site: Site, database: DatabaseFaults
 ) -> None:
-    from bankweb.ledger import records
     from bankweb.ledger.models import Claim
+    from bankweb.ledger.storage import key_rows, records
     from bankweb.store import StoreError, writer
 
     database.fail("restarted", after=True)
     with pytest.raises(StoreError, match="cannot be reached"):
-        await writer().write(records.claim, records.Claiming("a", "k", "", []))
+        await writer().write(key_rows.claim, records.Claiming("a", "k", "", []))
     assert await Claim.objects.acount() == 1

@@ -11,8 +11,9 @@ import pytest
 from django.conf import settings
 from django.db import OperationalError, connection
 
-from bankweb.ledger import keys, references, resolver, sending
 from bankweb.ledger.models import Batch, Kept, Referenced, ReferencedLeg
+from bankweb.ledger.paying import keys, resolver, sending
+from bankweb.ledger.storage import references
 from bankweb.store import read
 from consensus.protocol.types import KEPT_PREFIX
 from tests.site.fakes import Site, restore_to, until
@@ -142,7 +143,7 @@ async def test_a_site_killed_after_paying_has_the_reference_and_learns_the_outco
 @pytest.mark.parametrize("headers", [KEY, {}], ids=["key", "no key"])
 @pytest.mark.parametrize(("path", "body"), [("", ORDER), ("batch/", [ORDER])])
 async def test_what_was_never_submitted_leaves_no_reference(site, monkeypatch, headers, path, body):
-    monkeypatch.setattr("bankweb.ledger.unstored.BYTES_MAX", -1)
+    monkeypatch.setattr("bankweb.ledger.storage.unstored.BYTES_MAX", -1)
     assert (await site.post(URL + path, body, headers=headers)).status == 503
     await drain_store()
     assert await search(site) == []
@@ -186,7 +187,7 @@ async def test_pages_escape_a_reference_or_say_that_it_is_missing(site, workers,
         text = (await site.get(path)).text
         assert "&lt;b&gt;bold" in text and "<b>bold" not in text, path
     assert "References are missing" not in text
-    monkeypatch.setattr("bankweb.ledger.references.of_lines", Mock(side_effect=OperationalError))
+    monkeypatch.setattr("bankweb.ledger.storage.references.of_lines", Mock(side_effect=OperationalError))
     assert "References are missing" in (await site.get("/accounts/2/")).text
 
 

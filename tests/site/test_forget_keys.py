@@ -5,9 +5,10 @@ from functools import partial
 
 import pytest
 
-from bankweb.ledger import bulks, reset
+from bankweb.ledger import reset
+from bankweb.ledger.files import bulks
 from bankweb.ledger.models import Bulk, Claim
-from bankweb.ledger.unstored import unstored
+from bankweb.ledger.storage.unstored import unstored
 from tests.site.fakes import Site, until
 from tests.site.restart import kill_site
 from tests.site.test_people import create_user, fast_password_hasher, sign_in_with_password
@@ -81,7 +82,7 @@ async def test_a_key_that_has_paid_since_the_reset_stays(site, bank, monkeypatch
 
 
 async def test_an_answer_that_waits_for_the_database_is_forgotten_too(site, bank, database, monkeypatch):
-    monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 60.0)
+    monkeypatch.setattr("bankweb.ledger.storage.unstored.RETRY_S", 60.0)
     database.fail("locked", use=2)  # after the claim
     await send(site)
     assert unstored()

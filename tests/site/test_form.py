@@ -74,7 +74,7 @@ async def test_a_refused_transfer_is_still_called_refused_when_the_next_has_its_
 async def test_an_open_outcome_is_repeated_under_its_key(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch, has_scripts: bool
 ) -> None:
-    monkeypatch.setattr("bankweb.ledger.resolver.Resolver.add", lambda *_: None)
+    monkeypatch.setattr("bankweb.ledger.paying.resolver.Resolver.add", lambda *_: None)
     bank.verdicts = ["unknown"]
     answer = await site.form("/transactions/", headers=HTMX if has_scripts else {}, next="cluster", **FIRST)
     if not has_scripts:
@@ -92,7 +92,7 @@ async def test_a_conflict_of_keys_is_told_in_plain_words(
     async def refuse(*_: object) -> None:
         raise Problem("conflict", "about the Idempotency-Key", extra={"retry": retry})
 
-    monkeypatch.setattr("bankweb.ledger.sending.send_from_form", refuse)
+    monkeypatch.setattr("bankweb.ledger.paying.sending.send_from_form", refuse)
     answer = await send(site, FIRST)
     assert answer.status == 422 and "Idempotency" not in answer.text
     assert (key_in(answer) == FIRST["key"], "data-open" in answer.text) == (keeps_key, keeps_key)
@@ -102,7 +102,7 @@ async def test_a_site_that_may_not_pay_says_where_to_pay(site: Site, monkeypatch
     async def refuse(*_: object) -> None:
         raise Problem("conflict", "pay at the first site", extra={"retry": "no", "reason": "other_site"})
 
-    monkeypatch.setattr("bankweb.ledger.sending.send_from_form", refuse)
+    monkeypatch.setattr("bankweb.ledger.paying.sending.send_from_form", refuse)
     assert "pay at the first site" in (await send(site, FIRST)).text
 
 

@@ -7,9 +7,10 @@ from asgiref.sync import sync_to_async
 from django.db import connection
 from msgspec.structs import replace
 
-from bankweb.ledger import account_order, records
+from bankweb.ledger.lookup import account_order
 from bankweb.ledger.models import Kept, KeptLeg
-from bankweb.ledger.records import Record
+from bankweb.ledger.storage import outcome_rows, pruning
+from bankweb.ledger.storage.records import Record
 from tests.site.fakes import Site, record_of
 
 
@@ -54,7 +55,7 @@ def test_migration_orders_the_transactions_of_an_account_as_storing_them_does(tr
         accounts = {"1": {"version": version, "balance": 5}} if version else {}
         return record_of(tx, outcome, (1, delta, 2, -delta), accounts, incarnation=ran_in)
 
-    records.store_transactions(
+    outcome_rows.store_transactions(
         [
             ended("saw 3", "aborted", 3),
             ended("3", "committed", 3),
@@ -79,7 +80,7 @@ def test_migration_orders_the_transactions_of_an_account_as_storing_them_does(tr
 def test_references_of_an_older_database_are_found_by_account_after_migration(transactional_db: None) -> None:
     from django.db.migrations.executor import MigrationExecutor
 
-    from bankweb.ledger import references
+    from bankweb.ledger.storage import references
 
     older = MigrationExecutor(connection).migrate([("ledger", "0013_spent_keys")])
     rows = older.apps.get_model("ledger", "Referenced").objects
@@ -100,10 +101,10 @@ def test_references_of_an_older_database_are_found_by_account_after_migration(tr
 async def test_pruning_transactions_also_deletes_their_legs(site: Site, settings: Any) -> None:
     settings.KEPT_TRANSACTIONS_MAX = 100
     transactions = [
-        _committed_transaction(number, 1, -1, 2 + number % 5, 1) for number in range(records.PRUNE_EVERY)
+        _committed_transaction(number, 1, -1, 2 + number % 5, 1) for number in range(pruning.PRUNE_EVERY)
     ]
-    await sync_to_async(records.store_transactions)(transactions[:-50])
-    await sync_to_async(records.store_transactions)(transactions[-50:])
+    await sync_to_async(outcome_rows.store_transactions)(transactions[:-50])
+    await sync_to_async(outcome_rows.store_transactions)(transactions[-50:])
     assert await KeptLeg.objects.acount() == 2 * 100  # two legs for each remaining transaction
     assert await sync_to_async(_listed)(3) == [
         transaction.tx for transaction in reversed(transactions[-100:]) if 3 in transaction.legs[::2]
@@ -114,12 +115,12 @@ async def test_programs_do_not_displace_transfers_sent_by_hand(
     site: Site, settings: Any, monkeypatch
 ) -> None:
     settings.KEPT_TRANSACTIONS_MAX = 2
-    monkeypatch.setattr(records, "PRUNE_EVERY", 1)
+    monkeypatch.setattr(pruning, "PRUNE_EVERY", 1)
     sources = ["form", "rest", "form", "form", "batch", "rest", "rest", "rest"]
     sent = [
         replace(_committed_transaction(n, 1, -1, 2, 1), source=source) for n, source in enumerate(sources)
     ]
     for transaction in sent:
-        await sync_to_async(records.store_transactions)([transaction])
+        await sync_to_async(outcome_rows.store_transactions)([transaction])
     assert await sync_to_async(_listed)(1) == [sent[n].tx for n in (7, 6, 3, 2)]
     assert (await Kept.objects.acount(), await KeptLeg.objects.acount()) == (4, 8)

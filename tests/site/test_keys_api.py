@@ -142,16 +142,16 @@ async def test_bank_must_not_forget_an_outcome_before_the_site_has_stored_it(
 
     So the site keeps a lower number reserved until the answer is on disk.
     """
-    from bankweb.ledger import records
+    from bankweb.ledger.storage import outcome_rows
 
     reserved_numbers_at_store: list[set[int]] = []
-    original_store = records.store_transactions
+    original_store = outcome_rows.store_transactions
 
     def spy_on_store(transactions: list[Any]) -> list[None]:
         reserved_numbers_at_store.append({tx_id.number for tx_id in bank.reserved})
         return original_store(transactions)
 
-    monkeypatch.setattr(records, "store_transactions", spy_on_store)
+    monkeypatch.setattr(outcome_rows, "store_transactions", spy_on_store)
     await site.post(URL, TRANSFER, headers={"Idempotency-Key": "k1"})
     submitted_tx_id = bank.submitted[0][0]
     assert min(reserved_numbers_at_store[0]) < submitted_tx_id.number
@@ -161,8 +161,8 @@ async def test_bank_must_not_forget_an_outcome_before_the_site_has_stored_it(
 async def test_unknown_outcomes_are_resolved_in_the_background(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.ledger import resolver
     from bankweb.ledger.models import Kept
+    from bankweb.ledger.paying import resolver
 
     monkeypatch.setattr(resolver, "FIRST_WAIT_S", 0.0)
     bank.verdicts = ["unknown", "lost"]
@@ -180,7 +180,7 @@ async def test_key_left_without_an_answer_by_a_crash_is_resolved_by_the_bank(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The site dies after the transfer has committed, but before it has stored the answer."""
-    from bankweb.ledger import keys, sending
+    from bankweb.ledger.paying import keys, sending
     from bankweb.store import StoreError
 
     async def crash(*args: Any) -> None:
@@ -225,7 +225,7 @@ async def test_retry_after_the_payer_moved_is_resolved_at_its_new_cluster(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch, is_batch: bool
 ) -> None:
     """The site dies before it stores the answer. Asking the payer's former cluster would yield an abort."""
-    from bankweb.ledger import keys, sending
+    from bankweb.ledger.paying import keys, sending
 
     async def crash(*args: Any) -> None:
         raise RuntimeError("the process was killed here")
@@ -260,8 +260,8 @@ async def test_outcome_that_was_unknown_before_the_payer_moved_is_resolved(
 async def test_unknown_outcome_left_by_an_earlier_site_process_is_resolved(
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.ledger import resolver
     from bankweb.ledger.models import Kept
+    from bankweb.ledger.paying import resolver
 
     bank.verdicts = ["unknown"]
     await site.post(URL, TRANSFER)
@@ -277,7 +277,7 @@ async def test_unknown_outcome_that_cannot_be_stored_is_resolved_before_the_answ
     site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch, is_batch: bool
 ) -> None:
     """Otherwise the caller would hold an id that no process knows after a crash."""
-    from bankweb.ledger.unstored import Unstored
+    from bankweb.ledger.storage.unstored import Unstored
     from consensus.client.results import TxResult
 
     async def keep_in_memory_only(*_: Any) -> bool:

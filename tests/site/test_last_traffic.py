@@ -32,7 +32,7 @@ def bank_nodes(nodes):  # noqa: F811
 @pytest.fixture
 def ambient_pair():
     """Two ambient accounts of different clusters."""
-    from bankweb.ledger.ambient import ambient, ranges
+    from bankweb.ledger.background.ambient import ambient, ranges
 
     ambient().sent = 1
     return [accounts.first for accounts in ranges()[:2]]

@@ -11,8 +11,9 @@ HOUR = datetime.timedelta(hours=1)
 
 @pytest.mark.usefixtures("site")
 async def test_a_request_from_the_future_is_not_taken_for_a_running_one():
-    from bankweb.ledger import bulks, keys
+    from bankweb.ledger.files import bulks
     from bankweb.ledger.models import Bulk
+    from bankweb.ledger.paying import keys
 
     now = datetime.datetime.now(datetime.UTC)
     assert [keys.is_recent(at) for at in (now, now + HOUR)] == [True, False]
@@ -21,7 +22,7 @@ async def test_a_request_from_the_future_is_not_taken_for_a_running_one():
 
 @pytest.mark.usefixtures("site")
 async def test_a_clip_from_the_future_is_the_oldest():
-    from bankweb.ledger import clips
+    from bankweb.ledger.lookup import clips
 
     before, after = (f"{32 * digit}-1" for digit in "ab")
     clips.path_of(before).parent.mkdir(exist_ok=True)

@@ -99,7 +99,7 @@ async def test_a_rest_that_was_paid_as_a_file_of_its_own_is_not_paid_again(opera
 
 
 async def test_an_unknown_row_is_never_paid_again(operator, bank, monkeypatch):
-    monkeypatch.setattr("bankweb.ledger.resolver.FIRST_WAIT_S", 3_600.0)
+    monkeypatch.setattr("bankweb.ledger.paying.resolver.FIRST_WAIT_S", 3_600.0)
     bank.verdicts = ["commit", "unknown"]
     await operator.load(fails=True)
     assert "may have paid line 3" in await operator.load(fails=True)
@@ -117,7 +117,7 @@ async def test_a_lost_answer_is_fetched_again(operator, bank):
 
 
 async def test_a_load_that_was_killed_with_its_site_is_completed_by_the_next(operator, bank):
-    from bankweb.ledger import bulks
+    from bankweb.ledger.files import bulks
 
     bank.gate = asyncio.Event()
     first = asyncio.create_task(operator.load())

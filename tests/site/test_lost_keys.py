@@ -6,9 +6,11 @@ import pytest
 from asgiref.sync import sync_to_async
 
 from bankweb.identity.models import Action
-from bankweb.ledger import bulks, lost_keys, resolver, scope, stored_sessions
+from bankweb.ledger.files import bulks
 from bankweb.ledger.gateway import gateway
 from bankweb.ledger.models import Bulk, Claim, StoredSession
+from bankweb.ledger.paying import lost_keys, resolver, scope
+from bankweb.ledger.storage import stored_sessions
 from bankweb.orchestration.node_connections import connections
 from consensus.client.keyed_sessions import KeyedSessions
 from consensus.client.results import TxResult

@@ -268,7 +268,7 @@ async def test_one_click_waits_for_a_good_window_from_any_program(site: Site, tr
 
 
 async def test_ambient_transfers_promise_no_traffic_for_a_plan(site: Site) -> None:
-    from bankweb.ledger.ambient import ambient, ranges
+    from bankweb.ledger.background.ambient import ambient, ranges
 
     first, second = ranges()
     ambient().sent = 1

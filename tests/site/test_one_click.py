@@ -321,7 +321,7 @@ async def test_click_beside_another_experiment_is_refused_before_any_load(site: 
 async def test_enough_traffic_needs_no_load_but_ambient_transfers_are_not_enough(
     site: Site, nodes: Nodes
 ) -> None:
-    from bankweb.ledger.ambient import ambient, ranges
+    from bankweb.ledger.background.ambient import ambient, ranges
 
     first, second = ranges()
     ambient().sent = 1
@@ -335,7 +335,7 @@ async def test_enough_traffic_needs_no_load_but_ambient_transfers_are_not_enough
 async def test_ambient_transfers_do_not_measure_a_plan(
     site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.ledger.ambient import ambient, ranges
+    from bankweb.ledger.background.ambient import ambient, ranges
     from bankweb.redistribution.traffic import gatherer, now_ms
 
     first, second = ranges()
@@ -522,7 +522,7 @@ async def test_click_ends_if_its_transfers_flow_but_teach_nothing(
 async def test_plan_from_before_a_reset_or_restore_is_not_applied(
     site: Site, nodes: Nodes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for module in ("redistribution.service", "ledger.undone"):
+    for module in ("redistribution.service", "ledger.lookup.undone"):
         monkeypatch.setattr(f"bankweb.{module}.incarnation", lambda: present)
     present = 1
     nodes.record([[1, 31], [2, 32]])

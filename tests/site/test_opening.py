@@ -57,8 +57,9 @@ async def test_opening_is_no_transaction_of_the_last_initial_account(site, worke
 
 
 async def test_opening_that_waits_for_the_database_is_listed_under_no_account(site, workers, monkeypatch):
-    from bankweb.ledger import account_order, records
-    from bankweb.ledger.unstored import unstored
+    from bankweb.ledger.lookup import account_order
+    from bankweb.ledger.storage import records
+    from bankweb.ledger.storage.unstored import unstored
 
     row = await records.Kept.objects.aget(tx=(await site.post(URL)).json["id"])
     monkeypatch.setattr(unstored(), "newest", lambda: [(records.record_from_row(row), row.created)])

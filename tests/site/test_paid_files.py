@@ -66,7 +66,7 @@ async def test_a_confirmation_loses_to_a_payment_that_starts_after_its_verdict(
     operator, clerk, bank, monkeypatch, way, other
 ):
     """Nothing in this process's memory holds the rival back, so it may as well be at another site."""
-    from bankweb.ledger import bulks
+    from bankweb.ledger.files import bulks
 
     url, rivals_url = await clerk.preview(CHAIN), await clerk.preview(other)
     rival = (lambda: operator.load(text=other)) if way == "load" else (lambda: clerk.confirm(rivals_url))

@@ -13,11 +13,11 @@ from django.db.backends.utils import CursorWrapper
 from django.utils import timezone
 from msgspec.structs import replace
 
-from bankweb.ledger import records
-from bankweb.ledger.account_gaps import Gap, gaps_of
-from bankweb.ledger.history import Page
+from bankweb.ledger.lookup.account_gaps import Gap, gaps_of
+from bankweb.ledger.lookup.history import Page
 from bankweb.ledger.models import Batch, Bulk, Claim
 from bankweb.ledger.schemas import Position
+from bankweb.ledger.storage import outcome_rows, pruning, records
 from tests.site.fakes import Site, record_of, restore_to
 from tests.site.test_people import create_user, sign_in_with_password
 from tests.site.test_personal_tokens import create_token
@@ -147,8 +147,8 @@ async def full_site(site, workers, settings, monkeypatch):
     program = Site(site.application)
     await use_main_routes(program, browser, token, "before")
     await sync_to_async(fill_tables)()
-    monkeypatch.setattr(records, "PRUNE_EVERY", 1)
-    monkeypatch.setattr(records, "_rows_since_prune", 0)
+    monkeypatch.setattr(pruning, "PRUNE_EVERY", 1)
+    monkeypatch.setattr(pruning, "_rows_since_prune", 0)
 
     async def use():
         with recording() as statements:
@@ -181,7 +181,7 @@ async def test_a_page_of_an_account_costs_its_rows_before_and_after_a_reset(site
         gaps = [(gap["first_version"], gap["last_version"]) for gap in body["gaps"]]
         return [row["id"] for row in body["results"]], gaps, body["next"]
 
-    store, path = sync_to_async(records.store_transactions), "/api/transactions/?account=1&limit=2"
+    store, path = sync_to_async(outcome_rows.store_transactions), "/api/transactions/?account=1&limit=2"
     bank.incarnation = 1
     await site.get("/api/accounts/1/")
     await store([ended(3, "aborted"), *map(ended, range(2, 2 * ROWS + 1, 2))])
@@ -207,7 +207,7 @@ async def test_the_search_for_gaps_ends_if_a_key_names_an_earlier_incarnation(si
         record_of("a", "unknown", legs, incarnation=2),
         replace(resolved, body=records.encode(resolved.result)),
     ]
-    await sync_to_async(records.store_transactions)(answers)
+    await sync_to_async(outcome_rows.store_transactions)(answers)
     assert await gaps_of(1, Page([], ""), 5, "") == [Gap(3, 1, 5)]
 
 

@@ -7,8 +7,10 @@ import msgspec
 import pytest
 from django.conf import settings
 
-from bankweb.ledger import keys, records, resolver, schemas, unstored
+from bankweb.ledger import schemas
 from bankweb.ledger.models import Claim, Kept
+from bankweb.ledger.paying import keys, resolver
+from bankweb.ledger.storage import records, unstored
 from tests.site.fakes import until
 from tests.site.restart import drain_store, kill_site
 

@@ -18,7 +18,7 @@ HTMX = {"hx-request": "true"}
 @pytest.fixture
 def switched(site: Site, monkeypatch: pytest.MonkeyPatch) -> list[bool]:
     """Each use of the switch for ambient traffic, which stands for any button."""
-    from bankweb.ledger.ambient import ambient
+    from bankweb.ledger.background.ambient import ambient
 
     uses: list[bool] = []
 

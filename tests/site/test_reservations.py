@@ -36,10 +36,11 @@ async def test_ids_that_do_not_fit_their_session_are_held_in_the_next(monkeypatc
 async def test_a_resolved_outcome_stays_in_the_bank_until_the_database_has_it(
     site, bank, monkeypatch, path, is_keyed
 ):
-    from bankweb.ledger import outcomes, stored
-    from bankweb.ledger.unstored import unstored
+    from bankweb.ledger.lookup import outcomes
+    from bankweb.ledger.storage import stored
+    from bankweb.ledger.storage.unstored import unstored
 
-    monkeypatch.setattr("bankweb.ledger.resolver.FIRST_WAIT_S", 60)
+    monkeypatch.setattr("bankweb.ledger.paying.resolver.FIRST_WAIT_S", 60)
     bank.verdicts, send = ["unknown"], partial(site.post, URL + path, headers=KEY if is_keyed else {})
     answer = (await send([TRANSFER] if path else TRANSFER)).json
     tx_id = parse_tx_id((answer["results"][0] if path else answer)["id"])
@@ -114,11 +115,11 @@ async def test_the_bank_holds_the_outcomes_of_only_a_few_large_batches_at_a_time
 async def test_an_item_that_is_resolved_before_its_batch_is_stored_is_put_into_the_batch(
     site, bank, monkeypatch
 ):
-    from bankweb.ledger import outcomes
+    from bankweb.ledger.lookup import outcomes
     from bankweb.ledger.models import Kept
-    from bankweb.ledger.unstored import unstored
+    from bankweb.ledger.storage.unstored import unstored
 
-    monkeypatch.setattr("bankweb.ledger.resolver.FIRST_WAIT_S", 60)
+    monkeypatch.setattr("bankweb.ledger.paying.resolver.FIRST_WAIT_S", 60)
     bank.verdicts, writes = ["commit", "unknown"], []
     send = partial(site.post, f"{URL}batch/", [TRANSFER] * 2, headers=KEY)
 

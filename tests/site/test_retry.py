@@ -5,8 +5,9 @@ import re
 import pytest
 from django.conf import settings
 
-from bankweb.ledger import reasons, sending
+from bankweb.ledger import reasons
 from bankweb.ledger.models import Claim
+from bankweb.ledger.paying import sending
 from bankweb.rest import retry
 from bankweb.rest.problems import Problem
 from consensus.client.results import TxResult
@@ -22,7 +23,7 @@ KEY = {"Idempotency-Key": "k"}
 
 @pytest.fixture(autouse=True)
 def no_resolver(monkeypatch):
-    monkeypatch.setattr("bankweb.ledger.resolver.Resolver.add", lambda *_: None)
+    monkeypatch.setattr("bankweb.ledger.paying.resolver.Resolver.add", lambda *_: None)
 
 
 def stay_unknown(bank, reason):

@@ -409,8 +409,8 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, injector: FaultInjector, mach
     )  # each simulated start changes it
     monkeypatch.setattr("bankweb.orchestration.processes._socket_path", lambda: Path(__file__))
     monkeypatch.setattr(control_socket, "ask", machines.answer_as_supervisor)
-    monkeypatch.setattr("bankweb.ledger.steps.QUIET_S", 0.01)
-    monkeypatch.setattr("bankweb.ledger.clips.WAITS_MAX", 1)
+    monkeypatch.setattr("bankweb.ledger.lookup.steps.QUIET_S", 0.01)
+    monkeypatch.setattr("bankweb.ledger.lookup.clips.WAITS_MAX", 1)
     monkeypatch.setattr(Processes, "_run", run_job)
     monkeypatch.setattr(runs, "bank_factory", open_bench)
     monkeypatch.setattr(runs, "live_bank_factory", open_bench)
@@ -421,11 +421,11 @@ def install_fakes(monkeypatch: pytest.MonkeyPatch, injector: FaultInjector, mach
     monkeypatch.setattr("bankweb.redistribution.execution.ask", ask_node)
     monkeypatch.setattr("bankweb.decisions.RETRY_S", 0.01)
     monkeypatch.setattr(pages, "OBSERVE_S", 0.0)
-    monkeypatch.setattr("bankweb.ledger.ambient.SWITCH_POLL_S", 0.02)
-    monkeypatch.setattr("bankweb.ledger.ambient.RATE_TPS", 0.001)
-    monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 0.02)
-    monkeypatch.setattr("bankweb.ledger.keys.STILL_RUNNING_S", -60.0)
-    monkeypatch.setattr("bankweb.ledger.resolver.FIRST_WAIT_S", 0.02)
+    monkeypatch.setattr("bankweb.ledger.background.ambient.SWITCH_POLL_S", 0.02)
+    monkeypatch.setattr("bankweb.ledger.background.ambient.RATE_TPS", 0.001)
+    monkeypatch.setattr("bankweb.ledger.storage.unstored.RETRY_S", 0.02)
+    monkeypatch.setattr("bankweb.ledger.paying.keys.STILL_RUNNING_S", -60.0)
+    monkeypatch.setattr("bankweb.ledger.paying.resolver.FIRST_WAIT_S", 0.02)
 
 
 class RunResult(NamedTuple):

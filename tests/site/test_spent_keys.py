@@ -7,8 +7,9 @@ import pytest
 from channels.testing import HttpCommunicator
 from django.utils import timezone
 
-from bankweb.ledger import records, scope
 from bankweb.ledger.models import Batch, Bulk, Claim, Database, Kept, SpentKey
+from bankweb.ledger.paying import scope
+from bankweb.ledger.storage import key_rows, outcome_rows, records
 from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from consensus.client.errors import ClientSaturatedError
@@ -152,14 +153,14 @@ async def test_a_late_answer_to_a_refused_try_does_not_answer_the_next(site, ban
 
     bank.verdicts = ["lost"]
     await pay(site, "")
-    stale = await sync_to_async(records.find_claim)("local", "k")
+    stale = await sync_to_async(key_rows.find_claim)("local", "k")
     record = records.record_from_row(await Kept.objects.aget())
     await kill_site()
-    await sync_to_async(records.release)([records.Claiming("local", "k", stale.body_hash, stale.tx_ids)])
+    await sync_to_async(key_rows.release)([records.Claiming("local", "k", stale.body_hash, stale.tx_ids)])
     bank.verdicts = ["unknown"]
     await pay(site, "")
     aborted = replace(record, claim=stale, body=record.body.replace(b'"unknown"', b'"aborted"'))
-    await sync_to_async(records.store_transactions)([aborted])
+    await sync_to_async(outcome_rows.store_transactions)([aborted])
     assert ((await pay(site, "")).json["outcome"], bank.balances[2]) == ("committed", 13)
 
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from bankweb.ledger.unstored import Spill
+from bankweb.ledger.storage.unstored import Spill
 
 
 async def test_retried_write_does_not_overwrite_a_later_change(tmp_path: Path) -> None:

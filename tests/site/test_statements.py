@@ -108,8 +108,8 @@ async def test_a_statement_does_not_wait_for_a_database_that_hangs(
     site: Site, bank: FakeBank, monkeypatch
 ) -> None:
     is_back = threading.Event()
-    monkeypatch.setattr("bankweb.ledger.references.of_lines", lambda _: is_back.wait(20))
-    monkeypatch.setattr("bankweb.ledger.statements.REFERENCES_WAIT_S", 0.01)
+    monkeypatch.setattr("bankweb.ledger.storage.references.of_lines", lambda _: is_back.wait(20))
+    monkeypatch.setattr("bankweb.ledger.lookup.statements.REFERENCES_WAIT_S", 0.01)
     bank.statements = [OLDER]
     page = await site.get(URL)
     is_back.set()
@@ -119,7 +119,7 @@ async def test_a_statement_does_not_wait_for_a_database_that_hangs(
 async def test_the_download_reads_a_page_at_a_time_and_shows_a_failure(
     site: Site, bank: FakeBank, rf
 ) -> None:
-    from bankweb.ledger.statements import AccountStatementCsv
+    from bankweb.ledger.lookup.statements import AccountStatementCsv
     from bankweb.rest.problems import Problem
 
     bank.statements = [NEWER, HistoryError("anew", "reset")]
@@ -157,7 +157,7 @@ DOWN = ReadError("down", ReadValues("refused", "no_majority", 1, 0, {}, 0, 1.0))
 
 
 async def test_a_download_fails_if_a_gap_comes_from_the_accounts_own_cluster(site: Site, bank: FakeBank, rf):
-    from bankweb.ledger.statements import AccountStatementCsv
+    from bankweb.ledger.lookup.statements import AccountStatementCsv
     from bankweb.rest.problems import Problem
 
     bank.statements = [CUT_OFF, DOWN]

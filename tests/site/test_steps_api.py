@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from bankweb.ledger.sending import Allowance
+from bankweb.ledger.paying.sending import Allowance
 from consensus.protocol.types import CONVOY_SUFFIX, KEPT_PREFIX
 from tests.site.fakes import FakeBank, FakeWorker, Site, until
 
@@ -19,7 +19,7 @@ type Workers = dict[int, FakeWorker]
 @pytest.fixture
 async def kept_id(site: Site, bank: FakeBank, monkeypatch: pytest.MonkeyPatch) -> str:
     """The id of a kept transfer from cluster 1 to cluster 2."""
-    from bankweb.ledger import steps
+    from bankweb.ledger.lookup import steps
 
     monkeypatch.setattr(steps, "QUIET_S", 0.05)
     bank.session = KEPT_PREFIX + bytes(range(12))
@@ -32,7 +32,7 @@ def _make_step(kind: str, node: int, timestamp: int, tx_id: str, **fields: Any) 
 
 
 async def test_steps_are_served_in_time_order_and_stored(site: Site, workers: Workers, kept_id: str) -> None:
-    from bankweb.ledger import steps
+    from bankweb.ledger.lookup import steps
 
     initial_body = (await site.get(f"/api/transactions/{kept_id}/steps/")).json
     assert (initial_body["steps"], initial_body["settled"]) == ([], False)
@@ -61,7 +61,7 @@ async def test_late_steps_are_added_to_the_stored_ones(site: Site, workers: Work
         pass
     late_step = _make_step("tx.apply", 5, 90, kept_id, s=4, outcome="committed")
     await workers[5].report(late_step)
-    from bankweb.ledger.steps import steps
+    from bankweb.ledger.lookup.steps import steps
 
     await until(lambda: steps()._buffers[kept_id].is_stored and len(steps()._buffers[kept_id].events) == 2)
     body = (await site.get(f"/api/transactions/{kept_id}/steps/")).json
@@ -72,7 +72,7 @@ async def test_late_steps_are_added_to_the_stored_ones(site: Site, workers: Work
 async def test_a_node_that_applies_its_log_again_adds_no_step_and_loses_none(
     site: Site, kept_id: str, is_site_restarted: bool
 ) -> None:
-    from bankweb.ledger import steps
+    from bankweb.ledger.lookup import steps
 
     def applying(node: int, ts: int) -> list[dict[str, Any]]:
         return [
@@ -93,7 +93,7 @@ async def test_a_node_that_applies_its_log_again_adds_no_step_and_loses_none(
 async def test_a_member_is_stored_with_the_steps_of_its_convoy(
     site: Site, workers: Workers, kept_id: str
 ) -> None:
-    from bankweb.ledger import steps
+    from bankweb.ledger.lookup import steps
 
     convoy = f"{(KEPT_PREFIX + bytes(6) + CONVOY_SUFFIX).hex()}-7"
     membership = {"convoy": convoy, "members": 2, "participant": 2}
@@ -115,7 +115,7 @@ async def test_a_member_is_stored_with_the_steps_of_its_convoy(
 async def test_steps_per_transaction_and_buffered_transactions_are_limited(
     site: Site, workers: Workers, kept_id: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.ledger import steps
+    from bankweb.ledger.lookup import steps
 
     monkeypatch.setattr(steps, "STEPS_MAX", 3)
     monkeypatch.setattr(steps, "HELD_MAX", 2)
@@ -152,7 +152,7 @@ async def test_steps_of_an_unknown_transaction_are_a_404(site: Site) -> None:
 async def test_late_step_is_stored_even_after_earlier_attempts_failed(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.ledger import steps
+    from bankweb.ledger.lookup import steps
 
     database = AsyncMock()
     monkeypatch.setattr(steps, "QUIET_S", 0.0)

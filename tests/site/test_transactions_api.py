@@ -226,10 +226,10 @@ async def test_unknown_id_is_404_and_stores_no_outcome_in_the_bank(
 async def test_number_of_stored_transactions_is_limited(
     site: Site, settings: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from bankweb.ledger import records
+    from bankweb.ledger.storage import pruning
 
     settings.KEPT_TRANSACTIONS_MAX = 3
-    monkeypatch.setattr(records, "PRUNE_EVERY", 1)
+    monkeypatch.setattr(pruning, "PRUNE_EVERY", 1)
     for _ in range(6):
         await site.post(URL, {**TRANSFER, "amount": 1})
     assert len((await site.get(URL)).json["results"]) == 3

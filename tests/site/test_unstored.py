@@ -26,12 +26,12 @@ KEY_HEADER = {"Idempotency-Key": "k"}
 
 @pytest.fixture(autouse=True)
 def short_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 0.02)
-    monkeypatch.setattr("bankweb.ledger.keys.STILL_RUNNING_S", -60.0)
+    monkeypatch.setattr("bankweb.ledger.storage.unstored.RETRY_S", 0.02)
+    monkeypatch.setattr("bankweb.ledger.paying.keys.STILL_RUNNING_S", -60.0)
 
 
 async def wait_until_stored() -> None:
-    from bankweb.ledger.unstored import unstored
+    from bankweb.ledger.storage.unstored import unstored
 
     await until(lambda: not unstored(), "everything is in the database")
 
@@ -176,7 +176,7 @@ async def test_outcome_is_resolved_before_answering_if_nothing_can_be_stored(
 
     The site must not answer ``unknown``, because it could not resolve the transaction's id after a restart.
     """
-    from bankweb.ledger.unstored import Spill
+    from bankweb.ledger.storage.unstored import Spill
 
     def raise_disk_full(self: Spill) -> None:
         raise sqlite3.OperationalError("disk is full")
@@ -217,8 +217,8 @@ async def test_late_concurrent_lookup_does_not_lose_the_outcome(
 async def test_final_outcome_in_memory_is_not_replaced_by_unknown(
     site: Site, bank: FakeBank, database: DatabaseFaults
 ) -> None:
-    from bankweb.ledger.records import Record
-    from bankweb.ledger.unstored import unstored
+    from bankweb.ledger.storage.records import Record
+    from bankweb.ledger.storage.unstored import unstored
 
     database.fail("locked")
     answer = await site.post(URL, TRANSFER)
@@ -235,9 +235,10 @@ async def test_restarted_site_stores_spilled_answers_by_itself(
     site: Site, bank: FakeBank, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch, settings: Any
 ) -> None:
     """No request is needed. An unreadable entry in the spill file does not block the other entries."""
-    from bankweb.ledger import resolver, unstored
     from bankweb.ledger.models import Kept
-    from bankweb.ledger.unstored import Spill
+    from bankweb.ledger.paying import resolver
+    from bankweb.ledger.storage import unstored
+    from bankweb.ledger.storage.unstored import Spill
 
     monkeypatch.setattr(resolver, "FIRST_WAIT_S", 0.0)
     bank.verdicts = ["unknown"]
@@ -279,7 +280,7 @@ async def test_missing_database_file_is_noticed(site: Site, bank: FakeBank) -> N
 async def test_new_transfers_are_refused_when_too_much_is_unstored(
     site: Site, bank: FakeBank, database: DatabaseFaults, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bankweb.ledger.unstored.BYTES_MAX", 500)
+    monkeypatch.setattr("bankweb.ledger.storage.unstored.BYTES_MAX", 500)
     database.fail("full")
     answers = [await site.post(URL, {**TRANSFER, "amount": 1}) for _ in range(5)]
     assert {answer.status for answer in answers} == {200, 503}
@@ -296,10 +297,10 @@ async def test_key_is_claimed_again_in_the_commit_that_releases_it(
     The first write of that commit is another request's claim, so all its claims run before the release.
     """
     from bankweb import store
-    from bankweb.ledger import records
-    from bankweb.ledger.unstored import unstored
+    from bankweb.ledger.storage import key_rows, records
+    from bankweb.ledger.storage.unstored import unstored
 
-    monkeypatch.setattr("bankweb.ledger.unstored.RETRY_S", 60.0)
+    monkeypatch.setattr("bankweb.ledger.storage.unstored.RETRY_S", 60.0)
     database.fail("locked", 1, after=True)
     assert (await site.post(URL, TRANSFER, headers=KEY_HEADER)).status == 503
     await until(lambda: unstored()._to_retry, "the release has failed")
@@ -308,7 +309,7 @@ async def test_key_is_claimed_again_in_the_commit_that_releases_it(
     writer, unblock_writer = store.writer(), threading.Event()
     blocking_write = writer.put(lambda _: [unblock_writer.wait(10)], None)
     await until(lambda: not writer._waiting, "the writer is busy")
-    other_claim = writer.put(records.claim, records.Claiming("other", "other", "", []))
+    other_claim = writer.put(key_rows.claim, records.Claiming("other", "other", "", []))
     retry = asyncio.ensure_future(site.post(URL, TRANSFER, headers=KEY_HEADER))
     await until(lambda: len(writer._waiting) == 3, "the release and both claims wait")
     unblock_writer.set()

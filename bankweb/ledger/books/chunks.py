@@ -121,7 +121,7 @@ class Listed(_Chunk, tag="listed"):
 
 
 class SpentKeys(_Chunk, tag="spent keys"):
-    """Hashes as :mod:`bankweb.ledger.spent_keys` stores them, and the id of the last one's row."""
+    """Hashes as :mod:`bankweb.ledger.storage.spent_keys` stores them, and the id of the last one's row."""
 
     rows: list[bytes]
     last_number: int
@@ -131,7 +131,7 @@ class End(_Chunk, tag="end"):
     """Only complete books have it. It is read before all other chunks, and merged after them."""
 
     sessions: list[tuple[str, int, int, int]]
-    """Id, last number, and the first and last lost number (:mod:`bankweb.ledger.stored_sessions`)."""
+    """Id, last number, and the first and last lost number (:mod:`bankweb.ledger.storage.stored_sessions`)."""
 
 
 type Chunk = Keys | Bulks | References | Listed | SpentKeys | End

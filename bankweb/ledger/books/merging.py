@@ -17,11 +17,12 @@ from django.db.models import Max, QuerySet
 from msgspec.structs import asdict
 
 from bankweb.identity import action_log
-from bankweb.ledger import bulks, records, references, spent_keys, stored_sessions, undone
 from bankweb.ledger.books import chunks, owners
 from bankweb.ledger.books.owners import Owners
-from bankweb.ledger.bulk_statuses import INTERRUPTED, saved_codes
+from bankweb.ledger.files import bulks
+from bankweb.ledger.files.bulk_statuses import INTERRUPTED, saved_codes
 from bankweb.ledger.gateway import Legs
+from bankweb.ledger.lookup import undone
 from bankweb.ledger.models import (
     Batch,
     Bulk,
@@ -35,7 +36,8 @@ from bankweb.ledger.models import (
     SpentKey,
     StoredSession,
 )
-from bankweb.ledger.references import Announcement
+from bankweb.ledger.storage import key_rows, outcome_rows, records, references, spent_keys, stored_sessions
+from bankweb.ledger.storage.references import Announcement
 from consensus.client.results import UNKNOWN
 from consensus.protocol.messages.bulk import NOT_RUN
 from consensus.supervisor.site_books import Merged
@@ -135,14 +137,16 @@ def _takes_the_key(merge: Merge, row: chunks.Key, claim: Claim) -> bool:
 
 
 def _batch(owner: str, key: str, tx_ids: str, batch: chunks.Batch) -> None:
-    claim = records.find_claim(owner, key)
+    claim = key_rows.find_claim(owner, key)
     if claim is None or claim.tx_ids != msgspec.json.decode(tx_ids):
         return
     payers = msgspec.msgpack.decode(batch.payers, type=list[int]) if batch.payers else []
     legs = msgspec.msgpack.decode(batch.legs, type=list[Legs]) if batch.legs else []
     body, ran_in, bank = zlib.decompress(batch.body), batch.incarnation or 0, batch.bank or ""
     if claim.answer is None or records.UNKNOWN_OUTCOME_JSON in claim.answer:
-        records.store_batches([records.BatchEnded(body, batch.spans, claim, [], ran_in, payers, bank, legs)])
+        outcome_rows.store_batches(
+            [records.BatchEnded(body, batch.spans, claim, [], ran_in, payers, bank, legs)]
+        )
         Batch.objects.filter(claim=claim.id).update(created=batch.created)
 
 
@@ -207,7 +211,7 @@ def _references(rows: _Transactions) -> None:
 
 def _listed(rows: _Transactions) -> None:
     if both := rows.missing + rows.decided:
-        records.store_transactions([_record_of(row) for row in both])
+        outcome_rows.store_transactions([_record_of(row) for row in both])
     _set_times("ledger_kept", rows.missing)
 
 

@@ -3,7 +3,7 @@
 from django import template
 from django.template.loader import render_to_string
 
-from bankweb.ledger.ambient import ambient
+from bankweb.ledger.background.ambient import ambient
 
 register = template.Library()
 

@@ -29,7 +29,7 @@ function recordingBeats(metadata, word) {
   return recordedBeats(recorded, word, beatsOf);
 }
 
-/** The site keeps a transfer that was sent by hand whole (bankweb/ledger/clips.py). */
+/** The site keeps a transfer that was sent by hand whole (bankweb/ledger/lookup/clips.py). */
 export async function clipBeats(tx) {
   const response = await fetch(sitePath(`transactions/${tx}/?part=clip`));
   if (response.status !== 200) return NOTHING;

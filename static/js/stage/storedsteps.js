@@ -1,4 +1,4 @@
-/** Makes a trace for beats.js of the steps that the site stores with a transaction (bankweb/ledger/steps.py). */
+/** Makes a trace for beats.js of the steps that the site stores with a transaction (bankweb/ledger/lookup/steps.py). */
 
 import { begin } from "../feed/reducer.js";
 import { provesLeading } from "./impliedslots.js";

@@ -1,0 +1,35 @@
+"""The file behind a bulk request: its transfers, and its stored sheet."""
+
+import msgspec
+
+from bankweb.ledger import schemas
+from bankweb.ledger.files.bulks import Transfers
+from bankweb.rest.problems import Problem
+from consensus.client.loaded_files import checked_rows
+from consensus.files import paid_sheet, payable, transfer_table
+from consensus.files.transfer_table import TableError
+
+
+def read(data: bytes, choice: payable.Choice, *, has_preview: bool) -> tuple[Transfers, bytes]:
+    """Raises Problem (400) if the file is refused. Without a preview, a question refuses it too."""
+    try:
+        table = transfer_table.read(data, schemas.BULK_MAX, is_whole=False)
+        decision = payable.decide(table, choice)
+        if not has_preview and decision.paid_before and not (choice.where or choice.all_rows):
+            # The caller would take the statuses of the other rows for those of the whole file.
+            cause = f"the file marks {len(decision.paid_before):,} of its rows as committed or unknown"
+            line = table.lines[decision.paid_before[0]]
+            raise TableError(
+                f"{cause}; send only the others, or leave those out with all_rows=true or `where`", line
+            )
+        if not has_preview and decision.question:
+            raise decision.question.refusal("where={}", "allow_copies=true", "all_rows=true")
+        sheet = msgspec.msgpack.encode(paid_sheet.of_table(table, decision, data))
+        if decision.question:  # this draft is never paid, and its faulty rows may yet be left out
+            return Transfers(*([0] * len(decision.rows) for _ in table.places)), sheet
+        columns = checked_rows((table.senders, table.receivers, table.amounts), decision.rows, table.lines)
+        return Transfers(*columns), sheet
+    except TableError as error:
+        if error.line is None:
+            raise Problem("invalid", f"file: {error}", "file") from error
+        raise Problem("invalid", str(error), "file", extra={"line": error.line}) from error

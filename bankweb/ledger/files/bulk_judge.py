@@ -1,0 +1,233 @@
+"""What the bank has paid of a file. The preview and the shell's ``load`` both go by this.
+
+The file's *record* reads every request that is the file or a part of it, whether it was uploaded, loaded or
+sent over REST, and gives each row a status. Any other request can only be compared: a row that equals one
+of its transfers may be that payment, or a further one.
+"""
+
+import asyncio
+import datetime
+import hashlib
+import heapq
+from collections import Counter
+from collections.abc import AsyncIterator, Iterable, Sequence
+from itertools import batched, compress
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from django.conf import settings
+from django.db.models import Q
+from django.urls import reverse
+from django.utils.timezone import now
+
+from bankweb.ledger import schemas
+from bankweb.ledger.files import bulk_loads, bulk_starts, bulks
+from bankweb.ledger.files.bulk_statuses import LOADS, NOT_RUN
+from bankweb.ledger.files.bulks import Transfers
+from bankweb.ledger.gateway import incarnation
+from bankweb.ledger.lookup import undone
+from bankweb.ledger.models import UNFINISHED, Bulk
+from bankweb.ledger.storage import spent_keys
+from bankweb.store import read
+from consensus.client.loaded_files import Comparison, Part, statuses_of
+from consensus.client.results import COMMITTED, UNKNOWN
+from consensus.files.marks import MAY_BE_PAID
+
+COMPARED_MAX: Final = 500_000
+"""A file is compared with the newest other requests, up to this many transfers."""
+REQUEST_WEIGHT: Final = 10
+"""A smaller request counts as this many transfers, since it takes about as long to read."""
+READ_AT_ONCE: Final = 500
+
+
+class Sent(NamedTuple):
+    """A request, and its statuses as the bank holds them now."""
+
+    row: Bulk
+    statuses: list[str]
+
+    @property
+    def may_pay(self) -> bool:
+        """Whether it has paid something, or may yet."""
+        return bulks.can_continue(self.row) or not set(MAY_BE_PAID).isdisjoint(self.statuses)
+
+
+class Record(NamedTuple):
+    file: schemas.LoadedFile
+    requests: list[Sent]
+    """Oldest first."""
+
+
+class Repeat(NamedTuple):
+    """How many transfers of a file an earlier file or request has paid, may have paid, and has yet to send.
+
+    ``row`` is its newest request, or None if all have expired.
+    """
+
+    row: Bulk | None
+    is_same: bool
+    paid: int
+    unknown: int
+    waiting: int
+
+    @property
+    def would_pay_twice(self) -> bool:
+        return bool(self.paid or self.unknown or self.waiting)
+
+
+class Verdict(NamedTuple):
+    repeats: list[Repeat]
+    """The file's own record first, then the others, newest first."""
+    mark: str
+    """Changes whenever a further request pays transfers of the file. Empty if none does."""
+    last_start: int
+
+
+async def record_of(digest: str, size: int) -> Record:
+    # These two first, so that a restore or a payment during the rest makes the answer outdated.
+    as_of, last_start = incarnation(), await bulk_starts.last()
+    numbered = sorted(await bulks.newest(bulk_loads.parts_of(digest)), key=bulk_loads.number_of)
+    whole = await bulks.newest(_wholes_of(digest) & Q(size=size))
+    after_last = bulk_loads.number_of(numbered[-1]) + 1 if numbered else 0
+    next_number = await read(bulk_loads.first_unspent, digest, after_last)
+    rows = list(heapq.merge(whole[::-1], numbered, key=attrgetter("created")))
+    requests = [each for some in batched(rows, READ_AT_ONCE, strict=False) for each in await _read(some)]
+    places = await bulk_loads.places_of(numbered)
+    parts = [_part_of(each, places.get(each.row.id, Part(range(size)))) for each in requests]
+
+    # A request that has expired may have paid any row. It stands at the latest time that it can be of.
+    expired = Part(range(size), statuses=[UNKNOWN] * size)
+    if await read(spent_keys.among, [spent_keys.of_bulk(LOADS, digest)]):
+        expired_by = now() - datetime.timedelta(hours=settings.KEY_HOURS)
+        parts.insert(sum(each.row.created < expired_by for each in requests), expired)
+    if len(places) < next_number:
+        parts.insert(0, expired)
+    statuses = await asyncio.to_thread(statuses_of, size, parts)
+    is_running = any(row.ended is None for row in rows)
+    renewed = next((list(part.renews) for part in reversed(parts) if part.renews), [])
+    return Record(schemas.LoadedFile(statuses, next_number, as_of, is_running, last_start, renewed), requests)
+
+
+def _wholes_of(digest: str) -> Q:
+    return Q(body_hash=digest) & ~Q(owner=LOADS)
+
+
+def _part_of(sent: Sent, place: Part) -> Part:
+    """What an unfinished request has yet to send is not for anybody else to pay."""
+    statuses = _with_rest_unknown(sent.statuses) if bulks.can_continue(sent.row) else sent.statuses
+    return place._replace(statuses=statuses)
+
+
+def _with_rest_unknown(statuses: list[str]) -> list[str]:
+    return [UNKNOWN if status == NOT_RUN else status for status in statuses]
+
+
+async def _read(rows: Iterable[Bulk]) -> list[Sent]:
+    """Leaves out the requests that went to another bank."""
+    found = []
+    for row in await bulks.with_progress(rows):
+        statuses = (await bulks.describe(row)).statuses
+        if row.ended is None and not bulks.can_continue(row):  # such as the part that a load is paying
+            statuses = _with_rest_unknown(statuses)
+        if not await undone.is_unrelated(row.bank) or undone.is_any_cluster_silent():
+            found.append(Sent(row, statuses))
+    return found
+
+
+# --- comparing with other requests ---------------------------------------------------------------
+
+
+async def _sharing(comparison: Comparison, among: Q) -> AsyncIterator[tuple[Sent, Transfers]]:
+    """The requests that have one of the compared transfers, newest first."""
+    for some in batched(await _candidates(among), READ_AT_ONCE, strict=False):
+        stored = await bulks.transfers_by_id(some)
+        shared = await asyncio.to_thread(set, compress(stored, map(comparison.meets, stored.values())))
+        for sent in await _read(row for row in some if row.id in shared):
+            yield sent, stored[sent.row.id]
+
+
+async def _candidates(among: Q) -> list[Bulk]:
+    rows: dict[str, Bulk] = {}
+    room = COMPARED_MAX
+    for which in (UNFINISHED, ~Q(name=""), Q(name="")):  # so that programs do not crowd out files
+        for row in await bulks.newest(which & among, room // REQUEST_WEIGHT):
+            if row.id not in rows and (weight := max(row.size, REQUEST_WEIGHT)) <= room:
+                rows[row.id] = row
+                room -= weight
+    return sorted(rows.values(), key=attrgetter("created"), reverse=True)
+
+
+async def overlaps(digest: str, transfers: Transfers, *, is_renewed: bool) -> list[schemas.Overlap]:
+    """Which of these rows of a file other requests have. The payments in its record are left out.
+
+    If ``load --again`` has renewed the rows, so is every request from before that.
+    """
+    among = ~bulk_loads.parts_of(digest)
+    if is_renewed and (renewals := await bulks.newest(bulk_loads.parts_of(digest) & Q(size=0), 1)):
+        among &= Q(created__gt=renewals[0].created)
+    comparison, found = await asyncio.to_thread(Comparison, transfers), []
+    async for (row, statuses), earlier in _sharing(comparison, among):
+        is_in_record = row.body_hash == digest and row.owner != LOADS
+        kinds = (() if is_in_record else MAY_BE_PAID, (NOT_RUN, UNKNOWN) if bulks.can_continue(row) else ())
+        paid, waiting = [await asyncio.to_thread(comparison.take, earlier, statuses, each) for each in kinds]
+        if paid or waiting:
+            found.append(schemas.Overlap(row.name, paid, waiting, reverse("bulk", args=[row.id])))
+    return found
+
+
+async def payer_of_rest(row: Bulk) -> Bulk | None:
+    """A later request that has paid transfers like those which ``row`` has yet to send."""
+    is_left = [status == NOT_RUN for status in (await bulks.describe(row)).statuses]
+    rest = [list(compress(column, is_left)) for column in await bulks.transfers_of(row)]
+    comparison = await asyncio.to_thread(Comparison, rest)
+    async for later, transfers in _sharing(comparison, Q(created__gt=row.created)):
+        if await asyncio.to_thread(comparison.take, transfers, later.statuses, MAY_BE_PAID):
+            return later.row
+    return None
+
+
+# --- the sum of both, for the preview ------------------------------------------------------------
+
+
+async def verdict_on(draft: Bulk, transfers: Transfers) -> Verdict:
+    """Rows are compared too, because the likeliest accident is the whole file again, with one row mended."""
+    digest = draft.body_hash
+    record = await record_of(digest, draft.size)
+    payers = [each.row.id for each in record.requests if each.may_pay]
+    by_file: dict[str, list[tuple[Sent, Transfers]]] = {}
+    comparison = await asyncio.to_thread(Comparison, transfers)
+    async for sent, earlier in _sharing(comparison, ~bulk_loads.parts_of(digest) & ~_wholes_of(digest)):
+        if sent.may_pay:
+            by_file.setdefault(bulk_loads.file_of(sent.row) or sent.row.id, []).append((sent, earlier))
+            payers.append(sent.row.id)
+    repeats = _own_repeat(record) + await asyncio.to_thread(_other_repeats, transfers, by_file.values())
+    is_repeat = any(each.would_pay_twice for each in repeats)
+    mark = hashlib.sha256(repr(sorted(payers)).encode()).hexdigest()[:16] if is_repeat else ""
+    return Verdict(repeats, mark, record.file.last_start)
+
+
+def _own_repeat(record: Record) -> list[Repeat]:
+    counts, sent = Counter(record.file.statuses), [each for each in record.requests if each.row.size]
+    if not sent and not counts[UNKNOWN]:
+        return []
+    unfinished = [each for each in sent if bulks.can_continue(each.row)]
+    waiting = max((each.statuses.count(NOT_RUN) for each in unfinished), default=0)
+    named = unfinished or [each for each in sent if each.may_pay] or sent
+    row = named[-1].row if named else None
+    return [Repeat(row, True, counts[COMMITTED], max(0, counts[UNKNOWN] - waiting), waiting)]
+
+
+def _other_repeats(transfers: Transfers, files: Iterable[Sequence[tuple[Sent, Transfers]]]) -> list[Repeat]:
+    wanted, repeats = Counter(zip(*transfers, strict=True)), []
+    for requests in files:
+        shared: dict[str, Counter[tuple[int, int, int]]] = {
+            kind: Counter() for kind in (COMMITTED, UNKNOWN, NOT_RUN)
+        }
+        for (row, statuses), earlier in requests:
+            counted = shared.keys() if bulks.can_continue(row) else MAY_BE_PAID
+            for transfer, status in zip(zip(*earlier, strict=True), statuses, strict=True):
+                if status in counted and transfer in wanted:
+                    shared[status][transfer] += 1
+        paid, unknown, waiting = ((each & wanted).total() for each in shared.values())
+        repeats.append(Repeat(requests[0][0].row, False, paid, unknown, waiting))
+    return [each for each in repeats if each.would_pay_twice]

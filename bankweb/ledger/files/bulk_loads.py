@@ -1,0 +1,74 @@
+"""Stores the parts in which the shell's ``load`` pays a file (:mod:`consensus.client.loaded_files`).
+
+Each part is a bulk request. Its key is the file's digest and its number, and belongs to all users together.
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+from django.db.models import Q
+
+from bankweb.ledger import schemas
+from bankweb.ledger.files import bulks
+from bankweb.ledger.files.bulk_starts import Guard
+from bankweb.ledger.files.bulk_statuses import LOADS
+from bankweb.ledger.models import Bulk
+from bankweb.ledger.storage import spent_keys
+from bankweb.rest.problems import Problem
+from consensus.client.loaded_files import Part
+from consensus.files import paid_sheet
+
+
+class _Stored(msgspec.Struct):
+    """Stored as further fields of the request's sheet. ``sent_under`` is the caller's own key."""
+
+    part: schemas.FilePart
+    sent_under: str
+
+
+def parts_of(digest: str) -> Q:
+    return Q(owner=LOADS, key__startswith=f"{digest}-")
+
+
+def file_of(row: Bulk) -> str:
+    """The digest of the file of which ``row`` is a part; empty if it is none."""
+    return row.key.rpartition("-")[0] if row.owner == LOADS else ""
+
+
+def number_of(row: Bulk) -> int:
+    return int(row.key.rpartition("-")[2])
+
+
+def first_unspent(digest: str, number: int) -> int:
+    while spent_keys.among([spent_keys.of_bulk(LOADS, f"{digest}-{number}")]):
+        number += 1
+    return number
+
+
+async def places_of(parts: Sequence[Bulk]) -> dict[str, Part]:
+    """By id, without statuses. Those that have expired meanwhile are missing."""
+    stored = await bulks.files_by_id(parts, _decoded)
+    return {bulk_id: Part(each.part.rows, each.part.renews) for bulk_id, each in stored.items()}
+
+
+def _decoded(file: bytes) -> _Stored:
+    return msgspec.msgpack.decode(file, type=_Stored)
+
+
+async def send(
+    actor: str, key: str, transfers: bulks.Transfers, part: schemas.FilePart, wait_s: float
+) -> Bulk:
+    """Raises Problem (422) if another request has got ahead. Without transfers, the part is only stored."""
+    sheet = msgspec.structs.asdict(paid_sheet.of_columns(transfers))
+    file = msgspec.msgpack.encode({**sheet, "part": part, "sent_under": key})
+    guard = None if part.last_start is None else Guard(part.last_start, part.file, parts_of(part.file))
+    shared_key = f"{part.file}-{part.number}"
+    try:
+        row = await bulks.send(
+            actor, LOADS, shared_key, transfers, part.name, wait_s, file, part.incarnation, guard=guard
+        )
+    except bulks.RivalError as error:
+        raise Problem("key_reused", "another request has begun to pay this file", "part") from error
+    if _decoded(await bulks.file_of(row) or b"").sent_under != key:
+        raise Problem("key_reused", "another load has sent this part of the file", "part")
+    return row

@@ -1,0 +1,251 @@
+"""The pages of a bulk request: upload, preview, progress and result."""
+
+import asyncio
+import hashlib
+import math
+from collections import Counter
+from itertools import pairwise
+from typing import Any, Final
+
+from django.contrib import messages
+from django.db.models import Q
+from django.http import Http404, HttpRequest, HttpResponse
+from django.shortcuts import redirect, render
+from django.views.decorators.http import require_http_methods, require_POST
+
+from bankweb import store
+from bankweb.identity.action_log import actor_of
+from bankweb.ledger.files import bulk_files, bulk_judge, bulk_previews, bulk_starts, bulks
+from bankweb.ledger.files.bulk_starts import Guard
+from bankweb.ledger.files.bulk_statuses import NOT_RUN, RUNNING
+from bankweb.ledger.forms import BulkForm
+from bankweb.ledger.gateway import incarnation
+from bankweb.ledger.models import Bulk
+from bankweb.ledger.pages import render_transactions
+from bankweb.ledger.paying import keys
+from bankweb.ledger.schemas import BulkResult
+from bankweb.orchestration import births
+from bankweb.rest.problems import Problem
+from bankweb.rest.views import attachment
+from consensus.client.results import COMMITTED, UNKNOWN
+from consensus.files.marks import MAY_BE_PAID
+from consensus.files.paid_sheet import Sheet, as_csv, decode, remarks_of
+from consensus.files.payable import Choice
+
+FORM_WAIT_S: Final = 0.5
+ROWS_SHOWN: Final = 20
+PREVIEW_ROWS: Final = 5
+REPEATS_SHOWN: Final = 5
+CELLS_MAX: Final = 120
+CELL_WORDS: Final = {"bad": "unpaid", "warn": "to check", "open": "to go", "good": "paid"}
+"""From the worst kind of status to the best."""
+OUTDATED: Final = (
+    "Nothing was paid: the bank may have been reset or restored since that preview. This one is new."
+)
+OVERTAKEN: Final = "Nothing was paid: some of these transfers have been sent meanwhile."
+
+
+@require_POST
+async def upload(request: HttpRequest) -> HttpResponse:
+    """``/transactions/bulk/``: reads a file, and redirects to its preview. Nothing is paid yet."""
+    form = BulkForm(request.POST, request.FILES)
+    if form.is_valid():
+        file = form.cleaned_data["file"]
+        data, name = file.read(), file.name[:100]
+        try:
+            row = await _draft(request, form.cleaned_data["key"], name, data, Choice())
+        except Problem as problem:
+            form.add_error("file", f"{name}: {problem.detail.removeprefix('file: ')}")
+        except store.StoreError as error:
+            form.add_error("file", f"{name}: {error}")
+        else:
+            return redirect("bulk", row.id)
+    return await render_transactions(request, {"bulk_form": form}, status=422)
+
+
+async def _draft(request: HttpRequest, key: str, name: str, data: bytes, choice: Choice) -> Bulk:
+    """After Back, a form has its old key. Another file or choice is then a new request, but not the same."""
+    transfers, sheet = await asyncio.to_thread(bulk_files.read, data, choice, has_preview=True)
+    key = f"{key}-{hashlib.sha256(data + repr(choice).encode()).hexdigest()[:32]}"
+    return await bulks.draft(actor_of(request), keys.owner_of(request), key, transfers, name, sheet)
+
+
+@require_http_methods(["GET", "HEAD", "POST"])
+async def bulk(request: HttpRequest, bulk_id: str) -> HttpResponse:
+    """``/transactions/bulk/<id>/``: the preview, and once that is confirmed, progress and result.
+
+    ``?format=csv`` is the file with every status, and with ``&rows=unpaid`` only what did not run. A POST
+    sends what has not run, or with ``do=drop`` gives that up. ``offer`` answers a preview's question.
+    """
+    try:
+        row = await bulks.find(bulk_id)
+    except Problem as problem:
+        raise Http404(problem.detail) from problem
+    if request.method == "POST":
+        try:
+            row = await _act(request, row)
+        except Problem as problem:
+            messages.error(request, problem.detail)
+        except bulks.RivalError:
+            messages.error(request, OVERTAKEN)
+        return redirect("bulk", row.id)
+    if row.is_draft:
+        return render(request, "bulk_preview.html", await _preview(row))
+    result = await bulks.describe(row)
+    if request.GET.get("format") == "csv":
+        return await _download(row, result.statuses, is_unpaid_only=request.GET.get("rows") == "unpaid")
+    template = "partials/bulk.html" if request.headers.get("HX-Request") else "bulk.html"
+    return render(request, template, await _result(row, result))
+
+
+async def _act(request: HttpRequest, row: Bulk) -> Bulk:
+    """Returns the request to show next."""
+    if request.POST.get("do") == "drop":
+        await bulks.drop_rest(row, actor_of(request))
+    elif row.is_draft:
+        sheet = await _sheet_of(row, await bulks.transfers_of(row))
+        if sheet.question:
+            if (choice := sheet.question.answer(request.POST.getlist("offer"))) is None:
+                raise Problem("conflict", "Nothing was paid: choose the rows first.")
+            try:
+                return await _draft(request, row.id, row.name, sheet.source, choice)
+            except store.StoreError as error:
+                raise Problem("unavailable", str(error)) from error
+        shown_in = incarnation()
+        if request.POST.get("shown_in") != str(shown_in):
+            raise Problem("conflict", OUTDATED)
+        await _confirm(row, actor_of(request), request.POST.get("seen", ""), shown_in)
+    elif bulks.is_unfinished(row):  # any other may expire now, and its key would then pay all of it again
+        guard = Guard(await bulk_starts.last(), row.body_hash, Q(id=row.id))
+        if later := await bulk_judge.payer_of_rest(row):
+            name = later.name or "a REST request"
+            raise Problem("conflict", f"Nothing was sent: {name} has sent some of the rest. Drop it here.")
+        await bulks.send_rest(row, actor_of(request), FORM_WAIT_S, guard=guard)
+    return row
+
+
+async def _confirm(row: Bulk, actor: str, seen: str, shown_in: int) -> None:
+    """Pay in the incarnation that the preview showed, unless it lacked an earlier request."""
+    verdict = await bulk_judge.verdict_on(row, await bulks.transfers_of(row))
+    if verdict.mark in ("", seen):
+        guard = Guard(verdict.last_start, row.body_hash, Q(id=row.id))
+        await bulks.send_rest(row, actor, FORM_WAIT_S, shown_in, guard)
+    elif (await bulks.find(row.id)).is_draft:  # otherwise this is a second click, and has found the first
+        raise Problem("conflict", OVERTAKEN)
+
+
+async def _sheet_of(row: Bulk, transfers: bulks.Transfers) -> Sheet:
+    return await asyncio.to_thread(decode, await bulks.file_of(row), transfers)
+
+
+async def _preview(row: Bulk) -> dict[str, Any]:
+    shown_in = incarnation()  # first, so that a restore during the rest makes the page outdated
+    transfers = await bulks.transfers_of(row)
+    sheet, totals = await _sheet_of(row, transfers), await bulk_previews.totals(transfers)
+    verdict = await bulk_judge.verdict_on(row, transfers)
+    failing = [(why, indexes[0], len(indexes) - 1) for why, indexes in totals["failing"].items() if indexes]
+    failing.sort(key=lambda each: each[1])
+    named = [sheet.lines.index(sheet.question.line)] if sheet.question else [each[1] for each in failing]
+    wanted = {*range(min(row.size, PREVIEW_ROWS - 1)), *named, row.size - 1}
+    # A row takes no more room than "1 more" would.
+    indexes = sorted(wanted | {index + 1 for index in wanted if index + 2 in wanted})
+    rows = _table_rows(sheet, transfers, indexes)
+    for shown, (before, index) in zip(rows[1:], pairwise(indexes), strict=True):
+        shown["skipped"] = index - before - 1
+    return {
+        **totals,
+        "bulk": row,
+        "shown_in": shown_in,
+        "remarks": sheet.remarks,
+        "question": sheet.question,
+        "failing": [(why, sheet.lines[index], more) for why, index, more in failing],
+        "repeats": verdict.repeats[:REPEATS_SHOWN],
+        "further_repeats": len(verdict.repeats[REPEATS_SHOWN:]),
+        "seen": verdict.mark,
+        "columns": sheet.shown_columns(),
+        "rows": rows,
+    }
+
+
+async def _result(row: Bulk, result: BulkResult) -> dict[str, Any]:
+    statuses, is_running = result.statuses, result.state == RUNNING
+    others = [] if is_running else [index for index, status in enumerate(statuses) if status != COMMITTED]
+    context = {
+        "bulk": result,
+        "figures": [(_kind_of(name, is_running), _label(name), count) for name, count in _counts(result)],
+        "cells": _cells(
+            statuses, is_running, await bulks.transfers_of(row) if row.size <= CELLS_MAX else None
+        ),
+        "is_unfinished": bulks.is_unfinished(row),
+        "can_continue": bulks.can_continue(row),
+        "remarks": [] if is_running else await asyncio.to_thread(remarks_of, await bulks.file_of(row)),
+        "other_count": len(others),
+        "unpaid_count": sum(statuses[index] != UNKNOWN for index in others),
+    }
+    if others:
+        transfers = await bulks.transfers_of(row)
+        sheet = await _sheet_of(row, transfers)
+        rows = _table_rows(sheet, transfers, others[:ROWS_SHOWN])
+        for shown, index in zip(rows, others, strict=False):
+            shown |= {"status": _label(statuses[index]), "kind": _kind_of(statuses[index], False)}
+        context |= {"columns": sheet.shown_columns(), "rows": rows}
+    return context
+
+
+async def _download(row: Bulk, statuses: list[str], *, is_unpaid_only: bool) -> HttpResponse:
+    sheet = await _sheet_of(row, await bulks.transfers_of(row))
+    # While the request can continue, it may still pay the rows that have not run.
+    left_out = (*MAY_BE_PAID, NOT_RUN) if bulks.can_continue(row) else MAY_BE_PAID
+    indexes = [index for index, status in enumerate(statuses) if not (is_unpaid_only and status in left_out)]
+    text = await asyncio.to_thread(as_csv, sheet, statuses, indexes)
+    name = row.name.rpartition(".")[0] or row.name or row.id
+    return attachment(text, "text/csv", f"{name}-{'unpaid' if is_unpaid_only else 'statuses'}.csv")
+
+
+def _table_rows(sheet: Sheet, transfers: bulks.Transfers, indexes: list[int]) -> list[dict[str, Any]]:
+    """A cell is its text, whether it was read, and the account that it names, if the bank has that."""
+    rows, last_account = [], births.last_account()
+    for index in indexes:
+        pair = (transfers.senders[index], transfers.receivers[index])
+        accounts = {p: a for p, a in zip(sheet.places, pair, strict=False) if 1 <= a <= last_account}
+        cells = [(sheet.rows[index][p], p in sheet.places, accounts.get(p)) for p in sheet.shown_places()]
+        rows.append({"line": sheet.lines[index], "cells": cells})
+    return rows
+
+
+def _label(status: str) -> str:
+    # Pages explain the word "unknown" as an outcome.
+    return "no such account" if status == "unknown_account" else status.replace("_", " ")
+
+
+def _kind_of(status: str, is_running: bool) -> str:
+    if status == NOT_RUN or (status == UNKNOWN and is_running):
+        return "open"
+    return {COMMITTED: "good", UNKNOWN: "warn", "undone": "warn"}.get(status, "bad")
+
+
+def _counts(result: BulkResult) -> list[tuple[str, int]]:
+    counts = Counter({COMMITTED: 0, **result.counts})
+    if result.state == RUNNING:
+        counts[NOT_RUN] += counts.pop(UNKNOWN, 0)
+    return sorted(counts.items(), key=lambda item: (item[0] != COMMITTED, item[0] == NOT_RUN, item[0]))
+
+
+def _cells(statuses: list[str], is_running: bool, transfers: bulks.Transfers | None) -> list[tuple[str, str]]:
+    """A kind and a text for each transfer or, without ``transfers``, for each stretch of the file.
+
+    A stretch has its worst kind, so that one abort among a thousand commits is seen.
+    """
+    size = math.ceil(len(statuses) / CELLS_MAX)
+    cells: list[tuple[str, str]] = []
+    for start in range(0, len(statuses), size):
+        stretch = Counter(statuses[start : start + size])
+        kinds = {_kind_of(status, is_running) for status in stretch}
+        kind = next(kind for kind in CELL_WORDS if kind in kinds)
+        if transfers is not None:
+            text = f"{transfers.senders[start]}→{transfers.receivers[start]}"
+        else:
+            count = sum(n for status, n in stretch.items() if _kind_of(status, is_running) == kind)
+            text = f"{count:,} {CELL_WORDS[kind]}"
+        cells.append((kind, text))
+    return cells

@@ -1,0 +1,595 @@
+"""Runs a bulk request: many transfers, each exactly once, stored as one record.
+
+The bank's client saves its *progress* before it sends anything that the last progress does not name
+(:meth:`BankClient.transfer_many`). The site stores that in the request's row. A repeat under the same
+Idempotency-Key, in any process, continues from it.
+
+Only one runner may continue at a time. A runner takes a row over by writing its own token into it, and every
+save checks the token, so a runner that was only slow stops before it sends more.
+"""
+
+import asyncio
+import contextlib
+import copy
+import datetime
+import secrets
+import zlib
+from collections.abc import Callable, Iterable, Sequence
+from functools import partial
+from itertools import batched
+from typing import Any, Final, NamedTuple
+
+import msgspec
+from django.conf import settings
+from django.db import Error as DatabaseError
+from django.db import connection
+from django.db.models import F, Q, QuerySet, Value
+from django.db.models.functions import Concat
+from django.utils.timezone import now
+
+from bankweb import store
+from bankweb.decisions import carry_out_decision, write_and_confirm, write_until_stored
+from bankweb.identity import action_log
+from bankweb.ledger import schemas
+from bankweb.ledger.files import bulk_starts, bulk_statuses
+from bankweb.ledger.files.bulk_starts import Guard
+from bankweb.ledger.files.bulk_statuses import (
+    INTERRUPTED,
+    OUTLIVED,
+    is_outlived,
+    may_rest_have_run,
+    progress_of,
+    saved_codes,
+)
+from bankweb.ledger.gateway import gateway, identity
+from bankweb.ledger.lookup import change_sources, undone
+from bankweb.ledger.models import UNFINISHED, Bulk, BulkChanges, BulkPart, BulkTransfers
+from bankweb.ledger.paying import keys, lost_keys, resolver
+from bankweb.ledger.paying.keys import Key
+from bankweb.ledger.storage import spent_keys
+from bankweb.orchestration.bank import topology
+from bankweb.rest.problems import Problem
+from bankweb.runs.jobs import Jobs
+from consensus.client.bulks import Save, bank_of, decode_progress
+from consensus.client.results import FENCED, IN_DOUBT, KEYS_LOST, OUT_OF_REACH, SESSION_EXPIRED, BulkResult
+from consensus.protocol.types import TxId, parse_tx_id
+
+UPLOAD_DAYS: Final = 90
+"""How long an upload is stored, so that the same file is recognized."""
+EXPIRED_PER_REQUEST: Final = 4
+"""How many expired requests a new one deletes. Each may have megabytes, and payments wait meanwhile."""
+_IDS_AT_ONCE: Final = 500
+_FORGOTTEN: Final = "\x7f"
+"""Followed by a row's id, this replaces a forgotten key. No request can send such a key."""
+
+_runners = Jobs("bulk request")
+_settlers = Jobs("settling the bulk request")
+_running: dict[str, tuple[Bulk, asyncio.Task[Bulk]]] = {}
+"""By id. The runner keeps its row up to date, so these can be answered while the database is away."""
+
+
+class Transfers(NamedTuple):
+    senders: list[int]
+    receivers: list[int]
+    amounts: list[int]
+
+
+class _Request(NamedTuple):
+    """The row to insert if the key is new, with what :class:`BulkTransfers` stores, not yet compressed."""
+
+    row: Bulk
+    columns: bytes
+    file: bytes | None
+    guard: Guard | None = None
+
+
+class RivalError(Exception):
+    """Another request has begun to pay the file since it was judged. Nothing was stored or sent."""
+
+
+class _TakenOverError(Exception):
+    """Another runner has the row now."""
+
+
+class _OtherBankError(Exception):
+    """The bank, or its incarnation, is not the one for which the request was made. Nothing was sent."""
+
+
+# --- sending -------------------------------------------------------------------------------------
+
+
+def _request_of(
+    actor: str, owner: str, key: str, transfers: Transfers, name: str, file: bytes | None
+) -> _Request:
+    columns = msgspec.msgpack.encode(transfers)
+    row = Bulk(
+        id=secrets.token_hex(8), owner=owner, key=key, body_hash=keys.digest("bulk", columns), actor=actor,
+        name=name, size=len(transfers.senders), created=now(), is_dropped=owner == bulk_statuses.LOADS,
+    )  # fmt: skip
+    return _Request(row, columns, file)
+
+
+async def draft(actor: str, owner: str, key: str, transfers: Transfers, name: str, file: bytes) -> Bulk:
+    """Store a request that :func:`send_rest` will start. If the key is in use, returns that request."""
+    request = _request_of(actor, owner, key, transfers, name, file)
+    request.row.is_draft, request.row.ended = True, now()
+    return await _claimed(request, "", actor)
+
+
+async def send(
+    actor: str,
+    owner: str,
+    key: str,
+    transfers: Transfers,
+    name: str,
+    wait_s: float,
+    file: bytes | None = None,
+    only_in: int = 0,
+    bulk_id: str = "",
+    guard: Guard | None = None,
+) -> Bulk:
+    """Start or continue the request with this Idempotency-Key, and return its row after at most ``wait_s``.
+
+    A draft pays nothing unless the bank is in the incarnation ``only_in``, if that is given. ``bulk_id``
+    names the stored request that is continued, which then does not expire.
+
+    Raises:
+        Problem: the key belongs to another request (422), or the request could not be stored (503).
+            Nothing was done then.
+        RivalError: only with a ``guard``.
+    """
+    request = _request_of(actor, owner, key, transfers, name, file)._replace(guard=guard)
+    if not request.row.size:  # there is nothing to run
+        request.row.ended, request.row.bank = now(), identity()
+    request.row.id, request.row.incarnation = bulk_id or request.row.id, only_in or None
+    own_key = Key(*spent_keys.of_bulk(owner, key), request.row.body_hash)
+    row = await keys.run_once(own_key, _begin(request, actor, transfers))
+    if row.id not in _running:
+        return row
+    row, task = _running[row.id]
+    await asyncio.wait((task,), timeout=wait_s)
+    return task.result() if task.done() else row
+
+
+async def send_rest(
+    row: Bulk, actor: str, wait_s: float, only_in: int = 0, guard: Guard | None = None
+) -> Bulk:
+    transfers = await transfers_of(row)
+    return await send(actor, row.owner, row.key, transfers, row.name, wait_s, None, only_in, row.id, guard)
+
+
+async def _begin(request: _Request, actor: str, transfers: Transfers) -> Bulk:
+    job = (request.row.owner, request.row.key)
+    row = next(
+        (row for row, task in _running.values() if (row.owner, row.key) == job and not task.done()), None
+    )
+    if row is None:
+        token = secrets.token_hex(8)
+        try:
+            row = await _claimed(request, token, actor)
+        except store.StoreError as error:
+            raise Problem("unavailable", f"{error}; send it again under its Idempotency-Key") from error
+        if row.runner == token and row.size:
+            _start(row, transfers)
+    if row.body_hash != request.row.body_hash:
+        raise keys.reused_problem()
+    return row
+
+
+async def _claimed(request: _Request, token: str, actor: str) -> Bulk:
+    refusal = await lost_keys.refusal_of_files()
+    if refusal and not await _is_answered_despite(refusal, request.row.owner, request.row.key):
+        raise refusal
+    row = await store.writer().write(_claim, (request, token, actor))
+    if row is None:
+        raise spent_keys.problem()
+    if isinstance(row, RivalError):
+        raise row
+    return row
+
+
+async def _is_answered_despite(refusal: Problem, owner: str, key: str) -> bool:
+    """A database that has lost keys continues nothing, since its progress may be out of date too."""
+    if not (bulk_id := await id_under_key(owner, key)):
+        await keys.refuse_if_spent(spent_keys.of_bulk(owner, key))
+        return False
+    return refusal.extra.get("reason") != KEYS_LOST or not is_unfinished(await find(bulk_id))
+
+
+def _start(row: Bulk, transfers: Transfers) -> None:
+    job = (row.owner, row.key)
+    _settlers.cancel(job)
+    task = _runners.start(_run(row, transfers), key=job)
+    _running[row.id] = row, task
+    task.add_done_callback(lambda _: _running.pop(row.id, None))
+
+
+async def _run(row: Bulk, transfers: Transfers) -> Bulk:
+    client = await gateway().client()
+    try:
+        if row.incarnation and row.progress is None:
+            await client.wait_for_incarnation(row.incarnation)
+        try:
+            await undone.hear_of(row.incarnation)
+            if undone.is_other_bank(row.bank):
+                raise _OtherBankError
+            result = await client.transfer_many(*transfers, save=_saver(row), resume=progress_of(row))
+        except _OtherBankError:
+            await _end(row, None, "no_answer", "")
+        else:
+            await _end(row, result, result.reason or "", result.detail)
+    except _TakenOverError:
+        with contextlib.suppress(DatabaseError):  # what this runner last saw is true as well
+            return await _find_stored(row.id) or row
+        return row
+    _settle_later(row)
+    return row
+
+
+def _saver(row: Bulk) -> Save:
+    """Only a new flight is the latest id in the database. An earlier one may be saved again for long."""
+    earlier = progress_of(row)
+    stored = {flight.id for flight in decode_progress(earlier).flights} if earlier else set()
+
+    async def save(progress: bytes) -> None:
+        nonlocal stored
+        ids = await _save(row, progress)
+        if new := [tx for tx in ids if tx not in stored]:
+            lost_keys.watch().confirm(new[-1])
+        stored = set(ids)
+
+    return save
+
+
+async def _save(row: Bulk, progress: bytes) -> list[TxId]:
+    """Returns the ids of the flights. While the database is full or away, this waits, and nothing is sent."""
+    decoded = decode_progress(progress)
+    began_in = decoded.incarnation or row.incarnation
+    if row.incarnation not in (None, began_in):
+        raise _OtherBankError
+    bank = row.bank or bank_of(progress) or identity()
+    parts = [BulkPart(tx=str(flight.id), bulk_id=row.id) for flight in decoded.flights]
+    await _update(
+        row, parts=parts, progress=zlib.compress(progress, level=1), incarnation=began_in, bank=bank
+    )
+    return [flight.id for flight in decoded.flights]
+
+
+async def _end(row: Bulk, result: BulkResult | None, reason: str, detail: str) -> None:
+    if (BulkResult(saved_codes(row)) if result is None else result).complete:
+        reason = detail = ""
+    elif may_rest_have_run(row):
+        reason, detail = row.reason, row.detail
+    elif is_outlived(row):
+        reason, detail = undone.RESTORED, OUTLIVED
+    changes = [] if result is None else change_sources.rows_of(row.id, result.runs)
+    await _update(row, changes, ended=now(), reason=reason, detail=detail)
+
+
+async def drop_rest(row: Bulk, actor: str) -> Bulk:
+    """End an unfinished request for good. What is in doubt is still settled.
+
+    Raises:
+        Problem: it is running (409).
+    """
+    if row.ended is None:
+        raise Problem("conflict", "it is still running; its rest can be dropped once it has stopped")
+    is_dropped = Bulk.objects.filter(id=row.id, is_dropped=True).exists
+    write = store.writer().write(_drop, (row.id, actor))
+    await carry_out_decision(write_and_confirm(write, is_dropped), row.id)
+    try:
+        row = await find(row.id)
+    except DatabaseError as error:
+        raise Problem(
+            "unconfirmed", "the site's database has failed; ask again", extra={"id": row.id}
+        ) from error
+    if is_unfinished(row):
+        raise Problem("conflict", "it has been continued meanwhile")
+    return row
+
+
+def forgotten_key(bulk_id: str) -> str:
+    return _FORGOTTEN + bulk_id
+
+
+async def forget_keys(since_reset: Q) -> None:
+    """End all requests but those that ``since_reset`` selects, and free their keys."""
+    await store.writer().write(_forget_keys, since_reset)
+    # A runner ends at its next save. Until then, a new request with its key would join it.
+    ended = Bulk.objects.filter(id__in=list(_running), key__startswith=_FORGOTTEN)
+    ids: list[str] = await store.read(list, ended.values_list("id", flat=True))
+    if tasks := [_running[each][1] for each in ids if each in _running]:
+        await asyncio.wait(tasks, timeout=2 * _deadline_s())
+
+
+async def _update(
+    row: Bulk, changes: Sequence[BulkChanges] = (), parts: Sequence[BulkPart] = (), **values: Any
+) -> None:
+    values["updated"] = now()
+
+    async def write() -> None:
+        if not await store.writer().write(_update_own, (row.id, row.runner, values, changes, parts)):
+            raise _TakenOverError
+
+    await write_until_stored(write)
+    for name, value in values.items():
+        setattr(row, name, value)
+
+
+def _deadline_s() -> float:
+    return topology().timings.client_deadline_ms / 1e3
+
+
+# --- settling ------------------------------------------------------------------------------------
+
+
+def _settle_later(row: Bulk) -> None:
+    if row.ended is None or _is_worth_asking(row):
+        _settlers.start(_settle(row), key=(row.owner, row.key))
+
+
+def _is_worth_asking(row: Bulk) -> bool:
+    """A row keeps the reason of a fence, although it can be continued and then have other flights."""
+    is_lost = row.reason == SESSION_EXPIRED and row.detail != FENCED
+    return not is_lost and IN_DOUBT in saved_codes(row) and not is_outlived(row)
+
+
+async def _settle(row: Bulk) -> None:
+    """Ask for the outcomes that are unknown, before the bank deletes them. This sends no new transfer."""
+    wait_s = resolver.FIRST_WAIT_S
+    if row.ended is None:  # another site may be running it
+        await asyncio.sleep(max(0.0, _silence_left_s(row)))
+        token = secrets.token_hex(8)
+        if not await store.writer().write(_take_over_if_silent, (row.id, row.updated, token)):
+            return
+        row.runner = token
+    with contextlib.suppress(_TakenOverError):
+        if row.ended is None:
+            await _end(row, None, "interrupted", INTERRUPTED)
+        while _is_worth_asking(row):
+            await asyncio.sleep(wait_s)
+            wait_s = min(2 * wait_s, resolver.WAIT_MAX_S)
+            client = await gateway().client()
+            result = await client.resolve_many(progress_of(row) or b"", save=partial(_save, row))
+            await _save(row, result.progress)
+            is_lost = result.reason == SESSION_EXPIRED
+            reason, detail = (result.reason, result.detail) if is_lost else (row.reason, row.detail)
+            await _end(row, result, reason or "", detail)
+            if is_lost or result.reason in OUT_OF_REACH:
+                return
+
+
+async def settle_inherited() -> None:
+    """Start to settle what earlier site processes left unfinished."""
+    unfinished: list[Bulk] = await store.read(list, Bulk.objects.exclude(reason="", ended__isnull=False))
+    for row in unfinished:
+        if (row.owner, row.key) not in _runners:
+            _settle_later(row)
+
+
+def _silence_left_s(row: Bulk) -> float:
+    """A runner saves or gives up within the client's deadline. After that, it counts as gone.
+
+    So does one whose last save seems to lie far in the future, because the clock was set back.
+    """
+    return _deadline_s() + keys.STILL_RUNNING_S - abs(now() - row.updated).total_seconds()
+
+
+async def close() -> None:
+    await _runners.close()
+    await _settlers.close()
+
+
+# --- reading -------------------------------------------------------------------------------------
+
+
+async def find(bulk_id: str) -> Bulk:
+    row = _running[bulk_id][0] if bulk_id in _running else await _find_stored(bulk_id)
+    if row is None:
+        raise not_found_problem()
+    return row
+
+
+async def id_under_key(owner: str, key: str) -> str | None:
+    sent = Bulk.objects.filter(owner=owner, key=key, is_draft=False)
+    return await store.read(sent.values_list("id", flat=True).first)
+
+
+async def _find_stored(bulk_id: str) -> Bulk | None:
+    return await store.read(Bulk.objects.filter(id=bulk_id, size__gt=0).first)
+
+
+def not_found_problem() -> Problem:
+    detail = f"no bulk request has this id; a finished one is stored for {settings.KEY_HOURS} hours"
+    return Problem("not_found", detail)
+
+
+async def newest(which: Q, limit: int | None = None) -> list[Bulk]:
+    """The rows lack their progress."""
+    rows = Bulk.objects.filter(which, is_draft=False).defer("progress", "decisions")
+    return await store.read(list, rows.order_by("-created")[:limit])
+
+
+async def with_progress(rows: Iterable[Bulk]) -> list[Bulk]:
+    """The same requests as they are now, without those that have expired meanwhile."""
+    ids = [row.id for row in rows]
+    found = await store.read(Bulk.objects.in_bulk, ids)
+    return [found[each] for each in ids if each in found]
+
+
+async def transfers_of(row: Bulk) -> Transfers:
+    stored = await store.read(BulkTransfers.objects.values_list("columns", flat=True).filter(bulk=row.id).get)
+    return _unpacked(stored)
+
+
+async def transfers_by_id(rows: Sequence[Bulk]) -> dict[str, Transfers]:
+    """Those that have expired meanwhile are missing."""
+    wanted = BulkTransfers.objects.filter(bulk__in=[row.id for row in rows]).values_list("bulk", "columns")
+    stored: list[tuple[str, bytes]] = await store.read(list, wanted)
+    return await asyncio.to_thread(lambda: {bulk_id: _unpacked(columns) for bulk_id, columns in stored})
+
+
+def _unpacked(columns: bytes) -> Transfers:
+    return msgspec.msgpack.decode(zlib.decompress(columns), type=Transfers)
+
+
+async def file_of(row: Bulk) -> bytes | None:
+    stored = await store.read(BulkTransfers.objects.values_list("file", flat=True).filter(bulk=row.id).get)
+    return None if stored is None else zlib.decompress(stored)
+
+
+async def files_by_id[T](rows: Sequence[Bulk], decode: Callable[[bytes], T]) -> dict[str, T]:
+    """Of requests that have a file. Those that have expired meanwhile are missing."""
+
+    def decoded(stored: list[tuple[str, bytes]]) -> dict[str, T]:
+        return {bulk_id: decode(zlib.decompress(file)) for bulk_id, file in stored}
+
+    found: dict[str, T] = {}
+    for ids in batched((row.id for row in rows), _IDS_AT_ONCE, strict=False):
+        wanted = BulkTransfers.objects.filter(bulk__in=ids).values_list("bulk", "file")
+        found |= await asyncio.to_thread(decoded, await store.read(list, wanted))
+    return found
+
+
+def is_running(row: Bulk) -> bool:
+    return row.ended is None and ((row.owner, row.key) in _runners or _silence_left_s(row) > 0)
+
+
+def is_unfinished(row: Bulk) -> bool:
+    """Whether :data:`UNFINISHED` selects it."""
+    return not row.is_draft and not row.is_dropped and (row.ended is None or bool(row.reason))
+
+
+def can_continue(row: Bulk) -> bool:
+    return is_unfinished(row) and not is_outlived(row)
+
+
+async def describe(row: Bulk) -> schemas.BulkResult:
+    row = copy.copy(row)  # its runner may go on meanwhile
+    return await bulk_statuses.describe(row, is_running=is_running(row))
+
+
+# --- handlers of the database writer -------------------------------------------------------------
+
+
+def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | RivalError | None]:
+    """The row under each key, inserted if it is new. If it has work left, ``token`` becomes its runner.
+
+    A spent key has None.
+    """
+    bulk_starts.wait_for_other_sites()
+    expired = _expired().exclude(id__in=[request.row.id for request, _, _ in attempts])
+    _spend(expired.order_by("updated")[: EXPIRED_PER_REQUEST * len(attempts)])
+    rows: list[Bulk | RivalError | None] = []
+    for (wanted, columns, file, guard), token, actor in attempts:
+        row = Bulk.objects.select_for_update().filter(owner=wanted.owner, key=wanted.key).first()
+        if row is None and spent_keys.among([spent_keys.of_bulk(wanted.owner, wanted.key)]):
+            rows.append(None)
+            continue
+        has_work = row is None or (row.body_hash == wanted.body_hash and (row.is_draft or is_unfinished(row)))
+        if guard and has_work and _has_rival(guard, columns):
+            rows.append(RivalError())
+            continue
+        if row is None:
+            row = wanted
+            row.runner, row.updated = token, now()
+            row.save(force_insert=True)
+            BulkTransfers.objects.create(
+                bulk=row, columns=zlib.compress(columns, level=1), file=file and zlib.compress(file, level=1)
+            )
+        elif token and has_work:
+            if row.is_draft:
+                row.is_draft, row.actor, row.created = False, actor, now()
+                row.incarnation = wanted.incarnation
+            row.runner, row.updated, row.ended = token, now(), None
+            row.save(
+                update_fields=("runner", "updated", "ended", "is_draft", "actor", "created", "incarnation")
+            )
+        if token and row.runner == token and row.size:
+            bulk_starts.add(row)
+            _log_action(actor, "bulk", {"id": row.id, "transfers": row.size}, "begun")
+        rows.append(row)
+    return rows
+
+
+def _has_rival(guard: Guard, columns: bytes) -> bool:
+    """A rival is the same file, or any other file that has one of these transfers.
+
+    Other REST requests are not compared. Nothing holds them back either, and programs send too many.
+    """
+    started = bulk_starts.since(guard)
+    if started.filter(Q(body_hash=guard.digest) & ~Q(owner=bulk_statuses.LOADS)).exists():
+        return True
+    files = BulkTransfers.objects.filter(bulk__in=started.exclude(name="")).values_list("columns", flat=True)
+    if not files:
+        return False
+    own = set(zip(*msgspec.msgpack.decode(columns), strict=True))
+    return any(not own.isdisjoint(zip(*_unpacked(other), strict=True)) for other in files)
+
+
+def _spend(expired: QuerySet[Bulk]) -> None:
+    """A request also leaves the hash of its transfers, so that ``load`` does not take them for unpaid."""
+    if rows := list(expired.select_for_update().only("owner", "key", "is_draft", "body_hash")):
+        sent = [row for row in rows if not row.is_draft and not row.key.startswith(_FORGOTTEN)]
+        files = [(bulk_statuses.LOADS, row.body_hash) for row in sent if row.owner != bulk_statuses.LOADS]
+        spent_keys.add(spent_keys.of_bulk(*key) for key in files + [(row.owner, row.key) for row in sent])
+        Bulk.objects.filter(pk__in=[row.pk for row in rows]).only("pk").delete()
+
+
+def _expired() -> QuerySet[Bulk]:
+    old = Bulk.objects.filter(updated__lt=now() - datetime.timedelta(hours=settings.KEY_HOURS))
+    uploads_from = now() - datetime.timedelta(UPLOAD_DAYS)
+    is_recent_upload = ~Q(name="") & Q(is_draft=False, updated__gte=uploads_from)
+    return old.exclude(UNFINISHED | is_recent_upload)
+
+
+def _log_action(actor: str, command: str, arguments: dict[str, Any], result: str) -> None:
+    write_log, entry = action_log.entry(actor, command, arguments, result)
+    write_log([entry])
+
+
+def _drop(requests: list[tuple[str, str]]) -> list[None]:
+    for bulk_id, actor in requests:
+        if Bulk.objects.filter(UNFINISHED, id=bulk_id, ended__isnull=False).update(
+            is_dropped=True, updated=now()
+        ):
+            _log_action(actor, "bulk-drop", {"id": bulk_id}, "ok")
+    return [None] * len(requests)
+
+
+def _forget_keys(resets: list[Q]) -> list[None]:
+    for since_reset in resets:
+        earlier = Bulk.objects.exclude(since_reset).exclude(key__startswith=_FORGOTTEN)
+        end_for_good(earlier)
+        earlier.update(key=Concat(Value(_FORGOTTEN), F("id")), runner="")
+    return [None] * len(resets)
+
+
+def end_for_good(rows: QuerySet[Bulk]) -> None:
+    """Drop the rest of these requests. One that is running stops at its next save."""
+    running = rows.filter(ended__isnull=True)
+    running.update(ended=now(), reason="interrupted", detail=INTERRUPTED, runner="")
+    rows.filter(UNFINISHED).update(is_dropped=True, updated=now())
+
+
+def _update_own(
+    updates: list[tuple[str, str, dict[str, Any], Sequence[BulkChanges], Sequence[BulkPart]]],
+) -> list[int]:
+    counts = []
+    for bulk_id, token, values, changes, parts in updates:
+        counts.append(Bulk.objects.filter(id=bulk_id, runner=token).update(**values))
+        if counts[-1]:
+            BulkChanges.objects.bulk_create(
+                map(copy.copy, changes)
+            )  # an attempt that fails leaves ids in them
+            BulkPart.objects.bulk_create(parts, ignore_conflicts=True)  # a flight can be in several saves
+            ids = [parse_tx_id(part.tx) for part in parts]
+            with connection.cursor() as cursor:
+                lost_keys.store_ids(cursor, [(tx.session.hex(), tx.number) for tx in ids])
+    return counts
+
+
+def _take_over_if_silent(attempts: list[tuple[str, datetime.datetime, str]]) -> list[int]:
+    return [
+        Bulk.objects.filter(id=id, updated=updated).update(runner=token) for id, updated, token in attempts
+    ]

@@ -1,0 +1,51 @@
+"""What a list of bulk requests says of one that was paid before a reset or a restore."""
+
+import asyncio
+from functools import cache
+from typing import Final
+
+from cachetools import LRUCache
+
+from bankweb.ledger.files import bulks
+from bankweb.ledger.files.bulk_statuses import is_outlived
+from bankweb.ledger.gateway import identity, incarnation
+from bankweb.ledger.lookup.undone import ASK_S, UNDONE
+from bankweb.ledger.models import Bulk
+from bankweb.tasks import start
+from consensus.client.results import COMMITTED, UNKNOWN
+
+OPEN: Final = "perhaps undone"
+REMEMBERED_MAX: Final = 100
+
+
+@cache
+def _questions() -> LRUCache[tuple[str, str, int], asyncio.Task[str]]:
+    """The bank is asked about every transfer, and so not at each refresh of a list."""
+    return LRUCache(REMEMBERED_MAX)
+
+
+async def tag_of(row: Bulk) -> str:
+    """Empty if the bank still has all that ``row`` has paid."""
+    if not is_outlived(row):
+        return ""
+    key = row.id, identity(), incarnation()
+    if key not in _questions():
+        _questions()[key] = start(_ask(row))
+    question = _questions()[key]
+    await asyncio.wait([question], timeout=ASK_S)
+    if not question.done():
+        return OPEN
+    if question.cancelled() or question.exception() or question.result() == OPEN:
+        _questions().pop(key, None)
+        return OPEN
+    return question.result()
+
+
+async def _ask(row: Bulk) -> str:
+    for whole in await bulks.with_progress([row]):
+        counts = (await bulks.describe(whole)).counts
+        if UNKNOWN in counts:
+            return OPEN
+        if UNDONE in counts:
+            return f"{counts[UNDONE]:,} undone" if COMMITTED in counts else UNDONE
+    return ""

@@ -1,0 +1,1 @@
+"""Looking up: what became of a transaction, and an account's statement and replicas."""

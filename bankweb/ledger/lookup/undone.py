@@ -1,0 +1,232 @@
+"""Tells whether a transaction that the site once answered is still in the bank after a reset or a restore.
+
+The site's database can also outlive its bank. Every bank counts its incarnations from 1, so a row names both.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+import msgspec
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from bankweb.identity.models import Action
+from bankweb.ledger.gateway import gateway, identity, incarnation
+from bankweb.ledger.schemas import StoredResult
+from bankweb.ledger.storage import batch_rows
+from bankweb.ledger.storage.records import Record, transaction_of
+from bankweb.orchestration.bank import topology
+from bankweb.orchestration.node_connections import connections
+from bankweb.rest.problems import Problem
+from bankweb.rest.retry import RESTORED as RESTORED
+from bankweb.store import read
+from consensus.client.reopened import may_be_reopened
+from consensus.client.results import ABORTED, COMMITTED, UNKNOWN, TxResult, cluster_of_ballot, status_name
+from consensus.core.bank.origin import Origin
+from consensus.protocol.messages.client import Status
+from consensus.protocol.types import ClusterId, parse_tx_id
+
+UNDONE: Final = "undone"
+_NEVER_RAN: Final = status_name(Status.COORDINATOR_TIMEOUT)
+ASK_S: Final = 1.0
+"""How long a list waits for the outcome of a transaction that a restore has reopened."""
+
+type Origins = dict[ClusterId, Origin]
+
+_discarded_banks: set[str] = set()
+"""Those that were deleted by starting over. Any other bank may live on elsewhere, with its transactions."""
+
+
+async def learn_discarded_banks() -> None:
+    """Once is enough, because the site restarts when its bank starts over."""
+    done = Action.objects.filter(command="start-over", result="ok")
+    _discarded_banks.update(await read(lambda: [action.arguments["old_bank"] for action in done]))
+
+
+async def origins() -> Origins:
+    """What each cluster has inherited. A cluster that does not answer is left out."""
+    await asyncio.gather(*map(_learn_origin, topology().listed_by_id))
+    return {
+        cluster: origin
+        for cluster, (told_in, bank, origin) in gateway().origins.items()
+        if not is_past(told_in, bank)
+    }
+
+
+async def _origins_for(logged: Sequence[Record]) -> Origins:
+    """The backup of another bank may just have brought clusters of which the site has not heard yet."""
+    known, present = await origins(), (incarnation(), identity())
+    strangers = (each for each in logged if _logged_in(each.result, each.bank) not in topology().listed_by_id)
+    if gateway().list_read_in == present or not any(_descends_from(each.bank, known) for each in strangers):
+        return known
+    await connections().follow_topology()
+    gateway().list_read_in = present
+    return await origins()
+
+
+def is_any_cluster_silent() -> bool:
+    """Whether :func:`origins` has left one out, which may yet settle what is open after a restore."""
+    told = {
+        cluster for cluster, (told_in, bank, _) in gateway().origins.items() if not is_past(told_in, bank)
+    }
+    return not told >= topology().listed_by_id.keys()
+
+
+async def _learn_origin(cluster: ClusterId) -> None:
+    known, bank = gateway().origins, topology()
+    for node in bank.cluster_by_id[bank.heir_of(cluster)].members:
+        if cluster in known and not is_past(*known[cluster][:2]):
+            return
+        reply = await connections().ask(node, "origin", cluster=cluster)
+        if reply is not None and reply["origin"] is not None:
+            known[cluster] = reply["incarnation"], identity(), msgspec.convert(reply["origin"], Origin)
+
+
+async def lineage() -> list[int]:
+    """The present incarnation and those that it was restored from."""
+    # A cluster that was added later has a shorter past.
+    origin = max((await origins()).values(), key=lambda each: len(each.ancestors), default=Origin())
+    return [incarnation(), *(ancestor.incarnation for ancestor in origin.ancestors)]
+
+
+def is_past(ran_in: int | None, bank: str | None = "") -> bool:
+    """Whether ``bank`` was reset, restored or replaced after the incarnation ``ran_in``, if that is known."""
+    return 0 < (ran_in or 0) < incarnation() or is_other_bank(bank)
+
+
+def is_other_bank(bank: str | None) -> bool:
+    """A bank without an identity differs from none."""
+    return bool(bank) and identity() not in ("", bank)
+
+
+async def is_unrelated(bank: str | None) -> bool:
+    """Whether this bank is not ``bank``, and is not known to be restored from it. It cannot be asked then."""
+    return is_other_bank(bank) and not _descends_from(bank or "", await origins())
+
+
+def _descends_from(bank: str, origin_by_cluster: Origins) -> bool:
+    return any(origin.descends_from(bank) for origin in origin_by_cluster.values())
+
+
+async def hear_of(ran_in: int | None) -> None:
+    """A site that has just started knows no incarnation yet, and would take every one for the present."""
+    if ran_in and not incarnation():
+        await (await gateway().client()).wait_for_incarnation(ran_in)
+
+
+def _logged_in(result: StoredResult, bank: str) -> ClusterId:
+    """Release 0.4 stored the cluster that answered in the position, so the ballot decides.
+
+    A row that names another bank is of a later release, and that bank may have numbered its nodes otherwise.
+    """
+    position = result.positions[0]
+    return position.cluster if is_other_bank(bank) else cluster_of_ballot(position.ballot, topology())
+
+
+def _inherited(result: StoredResult, bank: str, origin_by_cluster: Origins) -> Origin:
+    """What the cluster that logged ``result`` has inherited from ``bank``."""
+    if is_other_bank(bank) and not _descends_from(bank, origin_by_cluster):
+        inherited = {origin.of_bank(bank) for origin in origin_by_cluster.values()}
+        return Origin(complete=bank in _discarded_banks and inherited == {Origin(complete=True)})
+    return origin_by_cluster.get(_logged_in(result, bank), Origin()).of_bank(bank)
+
+
+def _may_be_reopened(tx: str, ran_in: int, bank: str, origin_by_cluster: Origins) -> bool:
+    if is_other_bank(bank) and not _descends_from(bank, origin_by_cluster):
+        return False
+    own_origins = {cluster: origin.of_bank(bank) for cluster, origin in origin_by_cluster.items()}
+    return may_be_reopened(tx, ran_in, own_origins, topology().listed_by_id)
+
+
+def holds(result: StoredResult, ran_in: int, bank: str, origin_by_cluster: Origins) -> bool | None:
+    """Whether the bank has the logged ``result`` of the past incarnation ``ran_in``; None if that is open."""
+    origin, tx, slot = _inherited(result, bank, origin_by_cluster), result.id or "", result.positions[0].slot
+    if result.resolved_in is UNSET:
+        is_held = origin.holds(tx, ran_in, slot)
+        return None if is_held is False and _may_be_reopened(tx, ran_in, bank, origin_by_cluster) else is_held
+    if not is_past(result.resolved_in, bank) or origin.holds(tx, result.resolved_in, slot):
+        return True
+    # A later restore has dropped that answer, and its backup may have another outcome.
+    is_open = origin.may_inherit(ran_in) or _may_be_reopened(tx, ran_in, bank, origin_by_cluster)
+    return None if is_open else False
+
+
+def as_of_now(record: Record, origin_by_cluster: Origins) -> StoredResult:
+    """The result of a record of a past incarnation, corrected to what the bank holds now."""
+    result = record.result
+    if not result.positions:  # nothing was logged
+        return result
+    is_held = holds(result, record.incarnation, record.bank, origin_by_cluster)
+    if is_held or (is_held is False and result.outcome != COMMITTED):
+        return result
+    if is_held is None:
+        return replace(result, outcome=UNKNOWN, reason=RESTORED, positions=[], accounts={}, opened=UNSET)
+    return replace(result, outcome=ABORTED, reason=UNDONE, accounts={}, opened=UNSET)
+
+
+def origin_problem() -> Problem:
+    detail = "the bank was reset or restored, and a cluster does not say what it inherited; ask again"
+    return Problem("unavailable", detail)
+
+
+async def correct(sent: Sequence[Record]) -> list[StoredResult]:
+    """Like :func:`results_now` for one request, but raises if a silent cluster may know more."""
+    if not is_past(sent[0].incarnation, sent[0].bank):
+        return [record.result for record in sent]
+    origin_by_cluster = await origins()
+    logs = {_logged_in(record.result, record.bank) for record in sent if record.result.positions}
+    if logs & topology().listed_by_id.keys() - origin_by_cluster.keys():
+        raise origin_problem()
+    results = await results_now(sent)
+    is_open_single = not sent[0].is_item and results[0].reason == RESTORED and is_any_cluster_silent()
+    if is_open_single and _inherited(sent[0].result, sent[0].bank, origin_by_cluster).complete:
+        raise origin_problem()
+    return results
+
+
+async def results_now(sent: Sequence[Record], is_brief: bool = False) -> list[StoredResult]:
+    """What the bank holds of each record, or ``unknown`` if that cannot be found out.
+
+    With ``is_brief``, the bank is asked only about those that it may have decided anew, and not for long.
+    """
+    results = [record.result for record in sent]
+    ended = {place for place in {(each.incarnation, each.bank) for each in sent} if is_past(*place)}
+    past = [
+        i for i, each in enumerate(sent) if (each.incarnation, each.bank) in ended and results[i].positions
+    ]
+    if not past:
+        return results
+    origin_by_cluster, asked = await _origins_for([sent[index] for index in past]), []
+    for index in past:
+        record = sent[index]
+        results[index] = as_of_now(record, origin_by_cluster)
+        if results[index].reason == RESTORED and _is_worth_asking(record, origin_by_cluster, is_brief):
+            asked.append(index)
+    answers = await asyncio.gather(*(ask_bank(sent[index], ASK_S if is_brief else None) for index in asked))
+    for index, result in zip(asked, answers, strict=True):
+        if result.final:
+            results[index] = _resolved(sent[index].result, result)
+    return results
+
+
+def _is_worth_asking(record: Record, origin_by_cluster: Origins, is_brief: bool) -> bool:
+    if is_other_bank(record.bank) and not _descends_from(record.bank, origin_by_cluster):
+        return False
+    if not is_brief or record.result.resolved_in is not UNSET:
+        return True
+    return _may_be_reopened(record.tx, record.incarnation, record.bank, origin_by_cluster)
+
+
+async def ask_bank(record: Record, deadline_s: float | None = None) -> TxResult:
+    tx_id = parse_tx_id(record.tx)
+    payer = 0 if record.legs else await read(batch_rows.payer_in_batch, tx_id)
+    return await gateway().resolve(tx_id, record.legs, tuple(record.result.clusters), deadline_s, payer)
+
+
+def _resolved(answered: StoredResult, result: TxResult) -> StoredResult:
+    """Of a transaction that the restored bank knows nothing of, an abort keeps its first reason."""
+    told = replace(transaction_of(result), latency_ms=0.0)
+    if result.reason != _NEVER_RAN:
+        return told
+    return answered if answered.outcome == ABORTED else replace(told, reason=UNDONE)

@@ -1,0 +1,124 @@
+"""Queries that claim, find and release Idempotency-Keys."""
+
+import zlib
+from typing import Final
+
+import msgspec
+from django.db import connection
+from django.utils import timezone
+
+from bankweb.ledger.models import Claim
+from bankweb.ledger.paying import lost_keys
+from bankweb.ledger.storage import references, spent_keys, stored_sessions
+from bankweb.ledger.storage.records import Claiming, StoredClaim, text_of_spans, tx_ids_of
+
+_VACANT: Final = "[]"
+
+
+# Raw SQL: this runs for every keyed request, and the ORM would take longer than the query itself.
+_INSERT_CLAIM: Final = """
+    INSERT INTO ledger_claim (actor, key, body_hash, tx_ids, created, incarnation, bank)
+    VALUES (%s, %s, %s, %s, %s, %s, %s)
+    ON CONFLICT (actor, key) DO UPDATE SET
+        tx_ids = excluded.tx_ids, created = excluded.created, incarnation = excluded.incarnation,
+        bank = excluded.bank
+    WHERE ledger_claim.tx_ids = '[]' AND ledger_claim.body_hash = excluded.body_hash
+"""
+
+
+def claim(attempts: list[Claiming]) -> list[StoredClaim | None]:
+    """Claim each key that is new or vacant. Returns the claim that now holds it, or None if it is spent."""
+    now = timezone.now()
+    created = connection.ops.adapt_datetimefield_value(now)
+    rows = [
+        (
+            each.actor,
+            each.key,
+            each.body_hash,
+            text_of_spans(each.tx_ids),
+            created,
+            each.incarnation or None,
+            each.bank,
+        )
+        for each in attempts
+    ]
+    actors, keys = {attempt.actor for attempt in attempts}, {attempt.key for attempt in attempts}
+    # The index begins with the actor. Without that condition, the database would read every key.
+    which = f"actor IN ({', '.join(['%s'] * len(actors))}) AND key IN ({', '.join(['%s'] * len(keys))})"
+    with connection.cursor() as cursor:
+        cursor.executemany(_INSERT_CLAIM, rows)
+        cursor.execute(
+            f"SELECT id, actor, key, body_hash, tx_ids FROM ledger_claim WHERE {which}", [*actors, *keys]
+        )
+        id_by_content = {held[1:]: held[0] for held in cursor.fetchall()}
+        spent = spent_keys.among_with(cursor, (row[:2] for row in rows))
+        new = [
+            attempt
+            for attempt, row in zip(attempts, rows, strict=True)
+            if row[:2] not in spent and row[:4] in id_by_content
+        ]
+        lost_keys.store_ids(cursor, _last_ids(new))
+    claims: list[StoredClaim | None] = []
+    for attempt, row in zip(attempts, rows, strict=True):
+        if row[:2] in spent:
+            Claim.objects.filter(actor=attempt.actor, key=attempt.key).delete()
+            claims.append(None)
+        elif (row_id := id_by_content.get(row[:4])) is not None:
+            claims.append(
+                StoredClaim(
+                    row_id, True, *row[:3], attempt.tx_ids, None, now, attempt.incarnation, attempt.bank
+                )
+            )
+        else:
+            claims.append(_earlier_claim(Claim.objects.get(actor=attempt.actor, key=attempt.key)))
+    _insert_references(new)
+    return claims
+
+
+def _last_ids(attempts: list[Claiming]) -> list[tuple[str, int]]:
+    return [(session, last) for attempt in attempts for session, _, last in attempt.tx_ids]
+
+
+def announce(attempts: list[Claiming]) -> list[None]:
+    """Store the references. A request without a key needs only this part of a claim."""
+    stored_sessions.advance(stored_sessions.highest(_last_ids(attempts)))
+    _insert_references(attempts)
+    return [None] * len(attempts)
+
+
+def _insert_references(attempts: list[Claiming]) -> None:
+    references.insert(
+        [(each, attempt.incarnation, attempt.bank) for attempt in attempts for each in attempt.announced]
+    )
+
+
+def find_claim(actor: str, key: str) -> StoredClaim | None:
+    row = Claim.objects.select_related("batch").filter(actor=actor, key=key).exclude(tx_ids=_VACANT).first()
+    return None if row is None else _earlier_claim(row)
+
+
+def _earlier_claim(row: Claim) -> StoredClaim:
+    answer = bytes(row.answer) if row.answer is not None else None
+    if row.batch is not None:
+        answer = zlib.decompress(row.batch.body)
+    return StoredClaim(
+        id=row.pk,
+        is_new=False,
+        actor=row.actor,
+        key=row.key,
+        body_hash=row.body_hash,
+        tx_ids=msgspec.json.decode(row.tx_ids),
+        answer=answer,
+        created=row.created,
+        incarnation=row.incarnation or 0,
+        bank=row.bank or "",
+    )
+
+
+def release(attempts: list[Claiming]) -> list[None]:
+    """Vacate the keys of requests that had no effect, unless an answer has been stored for them since."""
+    for attempt in attempts:
+        own = Claim.objects.filter(actor=attempt.actor, key=attempt.key, tx_ids=text_of_spans(attempt.tx_ids))
+        own.filter(answer__isnull=True, batch__isnull=True).update(tx_ids=_VACANT)
+        references.withdraw([str(tx_id) for tx_id in tx_ids_of(attempt.tx_ids)])
+    return [None] * len(attempts)

@@ -1,0 +1,166 @@
+"""Queries for what only the site knows of a transaction: its reference, or the bulk request that sent it.
+
+The nodes never see a reference. If the site stored it with the outcome, a kill in between would leave a
+payment that no search finds, and a statement's line without its reference. So a transaction is *announced*:
+its row is written, with an unknown outcome, before it is submitted. The row is then concluded together with
+the answer, or withdrawn if nothing was submitted. After a kill, :mod:`..paying.resolver` concludes it.
+"""
+
+import heapq
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+from django.conf import settings
+from django.db import connection
+from django.utils import timezone
+
+from bankweb.ledger.models import UNCOMMITTED, BulkPart, Referenced, ReferencedLeg
+from bankweb.ledger.search_keys import folded, spelling_key
+from consensus.client.results import ABORTED, COMMITTED, UNKNOWN
+
+IDS_PER_QUERY_MAX: Final = 500
+"""Maximum number of ids in one query, since databases limit the number of parameters."""
+_MAY_BE_COMMITTED: Final = (COMMITTED, UNKNOWN, ABORTED)
+
+# Raw SQL: these statements run for every transaction, and the ORM would take longer than the query itself.
+_INSERT: Final = """
+    INSERT INTO ledger_referenced
+        (tx, reference, body, legs, source, actor, is_keyed, incarnation, bank, created, spelling, outcome)
+    VALUES (%s, %s, %s, %s, %s, %s, %s, %s, %s, %s, %s, 'unknown')
+    ON CONFLICT (tx) DO NOTHING
+"""
+_INSERT_LEGS: Final = """
+    INSERT INTO ledger_referencedleg (reference, account, referenced_id)
+    SELECT reference, {}, announced.id FROM ledger_referenced announced, {}
+    WHERE announced.id > %s
+    ON CONFLICT DO NOTHING
+"""
+_ACCOUNT_AND_LEGS: Final = {
+    "sqlite": ("json_extract(value, '$[0]')", "json_each(legs)"),
+    "postgresql": ("(value ->> 0)::bigint", "json_array_elements(legs::json)"),
+}
+_LAST_ID: Final = "SELECT coalesce(max(id), 0) FROM ledger_referenced"
+_CONCLUDE: Final = """
+    UPDATE ledger_referenced SET outcome = %s, body = %s, incarnation = %s, bank = %s
+    WHERE tx = %s AND outcome = 'unknown'
+"""
+_COLUMN_BY_TX: Final = {
+    "sqlite": "SELECT json_group_object(tx, {column}) FROM json_each(%s) CROSS JOIN {table} ON tx = value",
+    "postgresql": """
+        SELECT json_object_agg(tx, {column})::text
+        FROM json_array_elements_text(%s::json) JOIN {table} ON tx = value
+    """,
+}
+"""Ids go in and values come out as one JSON text. For a long statement, rows take twice as long."""
+
+
+class Announcement(NamedTuple):
+    """Columns of :class:`Referenced`."""
+
+    tx: str
+    reference: str
+    body: bytes
+    legs: str
+    source: str
+    actor: str
+    is_keyed: bool
+
+
+def insert(announced: Sequence[tuple[Announcement, int, str]]) -> None:
+    """Each comes with its incarnation and its bank. As many old rows as exceed the bound are deleted."""
+    if not announced:
+        return
+    now = connection.ops.adapt_datetimefield_value(timezone.now())
+    with connection.cursor() as cursor:
+        cursor.execute(_LAST_ID)
+        last_before = cursor.fetchone()
+        cursor.executemany(
+            _INSERT,
+            [
+                (*each, ran_in or None, bank, now, spelling_key(each.reference))
+                for each, ran_in, bank in announced
+            ],
+        )
+        cursor.execute(_INSERT_LEGS.format(*_ACCOUNT_AND_LEGS[connection.vendor]), last_before)
+        cursor.execute(_LAST_ID)
+        if (last_surplus := cursor.fetchone()[0] - settings.KEPT_REFERENCES_MAX) > 0:
+            cursor.execute("DELETE FROM ledger_referenced WHERE id <= %s", (last_surplus,))
+            cursor.execute("DELETE FROM ledger_referencedleg WHERE referenced_id <= %s", (last_surplus,))
+
+
+def conclude(answers: Sequence[tuple[str, bytes, int | None, str, str]]) -> None:
+    """Each is an outcome, a body, an incarnation, a bank and an id. Only ``unknown`` is ever replaced."""
+    if answers:
+        with connection.cursor() as cursor:
+            cursor.executemany(_CONCLUDE, answers)
+
+
+def withdraw(txs: Sequence[str]) -> None:
+    """Their legs then lead nowhere, since no id is used again, and are deleted with the old rows."""
+    for start in range(0, len(txs), IDS_PER_QUERY_MAX):
+        Referenced.objects.filter(tx__in=txs[start : start + IDS_PER_QUERY_MAX], outcome=UNKNOWN).delete()
+
+
+def find(tx: str) -> Referenced | None:
+    return Referenced.objects.filter(tx=tx).first()
+
+
+def page(reference: str, outcome: str, account: int, before_pk: int, limit: int) -> list[Referenced]:
+    """With ``outcome``, it also has those that may have it by now, after a pending write or a restore."""
+    rows = Referenced.objects.filter(reference=reference, pk__lt=before_pk).order_by("-pk")
+    if outcome and outcome != COMMITTED:  # these are few, and have an index of their own
+        rows = rows.filter(UNCOMMITTED, outcome__in=(outcome, UNKNOWN))
+        return list((rows.filter(legs__contains=f"[{account},") if account else rows)[:limit])
+    if account:
+        legs = ReferencedLeg.objects.filter(reference=reference, account=account, referenced__lt=before_pk)
+        if outcome:
+            legs = legs.filter(referenced__outcome__in=_MAY_BE_COMMITTED)
+        return [leg.referenced for leg in legs.select_related("referenced").order_by("-referenced")[:limit]]
+    return list((rows.filter(outcome__in=_MAY_BE_COMMITTED) if outcome else rows)[:limit])
+
+
+def page_of_any(
+    spellings: Sequence[str], outcome: str, account: int, before_pk: int, limit: int
+) -> list[Referenced]:
+    rows = (row for each in spellings for row in page(each, outcome, account, before_pk, limit))
+    return heapq.nlargest(limit, rows, key=lambda row: row.pk)
+
+
+def beginning_with(text: str, limit: int) -> list[str]:
+    """The alphabetically first references that begin with ``text``, in any letter case."""
+    rows = Referenced.objects.filter(spelling__lt=folded(text) + b"\xff").order_by("spelling")
+    found: dict[str, None] = {}
+    after = folded(text)
+    while len(found) < limit:  # each round leaps over the remaining rows of the last reference
+        chunk = list(
+            rows.filter(spelling__gt=after).values_list("reference", flat=True)[: limit - len(found)]
+        )
+        if not chunk:
+            break
+        found |= dict.fromkeys(chunk)
+        after = spelling_key(chunk[-1])
+    return list(found)
+
+
+def unresolved(limit: int) -> list[Referenced]:
+    return list(Referenced.objects.filter(outcome=UNKNOWN).order_by("-pk")[:limit])
+
+
+def bulk_of(tx: str) -> str | None:
+    return BulkPart.objects.filter(tx=tx).values_list("bulk", flat=True).first()
+
+
+def of_lines(txs: Sequence[str]) -> tuple[dict[str, str], dict[str, str]]:
+    """The references and the bulk requests of a statement's lines, each by transaction id."""
+    by_tx = _column_by_tx("ledger_referenced", "reference", txs)
+    others = [tx for tx in txs if tx not in by_tx] if by_tx else txs
+    return by_tx, _column_by_tx("ledger_bulkpart", "bulk_id", others) if others else {}
+
+
+def _column_by_tx(table: str, column: str, txs: Sequence[str]) -> dict[str, str]:
+    with connection.cursor() as cursor:
+        sql = _COLUMN_BY_TX[connection.vendor].format(table=table, column=column)
+        cursor.execute(sql, (msgspec.json.encode(txs).decode(),))
+        found: dict[str, str] = msgspec.json.decode(cursor.fetchone()[0] or "{}")
+    return found
