@@ -330,6 +330,21 @@ async def test_a_fold_keeps_opened_accounts_and_the_opener(bank):
     await books(bank, accounts=(first[0], later[0]))
 
 
+@pytest.mark.parametrize("is_reset", [False, True])
+@on_virtual_bank(replace(SINGLES, clusters=1))
+async def test_an_added_cluster_that_begins_with_inherited_accounts_serves_them_in_full(bank, is_reset):
+    await save(bank)
+    await add_cluster(bank)
+    await retire(bank, 1, 2)
+    async with bank.admin() as admin:
+        await (admin.reset() if is_reset else restore(bank))
+    async with bank.client() as client:
+        zero = await client.submit((1, 0, 2, 0), tx_id=client.new_tx_id(ambient=True))
+        assert zero.outcome == "committed"
+        assert (await client.transfer(1, 31, 1)).reason == "unknown_account"
+        assert await client.count_accounts() == 30
+
+
 @on_virtual_bank(SINGLES)
 async def test_a_fold_tells_the_heir_that_sessions_may_be_forgotten(bank):
     await pay(bank, EVERYWHERE)

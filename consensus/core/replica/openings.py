@@ -20,7 +20,7 @@ from consensus.protocol.types import ClusterId
 
 def may_be_left_out(ctx: Context, state: BankState) -> bool:
     """Whether openings may have begun without this cluster: before it was added, or after it has retired."""
-    is_new = ctx.cluster.begins_empty and not state.epoch
+    is_new = ctx.cluster.begins_empty and not state.epoch and not state.accounts  # an heir begins with some
     return not state.births and (is_new or state.moves.last_batch is not None)
 
 
