@@ -455,7 +455,7 @@ class CommandHandler:
         """Until the claim ends."""
         replica = self._node.replica
         replica.admission.openings.is_paused = self._claim is not None
-        return {"incarnation": replica.incarnation, "last_account": inspect.last_given(replica)}
+        return {"incarnation": replica.incarnation, **inspect.given_ids(replica)}
 
     def _end_claim(self) -> None:
         self._node.replica.admission.openings.is_paused = False

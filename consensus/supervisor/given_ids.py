@@ -12,7 +12,7 @@ from consensus.client.admin_client import AdminClient
 from consensus.client.sealing import Sealing
 from consensus.core.bank import openings
 from consensus.core.bank.state import BankState
-from consensus.protocol.types import AccountId, ClusterId
+from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId, Slot
 from consensus.supervisor.backup_file import BackupError, ChangedMeanwhileError, Contents
 
 
@@ -42,10 +42,20 @@ async def keep(
 
 
 async def _last_given(fleet: AdminClient, command: Sealing) -> AccountId:
-    """A node that has missed a reset knows only of ids that are free again."""
-    replies = await asyncio.gather(*(fleet.ask_one(node, "pause_openings") for node in command.nodes))
-    known = [(reply["incarnation"], reply["last_account"]) for reply in replies if reply is not None]
-    return int(max(known, default=(0, 0))[1])
+    """The last id, if every opening commits that is in some node's log, and that no node has applied.
+
+    Each acknowledged opening is in a majority's logs, but no single node need have them all.
+    """
+    answers = await asyncio.gather(*(fleet.ask_one(node, "pause_openings") for node in command.nodes))
+    replies = [(node, each) for node, each in zip(command.nodes, answers, strict=True) if each is not None]
+    newest = max((reply["incarnation"] for _, reply in replies), default=0)
+    last, applied, ahead = 0, dict[ClusterId, Slot](), dict[str, int]()
+    for node, reply in sorted(replies, key=lambda each: -each[1]["slot"]):
+        if reply["incarnation"] == newest:  # one that has missed a reset knows of ids that are free again
+            last = max(last, reply["last_account"])
+            applied_up_to = applied.setdefault(command.topology.cluster_by_node[node].id, reply["slot"])
+            ahead |= {tx: count for slot, tx, count in reply["ahead"] if slot > applied_up_to}
+    return min(last + sum(ahead.values()), ACCOUNTS_MAX)
 
 
 async def _has_seen_all(fleet: AdminClient, command: Sealing, contents: Contents) -> bool:

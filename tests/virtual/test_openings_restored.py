@@ -2,6 +2,7 @@
 
 import asyncio
 from functools import partial
+from unittest import mock
 
 import pytest
 
@@ -113,6 +114,24 @@ async def test_an_opening_that_only_a_dead_leader_has_applied_is_kept(bank):
     assert {node.replica.machine.state.accounts_total for node in bank.nodes.values()} == {N}
     await restore(bank)
     assert await opened(bank) == range(32, 33)
+
+
+@pytest.mark.long
+@on_virtual_bank(Setup(clusters=1, nodes=3, accounts=N))
+async def test_openings_that_different_followers_have_accepted_are_all_kept(bank):
+    await save(bank)
+    bank.kill(2)
+    async with bank.client() as client:
+        await client.open_accounts()
+        with mock.patch.object(type(bank.nodes[1].replica.catchup), "fetch_up_to"):
+            bank.start(2)
+            await bank.healthy()
+            bank.network.cut([1], [3], 60)
+            assert (await client.open_accounts()).opened == range(32, 33)
+            bank.kill(1)
+    bank.network.cut([2, 3], [2, 3], 15)  # a new leader would put the two logs together
+    await restore(bank)
+    assert await opened(bank) == range(33, 34)
 
 
 @on_virtual_bank(SINGLES)

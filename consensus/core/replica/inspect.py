@@ -11,13 +11,12 @@ from consensus.core.bank.migration_state import Phase
 from consensus.core.bank.state import BankState
 from consensus.core.replica.replica import Replica
 from consensus.core.scheduler.requests import TurnRequest
-from consensus.protocol import types
 from consensus.protocol.codec import CHUNK_BYTES, CodecError, decode_batch
 from consensus.protocol.messages import bulk, entries, migration, txn
 from consensus.protocol.messages.migration import Step
 from consensus.protocol.messages.packed import Pairs
 from consensus.protocol.topology import Cluster, Node
-from consensus.protocol.types import AccountId, Slot, parse_tx_id
+from consensus.protocol.types import AccountId, Slot, TxId, parse_tx_id
 
 # Limits on the number of accounts, log slots, outcomes and rows of the shard map in one answer.
 ACCOUNTS_MAX: Final = 10_000
@@ -96,13 +95,17 @@ def _births(state: BankState) -> dict[str, Any]:
     return {"births": _to_json_value(state.births)} if state.births else {}
 
 
-def last_given(replica: Replica) -> AccountId:
-    """The last id, if every opening in this node's log commits. Its leader may have acknowledged them all."""
+def given_ids(replica: Replica) -> dict[str, Any]:
+    """The last id in the applied state, and the openings beyond it, which a leader may have acknowledged."""
     log, state = replica.acceptor.log, replica.machine.state
-    slots = filter(None, map(log.get, range(state.slot + 1, log.last + 1)))
-    ahead = (entry for slot in slots for entry in decode_batch(slot.value).entries)
-    counts = {(e.session, e.number): e.count for e in ahead if isinstance(e, entries.OpenAccounts)}
-    return min(state.accounts_total + sum(counts.values()), types.ACCOUNTS_MAX)
+    ahead = [
+        [slot, str(TxId(entry.session, entry.number)), entry.count]
+        for slot in range(state.slot + 1, log.last + 1)
+        if (logged := log.get(slot))
+        for entry in decode_batch(logged.value).entries
+        if isinstance(entry, entries.OpenAccounts)
+    ]
+    return {"last_account": state.accounts_total, "slot": state.slot, "ahead": ahead}
 
 
 def accounts(
