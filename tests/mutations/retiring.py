@@ -4,6 +4,7 @@ from copy import copy
 
 from msgspec.structs import replace
 
+from consensus.client.resolves import Resolves
 from consensus.core.bank import audit, last_batch, machine
 from consensus.core.bank.migration_rules import MigrationRules
 from consensus.core.migration import source
@@ -82,3 +83,14 @@ def a_batch_for_a_retired_cluster_is_in_flight(patch):
         return total([*reports, audit.AuditReport(1, 1, 0, 0, 0, [], [])])
 
     patch.setattr(audit, "total", with_an_empty_report)
+
+
+def a_client_takes_the_heir_for_the_cluster(patch):
+    """Its resolves, and its questions about fences, do not say that they were meant for a retired cluster."""
+    follow_heir = Resolves._follow_heir
+
+    def unmarked(self, resolve):
+        follow_heir(self, resolve)
+        resolve.is_inherited = False
+
+    patch.setattr(Resolves, "_follow_heir", unmarked)

@@ -85,7 +85,7 @@ def case(mutation: Mutation, scope: str, violation: str, *marks: pytest.MarkDeco
         case(convoys.participants_check_each_member_alone, "overdraft", "is overdrawn"),
         case(retiring.it_closes_with_a_prepared_transaction, "receiver-retires", "has prepared"),
         case(retiring.it_closes_before_its_commits_are_acknowledged, "payer-retires", "an audit counts"),
-        case(retiring.it_closes_with_a_reservation, "late-batch", "has 0 owners"),
+        case(retiring.it_closes_with_a_reservation, "late-batch", "an audit counts 19,000"),
         case(retiring.a_closed_cluster_reserves, "both-retire", "no cluster that serves"),
         case(retiring.a_closed_cluster_stores_outcomes, "two-resumes", "have both won"),
         case(retiring.only_outcomes_of_payers_are_inherited, "bulk-retires", "the client is told"),

@@ -8,7 +8,7 @@ from consensus.core.bank.state import BankState, all_rows
 from consensus.core.replica import inspect
 from consensus.core.step_io import Retire
 from consensus.protocol.messages.bulk import SubmitPackedBulk
-from consensus.protocol.messages.client import Refusal, ResolveRequest, Status, Submit
+from consensus.protocol.messages.client import Open, Refusal, ResolveRequest, Status, Submit
 from consensus.protocol.messages.entries import Item
 from consensus.protocol.messages.migration import MoveActivate, MoveInstall, MoveReply, MoveReserve
 from consensus.protocol.messages.txn import PrepareRow, TxAck, TxPrepare
@@ -61,9 +61,11 @@ def bulk(number=1):
 def test_the_heir_gets_the_outcomes_and_the_forwards_and_passes_them_on():
     bank = create_three_clusters()
     bank.request(OLD, bulk(), ResolveRequest(SESSION, [2], (BID,)), connection=OLD)
+    bank.request(OLD, Open(canary := b"canary of a call"), connection=OLD)
     drain(bank)
     retire(bank)
     switch_off(bank)
+    assert canary in state_of(bank, OLD).sessions and canary not in state_of(bank, HEIR).sessions
     assert bank.replica(HEIR).shards.owner(1) == 3
     assert state_of(bank, HEIR).moves.forwards == state_of(bank, OLD).moves.forwards
     start_move(bank, *range(11, 21), node=HEIR, to=3)

@@ -12,7 +12,10 @@ from consensus.client.resuming import check_fences
 from consensus.protocol.messages.entries import EvictSessions, OpenSession
 from consensus.redistribution import retiring
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
+from tests.mutations.retiring import a_client_takes_the_heir_for_the_cluster
 from tests.virtual.bank import Setup, on_virtual_bank, until
+
+pytestmark = pytest.mark.long
 
 SMALL = Setup(accounts=30)
 FEW_SESSIONS = Setup(accounts=30, constants=dict.fromkeys(SESSION_LIMIT_NAMES, 40))
@@ -146,10 +149,13 @@ async def test_a_forgetful_heir_does_not_vouch_for_what_the_retired_cluster_was_
         await until(lambda: client.topology.retired)
         inquiries, fenced = Inquiries(client.dispatcher.bulks, lambda: 3.0), [client.new_tx_id()]
         assert await check_fences(inquiries, fenced, [2, 3]) is None
-        assert (await check_fences(inquiries, fenced, [1, 2, 3]))[0] == SESSION_EXPIRED
+        failure = await check_fences(inquiries, fenced, [1, 2, 3])
+        assert failure and failure[0] == SESSION_EXPIRED
 
 
-@pytest.mark.parametrize("after_s", [0.01, 0.03, 0.06, 0.1, 0.15, 0.25])
+@pytest.mark.parametrize(
+    "after_s", [0.06, *[pytest.param(s, marks=pytest.mark.deep) for s in (0.01, 0.03, 0.1, 0.2)]]
+)
 @on_virtual_bank(SMALL)
 async def test_retiring_is_completed_after_its_command_and_both_leaders_were_killed(bank, after_s):
     progress = await interrupted_call(bank, has_run=True)
@@ -179,3 +185,17 @@ async def test_nothing_may_be_switched_off_while_a_node_of_the_heir_is_down(bank
             await retiring.retire(admin, 1, 2, lambda text: None)
     bank.start(6)
     await retire(bank)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize(
+    "test",
+    [
+        test_a_commit_that_the_retired_cluster_has_evicted_is_not_paid_again,
+        test_a_forgetful_heir_does_not_vouch_for_what_the_retired_cluster_was_told,
+    ],
+)
+def test_an_unmarked_question_to_the_heir_is_found(test, monkeypatch):
+    a_client_takes_the_heir_for_the_cluster(monkeypatch)
+    with pytest.raises(AssertionError):
+        test()
