@@ -97,8 +97,8 @@ def parse(text: str) -> Topology:
     )
     if "tls" in fields:
         topology = with_tls(topology, _parse_text(fields["tls"], "tls"))
-    check_heirs(topology.clusters)
-    topology = topology.with_clusters(topology.clusters)
+    check_heirs(topology.listed)
+    topology = topology.with_clusters(topology.listed)
     validate(topology)
     return topology
 
