@@ -148,13 +148,16 @@ async def _answer() -> schemas.TrafficNow:
     await traffic.gather()
     await processes.refresh()
     standings = await clusters.standings()
-    recent = _recent()
+    recent, incarnation = _recent(), traffic.incarnation
     kind, counted, last = await _subject(recent)
-    last_row = None if last is None else await _last_traffic_row(last, is_flowing=kind == "flowing")
     blocks = traffic.placement.blocks
+    last_row = None if last is None else await _last_traffic_row(last, is_flowing=kind == "flowing")
+    expected = await last.expected_pct(blocks) if last and kind == "last_traffic" else None
+    if traffic.incarnation != incarnation:  # the samples may have accounts that the reset has taken away
+        return await _answer()
+    blocks = traffic.placement.blocks  # the bank may have opened more
     few = None if recent.has_load else traffic.few_transfers()
     crossing = 0 if few is None else int(few.crosses(blocks).sum())
-    expected = await last.expected_pct(blocks) if last and kind == "last_traffic" else None
 
     def share_pct(sample: Sample) -> float | None:
         return round(sample.cross_shard_pct(blocks), 2) if sample.count else None

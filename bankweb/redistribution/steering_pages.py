@@ -193,6 +193,7 @@ async def _effects(sample: Sample, ranges: list[tuple[AccountId, AccountId]]) ->
     """The share across of ``sample``, and the effect of each active cluster that would gain accounts."""
     standings = await clusters.standings()
     placement = gatherer().placement.frozen()
+    sample = sample.among(placement.accounts)
 
     def effect_on(cluster: ClusterId) -> Effect:
         blocks = placement.blocks.copy()

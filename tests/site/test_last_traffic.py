@@ -7,6 +7,7 @@ import re
 import pytest
 
 from bankweb.orchestration.experiments import BENCHMARK, Experiment, experiments
+from consensus.protocol.births import Birth
 from tests.site.restart import drain_store
 from tests.site.test_redistributions import traffic_report
 from tests.site.test_steering import ACCOUNTS, nodes, restart_site, scattered_groups, topology_path  # noqa: F401
@@ -199,6 +200,31 @@ async def test_the_sample_ends_with_its_bank(site, bank_nodes, monkeypatch, chan
     if change != "reset":
         await restart()
     assert ((await now(site))["last_traffic"], await headline(site)) == (None, ("none", None))
+
+
+@pytest.mark.parametrize("path", ["/api/map/now/", "/shards/move/effect/"])
+async def test_a_reset_in_mid_answer_takes_opened_accounts_away(site, bank_nodes, monkeypatch, path):
+    from bankweb.redistribution import last_traffic, traffic
+
+    await site.sign_in()
+    await now(site)
+    gatherer, keeper = traffic.gatherer(), last_traffic.keeper()
+    gatherer.placement.learn_births((Birth(ACCOUNTS, 0), Birth(ACCOUNTS + 10, 2)))
+    gatherer.traffic.accounts = ACCOUNTS + 10
+    record([[1, ACCOUNTS + 10]] * 300, ago_s=0)
+    stored = keeper.stored
+
+    async def stored_during_a_reset():
+        monkeypatch.setattr(keeper, "stored", stored)
+        bank_nodes.incarnation += 1
+        await bank_nodes.report()
+        await gatherer.gather(fresh_s=0.0)
+        assert gatherer.placement.accounts == ACCOUNTS
+        return await stored()
+
+    monkeypatch.setattr(keeper, "stored", stored_during_a_reset)
+    answer = await (site.get(path) if "api" in path else site.form(path, accounts="1", to=2))
+    assert answer.status == 200 and keeper.stored == stored
 
 
 async def test_open_maps_share_one_answer_and_programs_get_their_own(site, monkeypatch):
