@@ -32,6 +32,8 @@ POLL_S: Final = 0.01
 RESET_TIMEOUT_S: Final = 15.0
 ASK_TIMEOUT_S: Final = 1.0
 CLAIM_TIMEOUT_S: Final = 2.0
+SLOW_TIMEOUT_S: Final = 20.0
+"""Time for three attempts to connect, each of which waits twice as long as the one before."""
 
 Status = dict[str, Any]
 """A node's reply to the ``status`` command."""
@@ -103,8 +105,20 @@ class AdminClient:
         tried: set[NodeId] = set()
         while nodes := self._nodes.keys() - tried:
             tried |= nodes
-            await asyncio.gather(*(self._operators[node].answers(timeout_s) for node in nodes))
+            if not any(await asyncio.gather(*(self._operators[node].answers(timeout_s) for node in nodes))):
+                await self._wait_for_slow(nodes)
         return self.topology
+
+    async def _wait_for_slow(self, nodes: Iterable[NodeId]) -> None:
+        """If no node has ever answered, and some have not refused either, the machine may only be busy."""
+        slow = [] if self._welcomes else [node for node in nodes if not self._operators[node].failure]
+        calls = [asyncio.create_task(self.ask_one(node, "clock", timeout_s=SLOW_TIMEOUT_S)) for node in slow]
+        try:
+            if calls:
+                await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            for call in calls:
+                call.cancel()
 
     async def _ask_all(self, name: str, timeout_s: float, **args: Any) -> dict[NodeId, Any]:
         """Like :meth:`ask`, for the nodes that serve. The first ones to answer may name further ones."""

@@ -5,7 +5,9 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
+from consensus.client.informant import Informant
 from consensus.client.operator import Operator
+from consensus.client.rerouting import ASK_AGAIN_S
 from consensus.net import reconnect
 from consensus.net.reconnect import REFUSED_WAIT_S
 from tests.virtual.bank import SECRET, Setup, on_virtual_bank, until
@@ -26,10 +28,8 @@ async def test_a_node_of_another_bank_is_dialled_rarely_but_not_given_up(bank):
     await bank.healthy()
 
 
-@on_virtual_bank(Setup(clusters=1))
-async def test_a_connection_that_takes_ten_seconds_is_made_in_the_end(bank):
-    """As on a busy machine. The nodes must wait that long too, for the handshake and the hello."""
-    await bank.healthy()
+def slow_connections():
+    """Each takes ten seconds, as on a busy machine."""
     real_dial = reconnect.dial
 
     async def slow_dial(host, port, secret, on_frame, on_lost, **options):
@@ -45,7 +45,38 @@ async def test_a_connection_that_takes_ten_seconds_is_made_in_the_end(bank):
         has_returned = True
         return wire
 
+    return patch.object(reconnect, "dial", slow_dial)
+
+
+@on_virtual_bank(Setup(clusters=1))
+async def test_a_connection_that_takes_ten_seconds_is_made_in_the_end(bank):
+    """The nodes must wait that long too, for the handshake and the hello."""
+    await bank.healthy()
     node = bank.topology.nodes[1]
-    with patch.object(reconnect, "dial", slow_dial):
+    with slow_connections():
         async with Operator(node.host, node.port, SECRET) as operator:
             assert await operator.call("status", timeout_s=30)
+
+
+@on_virtual_bank(Setup(clusters=1))
+async def test_a_command_does_not_take_slow_nodes_for_dead_ones(bank):
+    await bank.healthy()
+    bank.kill(3)
+    with slow_connections():
+        async with bank.admin() as admin:
+            await admin.follow()
+            assert set(await admin.statuses()) == {1, 2}
+
+
+@on_virtual_bank(Setup(clusters=1))
+async def test_an_informant_that_is_asked_again_reaches_a_slow_node(bank):
+    await bank.healthy()
+    with slow_connections():
+        async with (
+            bank.admin() as admin,
+            Informant(bank.topology.clusters[0], admin.operator, lambda _: True) as informant,
+            asyncio.timeout(30),
+        ):
+            while (moves := await informant.moves([1])) is None:  # noqa: ASYNC110
+                await asyncio.sleep(ASK_AGAIN_S)
+    assert moves.epoch == 0
