@@ -34,7 +34,7 @@ from bankweb.benchmarks.models import records as benchmark_records
 from bankweb.benchmarks.service import benchmarks
 from bankweb.identity.roles import open_to_all, open_to_viewers
 from bankweb.identity.socket_gate import SocketGate
-from bankweb.internals import Handler, share_script_prefix
+from bankweb.internals import Handler, reverse_under_prefix
 from bankweb.lab.models import records as lab_records
 from bankweb.lab.service import lab
 from bankweb.ledger import gateway
@@ -127,7 +127,7 @@ async def _tune_garbage_collector() -> None:
 # The store's writer thread needs the GIL while the event loop is busy. By default it would wait 5 ms for
 # the GIL, which is too long.
 sys.setswitchinterval(0.001)
-share_script_prefix()
+reverse_under_prefix()
 live_feed()
 steps.steps()
 owners.watch()

@@ -7,7 +7,6 @@ None of it has a public equivalent. ``pyproject.toml`` bounds the versions of th
 from collections.abc import Awaitable, Callable
 from contextlib import closing, suppress
 from functools import lru_cache
-from types import SimpleNamespace
 from typing import Any
 
 from django.conf import settings
@@ -19,8 +18,7 @@ from django.core.handlers.exception import convert_exception_to_response
 from django.core.signals import request_finished, request_started
 from django.db import close_old_connections, reset_queries
 from django.http import HttpRequest, HttpResponse
-from django.urls import ResolverMatch, resolve, set_script_prefix
-from django.urls import base as urls_base
+from django.urls import ResolverMatch, URLResolver, resolve, set_script_prefix
 from django.utils.module_loading import import_string
 
 from bankweb.authorization import from_header
@@ -101,10 +99,19 @@ def _is_api_call_with_token(scope: Scope) -> bool:
     return from_header(header.decode("latin-1")) is not None
 
 
-def share_script_prefix() -> None:
-    """Django keeps the prefix for each thread. In ``asyncio.to_thread``, ``reverse`` would leave it out."""
-    urls_base._prefixes = SimpleNamespace()
-    set_script_prefix(settings.FORCE_SCRIPT_NAME or "/")
+def reverse_under_prefix() -> None:
+    """Have ``reverse`` begin every address with ``BANK_PREFIX``, exactly as that is written.
+
+    Django encodes the prefix in its own way, and forgets it in ``asyncio.to_thread``.
+    """
+
+    def reverse(resolver: URLResolver, view: Any, _prefix: str, /, *args: Any, **kwargs: Any) -> str:
+        return f"{settings.BANK_PREFIX}{_reverse_with_prefix(resolver, view, '/', *args, **kwargs)}"
+
+    URLResolver._reverse_with_prefix = reverse
+
+
+_reverse_with_prefix = URLResolver._reverse_with_prefix
 
 
 def skip_csrf_check(request: HttpRequest) -> None:

@@ -29,7 +29,7 @@ def server() -> dict[str, Any]:
         "command": [sys.executable, "-P", "-m", __name__, "{unix_socket}"],
         "environment": {"PAXOS_BANK_PREFIX": "{base_url}" + NAME},
         "unix_socket": True,
-        "absolute_url": True,
+        "absolute_url": False,  # or the proxy would encode the % in a user's name once more
         "timeout": START_TIMEOUT_S,
         "request_headers_override": _sign_in_header,
         "launcher_entry": {

@@ -5,13 +5,17 @@ not know it. :class:`UnderPrefix` gives all these requests the form that ASGI pr
 begins with ``root_path``. Django and Channels do the rest, for every address that comes from ``reverse``.
 """
 
+import re
 from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any, Final
+from urllib.parse import unquote
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
+from django.http import HttpRequest
 from django.urls import get_resolver, is_valid_path
+from django.utils.encoding import escape_uri_path
 
 from bankweb.internals import Receive, Scope, SendMessage
 
@@ -24,7 +28,19 @@ def _is_below(path: str, prefix: str) -> bool:
 
 def is_inside(url_path: str) -> bool:
     """Whether a percent-encoded path, as a browser has it, belongs to this site."""
-    return _is_below(url_path, settings.BANK_PREFIX)
+    return _is_below(unquote(url_path), settings.FORCE_SCRIPT_NAME or "")
+
+
+def path_of(request: HttpRequest) -> str:
+    """The request's path, for a link."""
+    return _as_configured(escape_uri_path(request.path))
+
+
+def _as_configured(address: str) -> str:
+    """With the prefix encoded as in the setting. Django decodes a request's path, and encodes it anew."""
+    prefix: str = settings.BANK_PREFIX
+    start = re.match("/[^/?#]*" * prefix.count("/"), address)
+    return prefix + address[start.end() :] if start and is_inside(start[0]) else address
 
 
 def without_prefix(path: str) -> str:
@@ -62,22 +78,23 @@ class UnderPrefix:
 
     async def __call__(self, scope: Scope, receive: Receive, send: SendMessage) -> None:
         if prefix := settings.FORCE_SCRIPT_NAME:
-            scope = {**scope, "root_path": prefix}
+            scope, root = {**scope, "root_path": prefix}, "/"
             if not _is_below(scope["path"], prefix):
                 scope["path"] = prefix + scope["path"]
-                send = partial(_send_redirect_as_relative, send, scope["path"])
+                # Jupyter's and code-server's proxies put the prefix that they have stripped before a
+                # redirect's path. It would then stand there twice. They leave a relative one alone.
+                root = "../" * (scope["path"].count("/") - 1)
+            send = partial(_send_redirect_from, root, send)
         await self._application(scope, receive, send)
 
 
-async def _send_redirect_as_relative(send: SendMessage, path: str, message: dict[str, Any]) -> None:
-    """Jupyter's and code-server's proxies put the prefix that they have stripped before a redirect's path.
+async def _send_redirect_from(root: str, send: SendMessage, message: dict[str, Any]) -> None:
+    def rewritten(location: bytes) -> bytes:
+        return re.sub("^/", root, _as_configured(location.decode("latin-1"))).encode("latin-1")
 
-    It would then stand there twice. They leave a relative address alone.
-    """
     if message.get("status") in _REDIRECTS:
-        to_root = b"../" * (path.count("/") - 1)
         message["headers"] = [
-            (name, to_root + value[1:] if name.lower() == b"location" and value.startswith(b"/") else value)
+            (name, rewritten(value) if name.lower() == b"location" else value)
             for name, value in message["headers"]
         ]
     await send(message)

@@ -7,11 +7,13 @@ from django.contrib.auth import get_user_model
 from django.contrib.auth.admin import UserAdmin
 from django.contrib.auth.models import Group
 from django.http import HttpRequest
+from django.urls import reverse_lazy
 
 from bankweb.identity.models import Action
 from bankweb.identity.roles import Role, role_of
 
 User = get_user_model()
+admin.site.site_url = reverse_lazy("cluster")
 admin.site.unregister(User)
 
 

@@ -14,7 +14,7 @@ from django.http import HttpRequest, HttpResponse
 from django.shortcuts import render
 
 from bankweb.internals import Receive, Scope, SendMessage
-from bankweb.prefix import without_prefix
+from bankweb.prefix import path_of, without_prefix
 from bankweb.rest.parsers import too_large
 from bankweb.rest.problems import to_response
 
@@ -123,4 +123,4 @@ def refusal(request: HttpRequest, view: Any = None) -> HttpResponse | None:
         return None
     if request.path_info.startswith("/api/"):
         return to_response(too_large(limit), request)
-    return render(request, "413.html", {"bytes_max": limit}, status=413)
+    return render(request, "413.html", {"bytes_max": limit, "form_url": path_of(request)}, status=413)

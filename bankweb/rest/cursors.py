@@ -8,8 +8,8 @@ from typing import Final
 
 from django.db.models import Model
 from django.http import HttpRequest
-from django.utils.encoding import escape_uri_path
 
+from bankweb.prefix import path_of
 from bankweb.rest.fields import Param, read_query
 
 PAGE_DEFAULT: Final = 100
@@ -27,7 +27,7 @@ def next_url(request: HttpRequest, cursor: int | str | None) -> str | None:
         return None
     query = request.GET.copy()
     query["cursor"] = str(cursor)
-    return f"{escape_uri_path(request.path)}?{query.urlencode()}"
+    return f"{path_of(request)}?{query.urlencode()}"
 
 
 async def newest_rows[Row: Model](

@@ -10,7 +10,7 @@ from tests.browser.bank import write_long_timeout_config
 from tests.browser.conftest import Visitor
 from tests.browser.test_pages import PATH_BY_PAGE
 
-PREFIX = "/user/jos%C3%A9@uni/bank"
+PREFIX = "/user/jos%C3%A9%2Bx@uni/bank"
 LINKS_JS = "[...document.querySelectorAll('a[href], form')].map((each) => each.href ?? each.action)"
 
 

@@ -25,6 +25,7 @@ pytestmark = [pytest.mark.deep, pytest.mark.timeout(1_800)]
 
 GUIDE = ROOT / "docs" / "howto" / "prefix.md"
 WAIT_MS = 180_000
+HUB_USER = "/user/jos%C3%A9%2Bx@uni"
 MAIN_PAGES = (
     # This one needs the busiest account, so it comes before the benchmark.
     "test_rest_of_pages.py::test_shard_map_responds_to_keys_and_clicks_and_links_to_accounts",
@@ -85,11 +86,11 @@ def test_one_click_in_jupyterlab_opens_a_bank_that_only_its_owner_reaches(tmp_pa
     [port], jupyter_token, home = ports.free_ports(1), secrets.token_hex(16), tmp_path / "home"
     home.mkdir()
     command = [install_jupyter(tmp_path / "venv"), "--no-browser", "--allow-root", f"--port={port}"]
-    command += ["--ip=127.0.0.1", "--ServerApp.base_url=/user/ada@uni/", "--LabApp.news_url=None"]
+    command += ["--ip=127.0.0.1", f"--ServerApp.base_url={HUB_USER}/", "--LabApp.news_url=None"]
     command += ["--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate"]
     command += ["--LabApp.extension_manager=readonly"]  # with these, it asks no other host
     environment = {"HOME": str(home), "PATH": os.environ["PATH"], "JUPYTER_TOKEN": jupyter_token}
-    root, data = f"http://127.0.0.1:{port}/user/ada@uni", home / ".local" / "share" / "paxos-bank"
+    root, data = f"http://127.0.0.1:{port}{HUB_USER}", home / ".local" / "share" / "paxos-bank"
     with (tmp_path / "jupyter.log").open("wb") as log:
         jupyter = subprocess.Popen(command, cwd=home, env=environment, stdout=log, stderr=log)
     try:

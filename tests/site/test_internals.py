@@ -18,7 +18,7 @@ REVIEWED = {
     "django django/core/handlers/base.py BaseHandler.load_middleware": "430bac571d4d",
     "django django/core/handlers/base.py BaseHandler.resolve_request": "df4893b47d52",
     "django django/middleware/csrf.py CsrfViewMiddleware.process_view": "105c7f59f625",
-    "django django/urls/base.py get_script_prefix": "aa0edc00dcbd",
+    "django django/urls/base.py reverse": "e83750a3b0d3",
     "django django/utils/log.py log_response": "56310330211c",
     "djangorestframework rest_framework/request.py Request.__init__": "3a96f1e75386",
     "twisted twisted/internet/abstract.py FileDescriptor.write": "bbc63e0f4a92",

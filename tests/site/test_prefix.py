@@ -9,14 +9,14 @@ from urllib.parse import unquote, urljoin
 import pytest
 from channels.testing import WebsocketCommunicator
 from django.core.exceptions import ImproperlyConfigured
-from django.urls import set_script_prefix
 
 from bankweb.settings.prefix import parse_prefix
 from tests.site.fakes import Answer, FakeWorker, Site
 from tests.site.populated import TRANSFER, populate
 from tests.site.routes import routes
 
-PREFIX = "/user/jos%C3%A9@uni/bank"
+PREFIX = "/user/jos%C3%A9%2Bx@uni/bank"
+"""As JupyterHub writes it. To Jupyter and to cookies, ``+`` in place of ``%2B`` is another path."""
 KEPT_OR_STRIPPED = pytest.mark.parametrize("sent", [PREFIX, ""], ids=["kept", "stripped"])
 QUOTED_PATH = re.compile(r"""(?:(?<! id)=|: ?|\[|, ?)["'](/[^"'\s]*)|//localhost(/[^"'\s<]*)""")
 """A path in an attribute or in JSON, or a whole URL of the site."""
@@ -27,7 +27,6 @@ def _under_prefix(site: Site, settings: Any) -> Iterator[None]:
     def use(value: str) -> None:
         settings.BANK_PREFIX, settings.FORCE_SCRIPT_NAME = value, unquote(value) or None
         settings.STATIC_URL, settings.SESSION_COOKIE_PATH = f"{value}/static/", f"{value}/"
-        set_script_prefix(unquote(value))
 
     use(PREFIX)
     yield
@@ -35,7 +34,7 @@ def _under_prefix(site: Site, settings: Any) -> Iterator[None]:
 
 
 def is_inside(address: str) -> bool:
-    return f"{unquote(address)}/".startswith(f"{unquote(PREFIX)}/")
+    return f"{address}/".startswith(f"{PREFIX}/")
 
 
 def addresses_in(answer: Answer, path: str) -> Iterator[str]:
@@ -72,6 +71,13 @@ async def test_signing_in_leads_to_the_wanted_page(site: Site, sent: str) -> Non
     answer = await site.form(sent + sign_in.removeprefix(PREFIX), token="the-token")
     assert urljoin(sign_in, answer.headers["location"]) == f"{PREFIX}/accounts/1/?x=1"
     assert answer.headers["location"].startswith("/") == bool(sent), "some proxies add what they stripped"
+
+
+@KEPT_OR_STRIPPED
+@pytest.mark.parametrize("path", ["/accounts/1", "/accounts/1/?token=the-token"])
+async def test_a_redirect_keeps_the_spelling_of_the_prefix(site: Site, sent: str, path: str) -> None:
+    answer = await site.get(sent + path, token=None if "token" in path else "the-token")
+    assert urljoin(PREFIX + path, answer.headers["location"]) == f"{PREFIX}/accounts/1/"
 
 
 @pytest.mark.parametrize("query", ["", "?next=/", "?next=/other/", f"?next={PREFIX}s/"])
@@ -142,13 +148,19 @@ async def test_that_header_alone_changes_nothing(site: Site) -> None:
 
 
 def test_a_prefix_is_a_plain_path() -> None:
-    assert [parse_prefix(text) for text in ("", "/", "/a/b/", "/user/josé%40uni/bank")] == [
-        "",
-        "",
-        "/a/b",
-        PREFIX,
-    ]
-    for text in ("bank", "https://uni.example/bank", "//bank", "/a/../b", "/a?b", "/a;b", "/a%0Ab", "/a%25"):
+    texts = "", "/", "/a/b/", "/user/josé%2Bx@uni/bank", "/uni%5Cada"
+    assert list(map(parse_prefix, texts)) == ["", "", "/a/b", PREFIX, "/uni%5Cada"]
+    for text in (
+        "bank",
+        "https://uni.example/",
+        "//bank",
+        "/a/../b",
+        "/a?b",
+        "/a;b",
+        "/%0A",
+        "/%25",
+        "/a%2Fb",
+    ):
         with pytest.raises(ValueError, match="must be a path"):
             parse_prefix(text)
 
