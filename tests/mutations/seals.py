@@ -119,3 +119,29 @@ def only_data_fix_the_shape(patch):
 def a_node_does_not_tell_of_leases(patch):
     answer = CommandHandler._formation
     patch.setattr(CommandHandler, "_formation", lambda *arguments: answer(*arguments) | {"lease_ms": 0})
+
+
+def a_stored_change_counts(patch):
+    patch.setattr(seals, "counts", lambda *given: True)
+
+
+def a_change_spares_the_ticket(patch):
+    store = runtime.Node._store_list
+
+    def with_the_ticket(node, theirs):
+        ticket = node.ticket
+        store(node, theirs)
+        node.ticket = ticket
+
+    patch.setattr(runtime.Node, "_store_list", with_the_ticket)
+
+
+def a_sealed_node_stores_changes(patch):
+    store = runtime.Node._store_list
+
+    def despite_seals(node, theirs):
+        held, node.folder.seals = node.folder.seals, ()
+        store(node, theirs)
+        node.folder.seals = held
+
+    patch.setattr(runtime.Node, "_store_list", despite_seals)

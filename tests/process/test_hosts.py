@@ -177,6 +177,27 @@ class Operator:
         self.wait_for_voters(9)
         assert [cluster["id"] for cluster in self.rest("clusters/")["results"]] == [1, 2, 3]
 
+    def grow(self, hosts: tuple[str, ...]) -> int:
+        """Add a cluster on these hosts, and return its id."""
+        self.begin_step(f"a cluster of {len(hosts)} is added")
+        self.hosts.run(DESK, f"paxos-bank grow --topology nodes.yaml --hosts {','.join(hosts)} --again")
+        self.hosts.run(DESK, "paxos-bank certificates --topology nodes.yaml --output hosts")
+        cluster = topology_file.load(self.hosts.folder / "nodes.yaml").clusters[-1]
+        for node in cluster.nodes:
+            self.hosts.run(DESK, f"scp -r hosts/{node.host}/* root@{node.host}:/etc/paxos-bank/")
+            self.hosts.run(node.host, f"systemctl enable --now paxos-bank-node@{node.id}")
+        self.hosts.run(DESK, "paxos-bank init --topology hosts/client/nodes.yaml --wait 60")
+        return cluster.id
+
+    def retire(self, cluster: int, heir: int) -> None:
+        """Its first leader has just been killed. Afterwards, all its nodes are switched off."""
+        self.begin_step(f"cluster {cluster} retires")
+        nodes = topology_file.load(self.hosts.folder / "nodes.yaml").cluster_by_id[cluster].nodes
+        self.hosts.kill(nodes[0].host, f"paxos-bank-node@{nodes[0].id}")
+        self.hosts.run(DESK, f"paxos-bank retire {cluster} --into {heir} --topology hosts/client/nodes.yaml")
+        for node in nodes:
+            self.hosts.run(node.host, f"systemctl disable --now paxos-bank-node@{node.id}")
+
     def back_up_and_pay(self) -> list[Any]:
         """Make a backup, then commit one more transfer. Returns the balances at the time of the backup."""
         backup_balances = self.balances()
@@ -236,6 +257,28 @@ def test_guides_set_up_and_operate_a_bank_on_three_hosts(operator: Operator) -> 
     operator.follow(OPERATIONS_GUIDE, "Restore")
     operator.wait_for_voters(9)
     assert operator.balances() == backup_balances
+
+
+@pytest.mark.timeout(1_800)
+def test_a_bank_on_hosts_outlives_all_its_first_nodes(operator: Operator) -> None:
+    """The site and the load keep running with the first topology file."""
+    operator.follow(HOSTS_GUIDE, "2. Plan the bank")
+    for section in ("3. Start the nodes", "4. Form the bank", "5. Start the site"):
+        operator.follow(HOSTS_GUIDE, section, on=(FIRST,))
+    first_balances = operator.balances()
+    operator.hosts.run(DESK, "paxos-bank backup first.zip --topology hosts/client/nodes.yaml")
+    three, five = (SECOND, SPARE, ADDED), (FIRST, SECOND, THIRD, SPARE, ADDED)
+    with operator.load():
+        operator.grow(three)
+        for cluster in (1, 2, 3, 4):
+            operator.retire(cluster, heir=operator.grow(five))
+        for clusters in ((5, 7), (6, 8)):
+            heir = operator.grow(three)
+            for cluster in clusters:
+                operator.retire(cluster, heir)
+    operator.wait_for_voters(6)
+    operator.hosts.run(DESK, "paxos-bank restore first.zip --topology hosts/client/nodes.yaml")
+    assert [row["balance"] for row in operator.balances()] == [row["balance"] for row in first_balances]
 
 
 def test_a_bank_of_0_11_without_tls_is_upgraded_and_operated(operator: Operator, tmp_path: Path) -> None:

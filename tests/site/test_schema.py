@@ -8,6 +8,7 @@ import pytest
 from jsonschema import Draft4Validator
 from jsonschema.exceptions import best_match
 
+from bankweb.redistribution.schemas import Retirement
 from bankweb.redistribution.traffic import gatherer
 from tests.site.fakes import Answer, Site
 from tests.site.populated import TRANSFER, populate
@@ -158,12 +159,17 @@ async def test_every_changing_route_answers_as_declared(bank, world, document, c
     await site.post(f"/api/verdicts/{verdict.json['id']}/next/", {"step": 1})
     monkeypatch.setattr("bankweb.orchestration.growth.add_for", AsyncMock(return_value=2))
     await site.post("/api/clusters/")
+    monkeypatch.setattr("bankweb.orchestration.growth.add_in_place_of", AsyncMock(return_value=2))
+    await site.post("/api/clusters/1/resize/", {"nodes": 5})
+    retirement = Retirement(1, 2, [1], "it is retired")
+    monkeypatch.setattr("bankweb.redistribution.retiring.retire", AsyncMock(return_value=retirement))
+    await site.post("/api/clusters/1/retire/", {"into": 2})
     await site.post(
         f"/api/transactions/loaded/{'0' * 64}/", {"senders": [1], "receivers": [2], "amounts": [1]}
     )
     part = {"file": "0" * 64, "name": "a", "number": 0, "incarnation": 0, "rows": [], "renews": [0]}
     await site.post(f"/api/transactions/loaded/{'0' * 64}/renewals/", part)
-    answered = {(method, path) for method, path, status in checked if status in (200, 201)}
+    answered = {(method, path) for method, path, status in checked if status in (200, 201, 202)}
     assert [each for each in operations(document) if each[0] != "GET" and each not in answered] == []
 
 
@@ -210,4 +216,10 @@ async def test_a_body_is_required_unless_it_may_be_left_out(document: Any) -> No
         for operation in operations.values()
         if not operation.get("requestBody", {"required": True})["required"]
     }
-    assert optional == {"/api/accounts/", "/api/clusters/{cluster}/fill/", "/api/reset/"}
+    assert optional == {
+        "/api/accounts/",
+        "/api/clusters/",
+        "/api/clusters/{cluster}/drain/",
+        "/api/clusters/{cluster}/fill/",
+        "/api/reset/",
+    }

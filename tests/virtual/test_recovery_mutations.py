@@ -12,6 +12,7 @@ from tests.core.paxos import test_catchup, test_learner
 from tests.core.replica import test_lives, test_primary_order, test_recovery, test_transfer
 from tests.mutations import recovery, seals
 from tests.storage import test_repair
+from tests.virtual import test_cluster_list as listing
 from tests.virtual import test_lagging_members as lagging
 from tests.virtual import test_late_resets as resets
 from tests.virtual import test_minorities as minorities
@@ -240,6 +241,17 @@ DETECTIONS = [
         seals.a_revoke_spares_old_welcomes,
         minorities.test_the_welcome_of_a_lost_disk_does_nothing_after_the_withdrawal,
         "has erased",
+    ),
+    (
+        seals.a_stored_change_counts,
+        listing.test_no_cluster_begins_before_its_addition_counts_and_a_reset_may_drop_it,
+        "DID NOT RAISE",
+    ),
+    (seals.a_change_spares_the_ticket, listing.test_a_change_ends_the_tickets_of_a_reset, "DID NOT RAISE"),
+    (
+        seals.a_sealed_node_stores_changes,
+        listing.test_a_sealed_node_stores_no_change_until_it_is_freed,
+        "2, 2, 2",
     ),
 ]
 
