@@ -28,6 +28,7 @@ from consensus.client.errors import (
     HistoryError,
     ReadError,
     UnknownAccountError,
+    UnknownTransactionError,
 )
 from consensus.client.keyed_sessions import KeyedSessions
 from consensus.client.results import COMMITTED, REFUSED, ReadValues, TxResult
@@ -267,7 +268,11 @@ class Gateway:
         client = await self.client()
         with _ErrorsAsProblems():
             if legs or payer:
-                result = await client.resolve(tx_id, payer=payer or payer_of(legs), deadline_s=deadline_s)
+                ask = partial(client.resolve, tx_id, deadline_s=deadline_s)
+                try:
+                    result = await ask(payer=payer or payer_of(legs))
+                except UnknownTransactionError:  # a reset has taken the payer away, so the opener answers
+                    result = await ask(payer=topology().accounts)
             else:
                 result = await client.resolve(tx_id, cluster=clusters[0], deadline_s=deadline_s)
         involved_clusters = result.clusters

@@ -20,7 +20,7 @@ from django.conf import settings
 from consensus.client import restored
 from consensus.client.bulks import Flight, Progress, codes_of, decode_progress, encode_progress
 from consensus.client.checks import read_error
-from consensus.client.errors import ClientError, OperatorError, UnknownAccountError
+from consensus.client.errors import ClientError, OperatorError, UnknownAccountError, UnknownTransactionError
 from consensus.client.keyed_sessions import KeyedSessions
 from consensus.client.results import BulkResult, ReadValues, Run, TxResult, from_outcome
 from consensus.client.statement import Line, Request, Statement
@@ -366,6 +366,8 @@ class FakeBank:
         """
         queried_cluster = cluster if payer is None else self.cluster_of(payer)
         assert queried_cluster is not None, "the real client raises UnknownTransactionError"
+        if payer is not None and payer > self.last_account:
+            raise UnknownTransactionError(f"{tx_id} is not open in this client")
         if tx_id in self._legs_in_flight or self.has_forgotten(tx_id):
             reason = "in_doubt" if tx_id in self._legs_in_flight else "session_expired"
             return TxResult(tx_id, "unknown", reason, (queried_cluster,), (), None, 0, 2.0)

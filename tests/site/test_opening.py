@@ -58,10 +58,11 @@ async def test_opening_is_no_transaction_of_the_last_initial_account(site, worke
 
 async def test_opening_that_waits_for_the_database_is_listed_under_no_account(site, workers, monkeypatch):
     from bankweb.ledger.lookup import account_order
+    from bankweb.ledger.models import Kept
     from bankweb.ledger.storage import records
     from bankweb.ledger.storage.unstored import unstored
 
-    row = await records.Kept.objects.aget(tx=(await site.post(URL)).json["id"])
+    row = await Kept.objects.aget(tx=(await site.post(URL)).json["id"])
     monkeypatch.setattr(unstored(), "newest", lambda: [(records.record_from_row(row), row.created)])
     assert account_order.pending_entries(60) == []
 
@@ -82,6 +83,16 @@ async def test_reset_undoes_an_opening_and_the_payments_to_it(site, bank, worker
         assert "opened" not in repeat
     found = (await site.get(f"/api/transactions/{opening['id']}/")).json
     assert found["undone"] and "opened" not in found
+
+
+async def test_open_payment_gets_an_outcome_after_a_reset_has_taken_its_payer_away(site, bank, workers):
+    bank.incarnation = 1
+    await site.post(URL)
+    bank.verdicts, body = ["lost"], {"sender": 61, "receiver": 1, "amount": 2}
+    assert (await site.post("/api/transactions/", body, headers=KEY)).status == 202
+    restore_to(bank, workers)
+    del bank.balances[61]
+    assert (await site.post("/api/transactions/", body, headers=KEY)).json.get("outcome") == "aborted"
 
 
 async def test_no_account_is_called_unknown_while_nobody_can_tell(site, bank, workers):
