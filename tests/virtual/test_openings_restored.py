@@ -6,6 +6,7 @@ from unittest import mock
 
 import pytest
 
+from consensus.client import bulk_call
 from consensus.client.errors import UnknownAccountError
 from consensus.redistribution import retiring
 from consensus.supervisor import backup, backup_file, backup_history
@@ -132,6 +133,25 @@ async def test_openings_that_different_followers_have_accepted_are_all_kept(bank
     bank.network.cut([2, 3], [2, 3], 15)  # a new leader would put the two logs together
     await restore(bank)
     assert await opened(bank) == range(33, 34)
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_restore_during_a_bulk_call_makes_no_opened_account_unknown(bank, monkeypatch):
+    search = bulk_call.Call._searched_owners
+
+    async def restore_before_the_second_window(call, rows):
+        if rows[0] == 1 and client.incarnation == 1:
+            await restore(bank)
+            await client.wait_for_incarnation(2)
+        return await search(call, rows)
+
+    monkeypatch.setattr(bulk_call, "WINDOW", 1)
+    monkeypatch.setattr(bulk_call.Call, "_searched_owners", restore_before_the_second_window)
+    await opened(bank)
+    await save(bank)
+    async with bank.client() as client:
+        result = await client.transfer_many([1, 1], [32, 31], [1, 1])
+    assert result.statuses == ["unknown_account", "not_run"]
 
 
 @on_virtual_bank(SINGLES)
