@@ -194,7 +194,8 @@ class Operator:
         self.begin_step(f"cluster {cluster} retires")
         nodes = topology_file.load(self.hosts.folder / "nodes.yaml").cluster_by_id[cluster].nodes
         self.hosts.kill(nodes[0].host, f"paxos-bank-node@{nodes[0].id}")
-        self.hosts.run(DESK, f"paxos-bank retire {cluster} --into {heir} --topology hosts/client/nodes.yaml")
+        command = f"paxos-bank retire {cluster} --into {heir} --topology hosts/client/nodes.yaml"
+        self.hosts.run(DESK, command, timeout_s=600)
         for node in nodes:
             self.hosts.run(node.host, f"systemctl disable --now paxos-bank-node@{node.id}")
 
