@@ -117,10 +117,11 @@ async def _form(file: Topology, sealing: Sealing) -> bool:
         return True
     is_changed = False
     while cluster := _unformed_cluster(file, sealing, answers):
-        deadline, is_changed = time.monotonic() + REPLY_TIMEOUT_S, True
+        since_s: dict[str, float] = {}
+        is_changed = True
         while _unformed_cluster(file, sealing, answers) == cluster:
             awaited = await _take_next_step(file, cluster, sealing, answers)
-            if time.monotonic() > deadline:
+            if time.monotonic() - since_s.setdefault(awaited, time.monotonic()) > REPLY_TIMEOUT_S:
                 raise NodesMissingError(
                     awaited,
                     f"cluster {cluster.id} waits for {awaited}; start what is missing, and repeat this",

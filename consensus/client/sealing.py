@@ -134,7 +134,7 @@ class Sealing:
             )
 
     def _describe(self, missing: list[NodeId]) -> str:
-        first = self.topology.nodes[missing[0]]
+        first = (self._file.listed_nodes | self.topology.listed_nodes)[missing[0]]
         reason = self._reasons.get(first.id, "it has restarted, or another command came between")
         return f"{numbered('node', missing)} cannot take part (node {first.id} on {first.host}: {reason})"
 

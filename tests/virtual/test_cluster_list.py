@@ -168,6 +168,18 @@ async def test_init_adds_no_cluster_to_a_sealed_bank(bank):
 
 
 @on_virtual_bank(ONE)
+async def test_init_names_a_new_node_that_is_missing_and_can_wait_for_it(bank):
+    await start_new(bank, 3)
+    bank.kill(3)
+    with pytest.raises(FormationError, match="node 3 cannot take part"):
+        await init(bank)
+    forming = asyncio.create_task(formation.form(bank.topology, bank.secret, wait_s=60))
+    await asyncio.sleep(15)
+    bank.start(3)
+    assert await forming
+
+
+@on_virtual_bank(ONE)
 async def test_two_files_cannot_give_one_id(bank):
     former = await add(bank, 1)
     rival = with_new_cluster(former, ["127.0.0.1"] * 3)
