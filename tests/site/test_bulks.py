@@ -203,6 +203,18 @@ async def test_the_list_says_what_a_restore_has_undone(site: Site, bank: FakeBan
         assert await tags() == expected
 
 
+async def test_a_fault_behind_perhaps_undone_is_logged(site: Site, bank: FakeBank, monkeypatch, caplog):
+    async def fail(row):
+        raise KeyError("a fault of the site")
+
+    bank.incarnation = 1
+    await send(site)
+    bank.incarnation = 2
+    monkeypatch.setattr("bankweb.ledger.files.bulks.describe", fail)
+    assert "perhaps undone" in (await site.get("/transactions/")).text
+    assert "a fault of the site" in caplog.text
+
+
 async def test_after_a_restore_the_statuses_are_those_of_now(site: Site, bank: FakeBank):
     bank.incarnation = 1
     await send(site)

@@ -1,6 +1,7 @@
 """What a list of bulk requests says of one that was paid before a reset or a restore."""
 
 import asyncio
+import logging
 from functools import cache
 from typing import Final
 
@@ -11,11 +12,14 @@ from bankweb.ledger.files.bulk_statuses import is_outlived
 from bankweb.ledger.gateway import identity, incarnation
 from bankweb.ledger.lookup.undone import ASK_S, UNDONE
 from bankweb.ledger.models import Bulk
+from bankweb.rest.problems import Problem
 from bankweb.tasks import start
 from consensus.client.results import COMMITTED, UNKNOWN
 
 OPEN: Final = "perhaps undone"
 REMEMBERED_MAX: Final = 100
+
+_log = logging.getLogger(__name__)
 
 
 @cache
@@ -35,7 +39,10 @@ async def tag_of(row: Bulk) -> str:
     await asyncio.wait([question], timeout=ASK_S)
     if not question.done():
         return OPEN
-    if question.cancelled() or question.exception() or question.result() == OPEN:
+    error = None if question.cancelled() else question.exception()
+    if error and not isinstance(error, Problem):  # a problem is that of a bank that does not answer
+        _log.error("asking what is left of bulk %s failed", row.id, exc_info=error)
+    if error or question.cancelled() or question.result() == OPEN:
         _questions().pop(key, None)
         return OPEN
     return question.result()
