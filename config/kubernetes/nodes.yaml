@@ -54,8 +54,6 @@ spec:
   template:
     metadata:
       labels: {app: paxos-bank, cluster: "1"}
-      # A process reads the topology when it starts, so a new number of clusters must restart it.
-      annotations: {paxos-bank/clusters: "3"}
     spec:
       terminationGracePeriodSeconds: 20
       automountServiceAccountToken: false
@@ -134,8 +132,6 @@ spec:
   template:
     metadata:
       labels: {app: paxos-bank, cluster: "2"}
-      # A process reads the topology when it starts, so a new number of clusters must restart it.
-      annotations: {paxos-bank/clusters: "3"}
     spec:
       terminationGracePeriodSeconds: 20
       automountServiceAccountToken: false
@@ -214,8 +210,6 @@ spec:
   template:
     metadata:
       labels: {app: paxos-bank, cluster: "3"}
-      # A process reads the topology when it starts, so a new number of clusters must restart it.
-      annotations: {paxos-bank/clusters: "3"}
     spec:
       terminationGracePeriodSeconds: 20
       automountServiceAccountToken: false

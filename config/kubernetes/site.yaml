@@ -33,8 +33,6 @@ spec:
   template:
     metadata:
       labels: {app: paxos-bank-site}
-      # A process reads the topology when it starts, so a new number of clusters must restart it.
-      annotations: {paxos-bank/clusters: "3"}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
