@@ -67,11 +67,15 @@ class Rerouting:
     def is_asking(self, accounts: Collection[AccountId]) -> bool:
         """Whether a cluster that is not silent has yet to say if it holds one of ``accounts``."""
         return any(
-            questions
-            and not self._channels[cluster].is_silent()
+            (questions := self._unanswered[channel.id])
+            and not channel.is_silent()
             and not questions.keys().isdisjoint(accounts)
-            for cluster, questions in self._unanswered.items()
+            for channel in self._serving(self._unanswered)
         )
+
+    def _serving(self, clusters: Iterable[ClusterId]) -> list[ClusterChannel]:
+        """A cluster may retire during any wait, and then has no channel."""
+        return [self._channels[cluster] for cluster in clusters if cluster in self._channels]
 
     async def find(self, accounts: Collection[AccountId], timeout_s: float) -> None:
         """:meth:`ask`, and wait for the answers."""
@@ -82,7 +86,7 @@ class Rerouting:
         """Wait until each of ``clusters`` has either been heard from lately or counts as silent."""
 
         def in_doubt() -> list[ClusterId]:
-            channels = (self._channels[cluster] for cluster in unheard)
+            channels = self._serving(unheard)
             unheard[:] = [
                 each.id for each in channels if not each.was_heard_lately() and not each.is_silent()
             ]
@@ -90,8 +94,8 @@ class Rerouting:
 
         unheard = list(clusters)
         if in_doubt():
-            for cluster in unheard:
-                self._channels[cluster].ask_leader()
+            for channel in self._serving(unheard):
+                channel.ask_leader()
             with self.watching(in_doubt):
                 await self._wait(lambda: not in_doubt(), timeout_s)
         return self._silent().intersection(clusters)
