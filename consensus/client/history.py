@@ -321,17 +321,17 @@ async def check_files(admin: AdminClient) -> None:
 
 
 def donors_of(topology: Topology, retired: ClusterId) -> list[NodeId]:
-    """The nodes from which the heir copies that history. An heir retires only with filled copies."""
+    """The retired nodes that may have this history: its own and its former heirs', the latest first."""
+    donors: list[NodeId] = []
     cluster = topology.listed_by_id[retired]
-    while (heir := topology.listed_by_id.get(cluster.retired_into)) and heir.retired_into:
-        cluster = heir
-    return list(cluster.members)
+    while cluster.retired_into:
+        donors, cluster = [*cluster.members, *donors], topology.listed_by_id[cluster.retired_into]
+    return donors
 
 
 def replicas_in(topology: Topology, source: Source, dial: Callable[[NodeId], Operator]) -> Replicas:
     heir = topology.cluster_by_id[topology.heir_of(source.cluster)]
-    donors = [] if heir.id == source.cluster else donors_of(topology, source.cluster)
-    return Replicas(source, heir.members, dial, donors)
+    return Replicas(source, heir.members, dial, donors_of(topology, source.cluster))
 
 
 async def copies_filled(ask: Ask, topology: Topology, heir: ClusterId) -> str:

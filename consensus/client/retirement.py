@@ -54,9 +54,6 @@ async def retire_drained(
             raise OperatorError(reason)
         if cluster not in admin.topology.cluster_by_id:
             return ""
-        # What it has inherited must be whole before it is passed on.
-        if gap := await copies_filled(admin.ask_one, admin.topology, cluster):
-            return gap
         replies = await _ask_members(admin, cluster, "retire", heir=heir, incarnation=incarnation)
         leader = next((reply for reply in replies.values() if reply["leads"]), None)
         if leader is None:

@@ -1,7 +1,7 @@
 """What an heir's node keeps of the retired clusters: a copy of each one's history, and its origin.
 
-A copy is fetched from the *donors*, the nodes that have retired into this cluster, and from the other
-members. Once it is *filled*, the donors are never asked again. See docs/protocol/history.md.
+A copy is fetched from the other members, and from the *donors*: the nodes of the retired cluster and of its
+former heirs. Once it is *filled*, the donors are never asked again. See docs/protocol/history.md.
 """
 
 import time
@@ -23,7 +23,7 @@ from consensus.storage.files import Files
 from consensus.storage.history import HistoryFiles
 
 PATIENCE_S: Final = 30.0
-"""How long a copy waits for a silent minority of the donors, which may have what the others lack."""
+"""How long a copy waits for a silent minority of the retired cluster, which may have what the others lack."""
 
 type Connect = Callable[[ClusterId, Sequence[NodeId]], Replicas | None]
 
@@ -54,12 +54,14 @@ class Copy(StoredHistory):
 
 class _Copying(Filling):
     def __init__(self, copy: Copy, cluster: ClusterId, replica: Replica, connect: Connect) -> None:
-        self._copy, self._donors = copy, list[NodeId]()
+        self._copy, self._authors = copy, tuple[NodeId, ...]()
         self._patient_until_s: float | None = None
 
         def connect_to_all() -> Replicas | None:
-            self._donors = [] if copy.is_filled else donors_of(replica.ctx.topology, cluster)
-            return connect(cluster, [*replica.ctx.others, *self._donors])
+            ctx = replica.ctx
+            self._authors = ctx.topology.listed_by_id[cluster].members
+            donors = [] if copy.is_filled else donors_of(ctx.topology, cluster)
+            return connect(cluster, [*ctx.others, *(node for node in donors if node not in ctx.members)])
 
         super().__init__(copy, replica.ctx.others, connect_to_all)
 
@@ -79,11 +81,12 @@ class _Copying(Filling):
             return False
         if not gaps or any(is_filled(each.excuses, last_slot) for each in heard.values()):
             return True
-        count = sum(node in heard and heard[node].applied >= last_slot for node in self._donors)
-        if count < majority(len(self._donors)):
+        # What an unfilled copy lacks may still exist. Only the nodes that wrote the history can tell.
+        count = sum(node in heard and heard[node].applied >= last_slot for node in self._authors)
+        if count < majority(len(self._authors)):
             return False
         self._patient_until_s = self._patient_until_s or time.monotonic() + PATIENCE_S
-        return count == len(self._donors) or time.monotonic() > self._patient_until_s
+        return count == len(self._authors) or time.monotonic() > self._patient_until_s
 
     async def _store(self, blocks: list[Sealed]) -> bool:
         """On a nearly full disk it waits, because giving way would drop what the donors still have."""

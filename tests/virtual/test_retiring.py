@@ -9,6 +9,7 @@ from consensus.client.errors import OperatorError
 from consensus.client.inquiries import Inquiries
 from consensus.client.results import SESSION_EXPIRED
 from consensus.client.resuming import check_fences
+from consensus.core.step_io import Retire
 from consensus.protocol.messages.entries import EvictSessions, OpenSession
 from consensus.redistribution import retiring
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
@@ -30,7 +31,8 @@ async def retire(bank, cluster=1, heir=2):
     async with bank.admin() as admin:
         await retiring.retire(admin, cluster, heir, lambda text: None)
     for node in bank.topology.cluster_by_id[cluster].members:
-        bank.kill(node)
+        if node in bank.nodes:
+            bank.kill(node)
 
 
 async def balances(bank, accounts):
@@ -124,6 +126,23 @@ async def test_a_bulk_without_an_answer_is_resolved_at_the_heir(bank, has_run):
     assert await balances(bank, [1, 2]) == [95, 93]
 
 
+@on_virtual_bank(SMALL)
+async def test_a_call_goes_on_when_it_learns_that_the_silent_cluster_is_retired(bank):
+    await retire(bank)
+    async with bank.client() as client:  # it has the old file, and has heard from no node yet
+        assert (await client.transfer_many(SENDERS, RECEIVERS, AMOUNTS)).committed == 2
+
+
+@on_virtual_bank(SMALL)
+async def test_a_call_goes_on_when_a_cluster_retires_that_it_asks_for_accounts(bank):
+    async with bank.client() as client:
+        await client.ready()
+        rerouting = client.dispatcher.rerouting
+        await retire(bank)
+        rerouting._unanswered[1] = {21: None}
+        await rerouting.find([21], timeout_s=1)
+
+
 @on_virtual_bank(FEW_SESSIONS)
 async def test_a_commit_that_the_retired_cluster_has_evicted_is_not_paid_again(bank):
     progress = await interrupted_call(bank, has_run=True)
@@ -185,6 +204,45 @@ async def test_nothing_may_be_switched_off_while_a_node_of_the_heir_is_down(bank
             await retiring.retire(admin, 1, 2, lambda text: None)
     bank.start(6)
     await retire(bank)
+
+
+@on_virtual_bank(SMALL)
+async def test_an_heir_that_retires_before_it_has_copied_the_history_loses_none(bank):
+    """The last batch of a killed command arrives while the next command retires the heir."""
+    async with bank.client() as client:
+        await client.transfer(1, 2, 5)
+    for node in (4, 5, 6):
+        bank.nodes[node].inheritance._connect = lambda cluster, nodes: None  # the copying takes long
+    async with bank.admin() as admin:
+        for cluster in (1, 2):
+            await retiring.drain(admin, cluster, 3, lambda text: None)
+        ask = admin.ask
+
+        async def ask_late(nodes, command, **arguments):
+            while command == "retire" and 1 in bank.leader(2).topology.cluster_by_id:
+                bank.leader(1).engine.step(Retire(2))
+                await asyncio.sleep(0.02)
+            return await ask(nodes, command, **arguments)
+
+        admin.ask = ask_late
+        await retirement.retire_drained(admin, 2, 3)
+        await retirement.until_needless(admin, 1)
+    for node in range(1, 7):
+        bank.kill(node)
+    async with bank.client() as client:
+        statement = await client.statement(1)
+    assert (statement.gaps, [line.amount for line in statement.results]) == ([], [-5])
+
+
+@on_virtual_bank(SMALL)
+async def test_an_heir_retires_with_one_of_its_nodes_dead(bank):
+    async with bank.client() as client:
+        await client.transfer(1, 2, 5)
+    await retire(bank, 1, 2)
+    bank.kill(6)
+    await retire(bank, 2, 3)
+    async with bank.client() as client:
+        assert (await client.statement(1)).complete
 
 
 @pytest.mark.deep
