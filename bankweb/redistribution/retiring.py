@@ -51,7 +51,7 @@ async def _require_possible(cluster: ClusterId, heir: ClusterId) -> None:
         redistributions().require_idle()
         await drains().read()
         drains().require_open({heir})
-        if down := outage({cluster, heir}):
+        if down := outage(topology().cluster_by_id):
             raise Problem("unavailable", f"{down}, so nothing was done; try again when it is back")
 
 

@@ -72,17 +72,20 @@ async def retire_drained(
 
 
 async def until_needless(admin: AdminClient, cluster: ClusterId, report: Report = lambda _: None) -> None:
-    """Wait until no reset can undo the retirement of ``cluster``, and its heir has copied its history."""
+    """Wait until every cluster has stored the retirement of ``cluster``, and the heir has its history.
+
+    Then no reset undoes it. And no cluster is cut off whose list names only nodes that are switched off.
+    """
 
     async def what_is_missing() -> str:
         topology = admin.topology
         if (heir := topology.heir_of(cluster)) == cluster:
             raise OperatorError(f"cluster {cluster} serves again, since the bank was reset or restored")
-        replies = await _ask_members(admin, heir, "standing")
-        standings = msgspec.convert(replies, dict[int, seals.Standing])
-        members = topology.cluster_by_id[heir].members
-        if not standings or not seals.counts(topology.listed_by_id[cluster], members, standings):
-            return f"too few nodes of cluster {heir} have stored that cluster {cluster} is retired"
+        for each in topology.clusters:
+            replies = await _ask_members(admin, each.id, "standing")
+            standings = msgspec.convert(replies, dict[int, seals.Standing])
+            if not standings or not seals.counts(topology.listed_by_id[cluster], each.members, standings):
+                return f"too few nodes of cluster {each.id} have stored that cluster {cluster} is retired"
         return await copies_filled(admin.ask_one, topology, heir)
 
     await _repeat(what_is_missing, report)

@@ -4,17 +4,19 @@ import asyncio
 
 import pytest
 
-from consensus.client import retirement
+from consensus.client import formation, retirement
 from consensus.client.errors import OperatorError
 from consensus.client.inquiries import Inquiries
 from consensus.client.results import SESSION_EXPIRED
 from consensus.client.resuming import check_fences
 from consensus.core.step_io import Retire
 from consensus.protocol.messages.entries import EvictSessions, OpenSession
+from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.redistribution import retiring
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
 from tests.mutations.retiring import a_client_takes_the_heir_for_the_cluster
 from tests.virtual.bank import Setup, on_virtual_bank, until
+from tests.virtual.test_history_backups import named
 
 pytestmark = pytest.mark.long
 
@@ -243,6 +245,22 @@ async def test_an_heir_retires_with_one_of_its_nodes_dead(bank):
     await retire(bank, 2, 3)
     async with bank.client() as client:
         assert (await client.statement(1)).complete
+
+
+@on_virtual_bank(Setup(clusters=2, nodes=1, accounts=20))
+async def test_nothing_may_be_switched_off_while_a_cluster_knows_no_other_way_to_the_bank(bank):
+    await named(bank)
+    bank.kill(2)
+    bank.topology = with_new_cluster(bank.topology, ["127.0.0.1"])
+    bank.start(3)
+    await asyncio.sleep(0.5)
+    await formation.form(bank.topology, bank.secret)
+    with pytest.raises(OperatorError, match="too few nodes of cluster 2"):
+        await retire(bank, 1, 3)
+    bank.start(2)
+    await retire(bank, 1, 3)
+    async with bank.client() as client:
+        assert (await client.transfer(11, 1, 5)).outcome == "committed"
 
 
 @pytest.mark.deep
