@@ -104,3 +104,15 @@ async def test_only_a_bulk_request_of_the_backups_bank_is_named_for_an_accounts_
     await site.post(URL, {"sender": 2, "receiver": 5, "amount": 1})
     [gap] = (await site.get(f"{URL}?account=2")).json["gaps"]
     assert bool(gap["sources"]) == (backed_up_bank == "first")
+
+
+async def test_a_commit_of_the_backups_bank_stays_one_if_its_ballot_names_a_node_of_an_added_cluster(
+    site, bank, workers, become
+):
+    """The new bank has given that node's id to cluster 1, which the backup lacks."""
+    bank.verdicts = ["unknown"]
+    await site.post(URL, TRANSFER, headers=KEY)
+    await become("second", Ancestor(1, 9, bank="first"), incarnation=2)
+    workers[1].answers["origin"] = {"incarnation": 2, "origin": msgspec.to_builtins(Origin(complete=True))}
+    answers = [(await site.post(URL, TRANSFER, headers=KEY)).json for _ in range(2)]
+    assert [(each["outcome"], each["reason"]) for each in answers] == [("committed", None)] * 2

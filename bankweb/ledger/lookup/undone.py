@@ -147,9 +147,10 @@ def holds(result: StoredResult, ran_in: int, bank: str, origin_by_cluster: Origi
         return None if is_held is False and _may_be_reopened(tx, ran_in, bank, origin_by_cluster) else is_held
     if not is_past(result.resolved_in, bank) or origin.holds(tx, result.resolved_in, slot):
         return True
-    # A later restore has dropped that answer, and its backup may have another outcome.
-    is_open = origin.may_inherit(ran_in) or _may_be_reopened(tx, ran_in, bank, origin_by_cluster)
-    return None if is_open else False
+    # A later restore has dropped that answer, and its backup may have another outcome. Any cluster may have
+    # it: the answer's ballot names a node of the row's bank, and this bank may have given that id to another.
+    is_open = any(each.of_bank(bank).may_inherit(ran_in) for each in (origin, *origin_by_cluster.values()))
+    return None if is_open or _may_be_reopened(tx, ran_in, bank, origin_by_cluster) else False
 
 
 def as_of_now(record: Record, origin_by_cluster: Origins) -> StoredResult:
