@@ -73,6 +73,8 @@ class Sealing:
         self.adopted: ClusterList = ()
         """Retired clusters that a restore adds to that list."""
         self._heard, self._asked = HeardList(topology), set(self.nodes)
+        self._witnesses: set[NodeId] = set()
+        """The nodes of retired clusters that are asked too, since a seal names their cluster."""
         self._call, self._title, self._ask_timeout_s = call, title, ask_timeout_s
         self._lives = {node.id: node.life for node in topology.nodes.values() if node.life}
         self._reasons: dict[NodeId, str] = {}
@@ -111,7 +113,7 @@ class Sealing:
                     self.topology = self._heard.topology
             nodes = [node for node in self.topology.nodes if node not in self._asked]
             self._asked.update(nodes)
-        retired = {node for cluster in self.topology.retired for node in cluster.members}
+        retired = {node for cluster in self.topology.retired for node in cluster.members} - self._witnesses
         return {node: answer for node, answer in answers.items() if node not in retired}
 
     def _life_of(self, node: NodeId) -> int:
@@ -236,6 +238,9 @@ class Sealing:
     async def _find_seals(self) -> tuple[list[Seal], Answers]:
         """The second round ends the tickets with which further nodes could take these seals."""
         seen = {seal for answer in (await self.ask()).values() for seal in answer.seals}
+        named = {id for seal in seen for id in seal.clusters}
+        self._witnesses = {n for each in self.topology.retired if each.id in named for n in each.members}
+        self.nodes = sorted({*self.nodes, *self._witnesses})
         return sorted(seen), await self.ask()
 
     async def _withdraw_all(self, seen: list[Seal], answers: Answers) -> dict[Seal, str]:
@@ -247,9 +252,10 @@ class Sealing:
 
     async def _rule_out(self, seal: Seal, answers: Answers) -> str:
         """Make sure that no node ever begins the seal's incarnation. Returns what prevents that."""
-        clusters = [cluster for cluster in self.topology.clusters if cluster.id in seal.clusters]
-        if any(seals.is_void(seal, cluster.members, answers) for cluster in clusters):
+        listed = self.topology.listed
+        if any(seals.can_show_void(seal, c) and seals.is_void(seal, c.members, answers) for c in listed):
             return ""
+        clusters = [cluster for cluster in listed if cluster.id in seal.clusters]
         if seal.joins:
             return "it adds a cluster, and has stopped no other; run that command again"
         if not clusters or len(clusters) < len(seal.clusters):

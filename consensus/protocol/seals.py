@@ -101,11 +101,19 @@ def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Rol
     return "latecomer" if own.votes else "learner"
 
 
+def can_show_void(seal: Seal, cluster: Cluster) -> bool:
+    """Whether :func:`is_void` applies to this cluster: the command had to stop it, or had not heard of it.
+
+    An added cluster begins only once its addition counts, and a seal with quorums carries all that count.
+    """
+    is_later = bool(cluster.enrolled_by) and all(each.id != cluster.id for each in seal.listed)
+    return cluster.id in seal.clusters or is_later
+
+
 def is_void(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
     """Whether this cluster shows that the seal's command has begun no node, and never will.
 
-    It must be one of the seal's clusters, and its nodes must have been asked after the seal was seen. That
-    has ended the command's tickets.
+    Its nodes must have been asked after the seal was seen. That has ended the command's tickets.
     """
     answers = (standings[node] for node in members if node in standings)
     unsealed = [each.votes and each.incarnation < seal.number and not each.seal(seal.id) for each in answers]
