@@ -81,6 +81,7 @@ class AdminClient:
             if self.bank:
                 self._heard.forget()
             self.bank = bank
+        self._heard.go_back_to(max(each.incarnation for each in self._welcomes.values()))
         for each in present:
             if each.affiliation.bank == bank and self._heard.hear(
                 each.incarnation, each.clusters, each.places

@@ -49,7 +49,7 @@ from consensus.protocol.messages.client import (
 )
 from consensus.protocol.messages.control import Welcome
 from consensus.protocol.topology import Topology
-from consensus.protocol.types import ZERO_PREFIX, AccountId, ClusterId, SessionId, TxId, payer_of
+from consensus.protocol.types import ZERO_PREFIX, AccountId, ClusterId, NodeId, SessionId, TxId, payer_of
 
 TICK_S: Final = 0.05
 OUTSTANDING_MAX: Final = 16_384
@@ -78,6 +78,8 @@ class Dispatcher:
         self.topology = topology
         self._heard = HeardList(topology)
         self.incarnation = 0
+        self._incarnation_by_node: dict[NodeId, int] = {}
+        """What each node has said last."""
         self.directory = Directory(topology)
         self.owner_of = self.directory.owner
         self.clusters_of = self.directory.clusters_of
@@ -369,9 +371,10 @@ class Dispatcher:
     def link_up(self, link: NodeLink, incarnation: int) -> None:
         assert link.welcome is not None
         self._follow_identity()
-        self._update_members(link.welcome)
+        self._on_welcome(link, link.welcome)
         self._readiness_changed.set()
-        if self._adopt_incarnation(incarnation) and link.node.id in self.topology.nodes:
+        # A retired node stays in its incarnation, so it only shows the way.
+        if link.node.id in self.topology.nodes and self._adopt_incarnation(link, incarnation):
             self._channel_by_node[link.node.id].link_up(link)
 
     def link_lost(self, link: NodeLink) -> None:
@@ -390,8 +393,8 @@ class Dispatcher:
     def link_frame(self, link: NodeLink, incarnation: int, messages: list[Any]) -> None:
         if self.identity.name != self._bank:
             self._follow_identity()
-        if incarnation != self.incarnation and not self._adopt_incarnation(incarnation):
-            return
+        if incarnation != self.incarnation and not self._adopt_incarnation(link, incarnation):
+            messages = [message for message in messages if type(message) is Welcome]
         for message in messages:
             message_type = type(message)
             if message_type is Replies:
@@ -417,7 +420,7 @@ class Dispatcher:
             elif message_type is Settled:
                 self._settling.on_settled(message)
             elif message_type is Welcome:
-                self._update_members(message)
+                self._on_welcome(link, message)
 
     def _on_replies(self, link: NodeLink, message: Replies) -> None:
         session = self.sessions.get(message.session)
@@ -455,7 +458,13 @@ class Dispatcher:
 
     # --- changes of the bank ----------------------------------------------
 
-    def _update_members(self, welcome: Welcome) -> None:
+    def _on_welcome(self, link: NodeLink, welcome: Welcome) -> None:
+        """If all who named the latest incarnation have lost their disks, the earlier one may go on."""
+        self._incarnation_by_node[link.node.id] = welcome.incarnation
+        if 0 < (latest := max(self._incarnation_by_node.values())) < self.incarnation:
+            self.incarnation = latest
+            self._heard.go_back_to(latest)
+            self._reset()
         if self._heard.hear(welcome.incarnation, welcome.clusters, welcome.places):
             self._follow(self._heard.topology)
 
@@ -498,15 +507,17 @@ class Dispatcher:
         former, self._bank = self._bank, self.identity.name
         if former and former != self._bank:
             self.incarnation = 0  # each bank counts its own
+            self._incarnation_by_node.clear()
             self._heard.forget()
             self._reset()
 
-    def _adopt_incarnation(self, incarnation: int) -> bool:
+    def _adopt_incarnation(self, link: NodeLink, incarnation: int) -> bool:
         """Switch to a newer incarnation. Returns False if the node is still in an earlier one."""
         if incarnation < self.incarnation:
             return False
         if incarnation > self.incarnation:
             old_incarnation, self.incarnation = self.incarnation, incarnation
+            self._incarnation_by_node[link.node.id] = incarnation
             self._readiness_changed.set()
             if old_incarnation:  # 0 means that this is the first contact, not a reset
                 self._reset()

@@ -95,7 +95,7 @@ class Operated(Protocol):
     def set_seals(self, seals: tuple[Seal, ...]) -> None: ...
     def hear_of(self, incarnation: int, id: str) -> None: ...
     def redial_peers(self) -> None: ...
-    def has_placeholder_state(self) -> bool: ...
+    def is_sure_of_origin(self) -> bool: ...
 
 
 class _Args(msgspec.Struct, forbid_unknown_fields=True):
@@ -525,14 +525,12 @@ class CommandHandler:
             self._node.engine.step(Enrol(args.cluster))
 
     def _origin(self, args: _OriginArgs, wire: Wire) -> dict[str, Any]:
-        """``origin`` is null at a node whose state may be a placeholder."""
         replica = self._node.replica
-        is_unsure = replica.acceptor.learner or self._node.has_placeholder_state()
         is_own = args.cluster in (0, replica.ctx.cluster.id)
         origin = replica.machine.state.origin if is_own else self._node.inheritance.origin_of(args.cluster)
         return {
             "incarnation": replica.incarnation,
-            "origin": None if is_unsure else msgspec.to_builtins(origin),
+            "origin": msgspec.to_builtins(origin) if self._node.is_sure_of_origin() else None,
         }
 
     def _snapshot_rows(self, args: _SnapshotRowsArgs, wire: Wire) -> dict[str, Any]:

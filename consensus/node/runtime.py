@@ -187,6 +187,13 @@ class Node:
         """A node that missed the seal begins with the initial balances, which a restored bank never had."""
         return not (self.replica.applied or self._has_first_state)
 
+    def is_sure_of_origin(self) -> bool:
+        """An origin tells which payments are undone, but a reset that few have begun may yet be withdrawn."""
+        if self.replica.acceptor.learner or self.has_placeholder_state():
+            return False
+        first_slot = self.replica.machine.state.origin.last_inherited_slot() or 1  # a fold may skip slot 1
+        return self.replica.applied > first_slot or self.membership.shares_incarnation_with_majority
+
     @property
     def waits_for_formation(self) -> bool:
         """Whether this node has no data and has found no bank to join."""
@@ -426,7 +433,10 @@ class Node:
             is_from_member = welcome.node in self.replica.ctx.others
             lives = welcome.lives if is_from_member else None
             self.hear_of(welcome.incarnation, welcome.begun_by, lives, welcome.clusters)
-            if self.incarnation and self.incarnation == welcome.incarnation:
+            # No seal reaches a retired node, which must still show the way to the present clusters.
+            is_retired = any(each.retired_into and self.me in each.members for each in welcome.clusters)
+            is_later = is_retired and self.incarnation < welcome.incarnation
+            if self.incarnation and (self.incarnation == welcome.incarnation or is_later):
                 self._store_list(welcome.clusters)
 
     def redial_peers(self) -> None:

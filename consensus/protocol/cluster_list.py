@@ -65,6 +65,11 @@ class HeardList:
         )
         return self.topology != former
 
+    def go_back_to(self, incarnation: int) -> None:
+        """No node names a later incarnation any more, so its seal may have been withdrawn."""
+        if 0 < incarnation < self._incarnation:
+            self._incarnation, self._clusters = incarnation, ()
+
     def _placed(self, node: Node) -> Node:
         place = self._places.get(node.id)
         return (

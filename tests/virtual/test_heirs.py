@@ -4,11 +4,13 @@ import asyncio
 import secrets
 import zipfile
 from dataclasses import replace
+from functools import partial
 from unittest import mock
 
 import pytest
 
 from consensus.client import formation
+from consensus.client.bank import BankClient
 from consensus.client.bulks import decode_progress
 from consensus.client.history import copies_filled
 from consensus.core.bank.sessions import FORGETFUL
@@ -196,6 +198,23 @@ async def test_after_a_reset_the_heir_begins_with_the_retired_range(bank):
     await restore(bank)
     await lose_disk(bank, 1)
     assert (await audited(bank), await books(bank)) == saved
+
+
+@on_virtual_bank(replace(SINGLES, clusters=1))
+async def test_a_retired_node_shows_the_way_also_after_a_reset(bank):
+    async def pay_with_the_first_file():
+        async with BankClient(bank.setup.topology(), bank.secret) as client:
+            assert (await client.transfer_many([3], [4], [1])).statuses == ["committed"]
+
+    await add_cluster(bank)
+    await retire(bank, 1, 2)
+    async with bank.admin() as admin:
+        await admin.reset()
+    await pay_with_the_first_file()
+    with mock.patch.object(bank, "healthy", partial(asyncio.sleep, 1)):  # node 1 stays in its incarnation
+        await add_cluster(bank)
+        await switch_off(bank, 2, 3)
+    await pay_with_the_first_file()
 
 
 @on_virtual_bank(SINGLES)

@@ -1,12 +1,16 @@
 """The bank recovers with its data whenever only a minority has lost any, whatever a reset has left behind."""
 
 import asyncio
+from unittest import mock
 
 import pytest
 
 from consensus.client.sealing import Sealing, UnconfirmedError
 from consensus.protocol.seals import Seal
 from tests.virtual.bank import on_virtual_bank, until
+from tests.virtual.test_cluster_list import add
+from tests.virtual.test_heirs import add_cluster, retire, switch_off
+from tests.virtual.test_history_backups import named
 from tests.virtual.test_restores import SAVED, THREE, balances, lose_disk, restore, save
 from tests.virtual.test_seals import SIX, has_kept_the_payment, losing, part, pays, reset
 
@@ -162,3 +166,70 @@ async def test_the_welcome_of_a_lost_disk_does_nothing_after_the_withdrawal(bank
         await admin.call(2, "recover")
     await asyncio.sleep(3)
     assert await has_kept_the_payment(bank), "a late Welcome has erased a transfer"
+
+
+async def begin_only_at_node_3(bank):
+    """Its peers do not hear of that."""
+    part(bank, [1, 2], [3], 30)
+    begin = (await seal_everybody(bank))[0][2]
+    async with bank.admin() as admin:
+        await admin.call(3, "begin", **begin)
+
+
+async def lose_node_3(bank):
+    bank.kill(3), bank.network.reset(3), bank.wipe(3), bank.start(3)
+    await asyncio.sleep(40)
+
+
+@on_virtual_bank(THREE)
+async def test_programs_that_have_heard_of_a_withdrawn_reset_go_on_with_the_bank(bank):
+    async with bank.client() as client, bank.admin() as admin:
+        assert (await client.transfer(3, 4, 40)).outcome == "committed"
+        await admin.follow()
+        await begin_only_at_node_3(bank)
+        await client.transfer(1, 2, 1, deadline_s=1)
+        assert client.incarnation == 2
+        call = asyncio.create_task(client.transfer_many([3, 5], [4, 6], [1, 1], deadline_s=100))
+        await lose_node_3(bank)
+        assert await unseal(bank) == [""]
+        assert "committed" not in (await call).statuses, "its progress names an incarnation that never served"
+        assert await client.balances([3, 4], deadline_s=10) == {3: 60, 4: 140}
+        assert (await client.transfer(3, 4, 1)).outcome == "committed"
+        await add(bank, 1)
+        await until(lambda: len(admin.topology.clusters) == len(client.topology.clusters) == 2, every_s=0.1)
+
+
+@on_virtual_bank(THREE)
+async def test_no_payment_counts_as_undone_while_the_reset_can_be_withdrawn(bank):
+    saved = []
+
+    async def note(progress):
+        saved.append(progress)
+
+    async with bank.client() as client:
+        await client.transfer_many([3, 5], [4, 6], [40, 1], save=note)
+        await begin_only_at_node_3(bank)
+        await client.transfer(1, 2, 1, deadline_s=1)
+        assert "not_run" not in (await client.resolve_many(saved[-1])).statuses
+    await lose_node_3(bank)
+    assert await unseal(bank) == [""] and await has_kept_the_payment(bank)
+
+
+@pytest.mark.parametrize("heir", [2, 3], ids=["into the sealed node's cluster", "into an added one"])
+@on_virtual_bank(SIX)
+async def test_a_leftover_seal_is_withdrawn_after_one_of_its_clusters_has_retired(bank, heir):
+    await named(bank)
+    with losing("seal", [1, 2, 3, 4, 5]), losing("unseal", [6]), pytest.raises(UnconfirmedError):
+        await reset(bank)
+    bank.kill(6)
+    assert await pays(bank)
+    with mock.patch.object(bank, "healthy", bank.caught_up):
+        if heir == 3:
+            await add_cluster(bank)
+        await (switch_off if heir == 3 else retire)(bank, 1, heir)
+    await lose_disk(bank, 5)
+    bank.start(6)
+    await asyncio.sleep(2)
+    assert await unseal(bank) == [""], "cluster 2 stays stopped"
+    await until(lambda: bank.leader(2), every_s=0.1)
+    assert await has_kept_the_payment(bank)
