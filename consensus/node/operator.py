@@ -611,6 +611,7 @@ class CommandHandler:
         return {
             "incarnation": replica.incarnation,
             "serving": list(self._node.topology.cluster_by_id),
+            "retired": [each.id for each in self._node.topology.retired],
             "last": machine.state.audit,
             "report": None if report is None else audit.to_document(report),
         }

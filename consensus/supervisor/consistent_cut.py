@@ -63,7 +63,7 @@ class BankCut(NamedTuple):
 
 
 class _AttemptFailed(Exception):
-    """This attempt has failed: a later cut has replaced its cut, or the bank was reset."""
+    """This attempt has failed: a later cut has replaced its cut, a cluster has retired, or a reset came."""
 
 
 class _NodeReport(NamedTuple):
@@ -71,7 +71,8 @@ class _NodeReport(NamedTuple):
     report: AuditReport
     node: NodeId
     serving: list[ClusterId]
-    """The clusters in the node's list."""
+    retired: list[ClusterId]
+    """Both are by the node's list."""
 
 
 class _LastCut(NamedTuple):
@@ -174,6 +175,12 @@ async def _attempt_cut(
             cut.cancel()
     if len({node_report.incarnation for node_report in node_reports}) != 1:
         raise _AttemptFailed  # the bank was reset during the cut
+    # What others answer in a retired cluster's place carries no cut number. It fits only a cut that this
+    # cluster has taken after it flipped its last batch, which is the one without accounts.
+    retired = {id for each in node_reports for id in each.retired}
+    reports = (each.report for each in node_reports if each.report.cluster in retired)
+    if any(all(batch.accounts for batch in report.leaving) for report in reports):
+        raise _AttemptFailed
     return node_reports
 
 
@@ -246,7 +253,7 @@ async def _take_cluster_cut(
             if body["report"] is not None:
                 pending_clusters.remove(cluster.id)
                 report = audit.from_document(body["report"])
-                return _NodeReport(int(body["incarnation"]), report, node, body["serving"])
+                return _NodeReport(int(body["incarnation"]), report, node, body["serving"], body["retired"])
             if body["last"] > cut_number:
                 raise _AttemptFailed  # the node has discarded the report, and is at a later cut
         await asyncio.sleep(POLL_S)

@@ -57,6 +57,7 @@ class FakeAdminReplies:
             "audit": {
                 "incarnation": 1,
                 "serving": [],
+                "retired": [],
                 "last": 0,
                 "report": self._audit_report(node, message),
             },

@@ -561,7 +561,8 @@ class FakeWorker:
 
         def audit(number: int) -> dict[str, Any]:
             cut_report = {**report, "number": number} if number == self.last_cut else None
-            return {"incarnation": 1, "serving": [], "last": self.last_cut, "report": cut_report}
+            clusters = {"serving": [], "retired": []}
+            return {"incarnation": 1, **clusters, "last": self.last_cut, "report": cut_report}
 
         def cut_accounts(number: int, after: int, limit: int) -> dict[str, Any]:
             page = [row for row in rows or [] if row[0] > after][:limit]

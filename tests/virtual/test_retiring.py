@@ -14,6 +14,7 @@ from consensus.protocol.messages.entries import EvictSessions, OpenSession
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.redistribution import retiring
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
+from consensus.supervisor.consistent_cut import take_cut
 from tests.mutations.retiring import a_client_takes_the_heir_for_the_cluster
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.test_history_backups import named
@@ -261,6 +262,31 @@ async def test_nothing_may_be_switched_off_while_a_cluster_knows_no_other_way_to
     await retire(bank, 1, 3)
     async with bank.client() as client:
         assert (await client.transfer(11, 1, 5)).outcome == "committed"
+
+
+@on_virtual_bank(Setup(nodes=1, accounts=30))
+async def test_an_audit_adds_up_although_a_cluster_retires_between_its_cut_and_another(bank):
+    """Cluster 1 is prepared at its cut. Cluster 3 then acknowledges in its place, and forgets the commit."""
+    has_retired = asyncio.Event()
+    async with bank.client() as client, bank.admin() as auditor, bank.admin() as admin:
+
+        async def ask(node, command, **arguments):
+            if (node, command) == (3, "cut"):
+                await has_retired.wait()
+            return await auditor.ask_one(node, command, **arguments)
+
+        paying = asyncio.create_task(client.transfer(21, 1, 5))
+        await until(lambda: bank.leader(3).replica.machine.state.cross.prepared)
+        bank.network.cut([3], [1], 0.3)
+        await until(lambda: bank.leader(3).replica.machine.state.cross.unfinished)
+        bank.network.cut([1], [3], 2)
+        assert (await paying).outcome == "committed"
+        auditing = asyncio.create_task(take_cut(bank.topology, ask, lambda cluster: cluster.members))
+        await asyncio.sleep(0.5)
+        await retiring.retire(admin, 1, 2, lambda text: None)
+        await until(lambda: not bank.leader(3).replica.machine.state.cross.unfinished)
+        has_retired.set()
+        assert (await auditing).total == 3_000
 
 
 @pytest.mark.deep
