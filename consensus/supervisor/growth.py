@@ -299,9 +299,9 @@ class Growth:
         return tuple(id for id in self._bank.topology.cluster_by_id if id not in self._first().cluster_by_id)
 
     def _first(self) -> Topology:
-        """The topology with which the bank began."""
+        """The topology with which the bank began. A cluster without nodes has come with a backup."""
         added, topology = {cluster.id for cluster in self._added}, replace(self._bank.topology, init=False)
-        first = takewhile(lambda cluster: cluster.id not in added, topology.listed)
+        first = takewhile(lambda cluster: cluster.nodes and cluster.id not in added, topology.listed)
         return topology.with_clusters(replace(cluster, retired_into=0, retired_in=0) for cluster in first)
 
     def _why_no_start_over(self) -> str:

@@ -6,6 +6,7 @@ import shutil
 from contextlib import closing
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -13,7 +14,7 @@ from msgspec.structs import replace
 from consensus.client.admin_client import AdminClient
 from consensus.protocol import topology_file
 from consensus.protocol.shape import shape_of
-from consensus.protocol.topology import Limits
+from consensus.protocol.topology import Cluster, Limits
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.protocol.types import Ballot
 from consensus.storage.files import Files
@@ -252,6 +253,18 @@ def test_the_keys_of_all_earlier_banks_are_kept_up_to_a_bound(tmp_path, monkeypa
     (tmp_path / added_clusters.FORMER_KEYS_FILE).write_text("[oops")
     with pytest.raises(FolderError, match="delete it"):
         added_clusters.former_keys(folder)
+
+
+def test_a_bank_starts_over_without_the_clusters_that_a_restore_has_brought(tmp_path):
+    """They have no nodes, and enter the topology file with the next added cluster."""
+    folder = grown_folder(tmp_path)
+    bank = SimpleNamespace(topology=FIRST, folder=folder)
+    adding = growth.Growth(bank, None, print)
+    restored = FIRST.with_clusters([*FIRST.listed, Cluster(3, (), 11, 10, retired_into=1)])
+    adding._extend_topology(restored, "key", 2, 0)
+    new = start_over.decide(folder, "old", bank.topology, adding._first())
+    assert complete(tmp_path)
+    check_new_bank(tmp_path, new)
 
 
 def test_a_copy_of_an_old_node_is_not_taken_for_the_bank(tmp_path):
