@@ -3,6 +3,7 @@
 import re
 from contextlib import nullcontext
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -27,7 +28,7 @@ async def refusal(source, target, monkeypatch):
     monkeypatch.setattr(backup_archive, "opened", lambda path: nullcontext(SimpleNamespace(name=path)))
     monkeypatch.setattr(backup_file, "contents_of", lambda _: contents)
     with pytest.raises(BackupError) as caught:
-        await backup.restore(SimpleNamespace(topology=target), "backup.zip", print)
+        await backup.restore(SimpleNamespace(follow=AsyncMock(return_value=target)), "backup.zip", print)
     return "" if caught.type is backup.TornError else str(caught.value)
 
 

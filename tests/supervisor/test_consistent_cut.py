@@ -54,6 +54,8 @@ async def test_accounts_are_passed_on_in_order_while_they_are_read(monkeypatch) 
             "next": ids[limit - 1] if ids[limit:] else None,
             "arriving": [],
             "repeated": [],
+            "serving": list(owned),
+            "retired": [],
         }
 
     async def receive(pages) -> None:

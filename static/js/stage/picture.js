@@ -82,7 +82,7 @@ export class Picture {
     return true;
   }
 
-  /** Draw scenes in another way from now on. `drawing` is called as `drawingOf` is. `view` is its name in views.js. */
+  /** Draw scenes in another way from now on. `drawing` is called as `drawingOf` is. `view` is named in viewdrawings.js. */
   drawWith(drawing = drawingOf, view = undefined) {
     Object.assign(this, { drawing, view });
     this.svg.replaceChildren();

@@ -7,7 +7,7 @@ import { box, group, mark, widthOf, words } from "./marks.js";
 import { patch } from "./patch.js";
 import { wholeRunDrawing } from "./rundiagram.js";
 import { fileNameOf, save, titleOf } from "./save.js";
-import { drawingIn, inView } from "./views.js";
+import { drawingIn, inView } from "./viewdrawings.js";
 
 const SLIDE = { width: 1280, height: 720, margin: 24, caption: 124, choices: 56, font: 28 };
 
