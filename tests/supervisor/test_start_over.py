@@ -258,6 +258,7 @@ def test_the_keys_of_all_earlier_banks_are_kept_up_to_a_bound(tmp_path, monkeypa
 def test_a_bank_starts_over_without_the_clusters_that_a_restore_has_brought(tmp_path):
     """They have no nodes, and enter the topology file with the next added cluster."""
     folder = grown_folder(tmp_path)
+    folder.topology_path.write_text(topology_file.dump(FIRST))
     bank = SimpleNamespace(topology=FIRST, folder=folder)
     adding = growth.Growth(bank, None, print)
     restored = FIRST.with_clusters([*FIRST.listed, Cluster(3, (), 11, 10, retired_into=1)])
