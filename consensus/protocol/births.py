@@ -18,7 +18,7 @@ _OPENS: Final = 3
 
 
 class Birth(NamedTuple):
-    """``cluster`` has opened the ids after those of the birth before, up to ``last``."""
+    """A range of ids that ``cluster`` has opened. It follows the previous birth, and ends at ``last``."""
 
     last: AccountId
     cluster: ClusterId
@@ -46,7 +46,7 @@ def as_claims(births: Births) -> tuple[int, ...]:
 
 
 def births_in(reply: Mapping[str, Any]) -> Births:
-    """Those in a node's status, or in its answer to the operator's command ``map``."""
+    """The births in a node's status, or in its answer to the operator's command ``map``."""
     return tuple(Birth(*row) for row in reply.get("births", ()))
 
 

@@ -15,12 +15,15 @@ type ClusterList = tuple[Cluster, ...]
 
 
 def is_unused(cluster: Cluster, listed: Iterable[Cluster]) -> bool:
-    """A bank never gives the id of a cluster or of a node twice, since late messages would mix them up."""
+    """Whether no listed cluster has the id of ``cluster``, or the id of one of its nodes.
+
+    A bank never gives such an id twice, since late messages would mix up its two holders.
+    """
     return all(each.id != cluster.id and set(each.members).isdisjoint(cluster.members) for each in listed)
 
 
 def merged(ours: Iterable[Cluster], theirs: Iterable[Cluster] = ()) -> ClusterList:
-    """All that either list of one incarnation knows, by id."""
+    """The union of two lists of one incarnation, sorted by id. A retirement in either list is kept."""
     by_id = {cluster.id: cluster for cluster in ours}
     for cluster in theirs:
         known = by_id.get(cluster.id)
@@ -36,7 +39,7 @@ def _beginning(clusters: ClusterList) -> set[object]:
 
 
 class HeardList:
-    """The topology of a program: its file until nodes tell it their lists, and then the latest of these."""
+    """A program's view of the topology: its file at first, updated by the lists that nodes send."""
 
     def __init__(self, file: Topology) -> None:
         self.topology = self._file = file
@@ -45,10 +48,10 @@ class HeardList:
         self._places: dict[NodeId, Place] = {}
 
     def hear(self, incarnation: int, clusters: ClusterList, places: Iterable[Place] = ()) -> bool:
-        """Returns whether ``topology`` has changed.
+        """Take in a node's list and the addresses of replaced nodes. Returns whether ``topology`` changed.
 
-        A list of an earlier incarnation is ignored, since it may hold a change that never counted. So is
-        that of a bank that began with other clusters than the file's.
+        A list of an earlier incarnation is ignored, since it may hold a change that never became final. The
+        list of a bank that began with other clusters than the file's is ignored too.
         """
         before = self._clusters, self._places
         if incarnation >= self._incarnation and _beginning(clusters) == _beginning(self._file.listed):
@@ -66,7 +69,10 @@ class HeardList:
         return self.topology != former
 
     def go_back_to(self, incarnation: int) -> None:
-        """No node names a later incarnation any more, so its seal may have been withdrawn."""
+        """Forget the list of an incarnation later than ``incarnation``.
+
+        Call this when no node reports the later one any more, since its seal may have been withdrawn.
+        """
         if 0 < incarnation < self._incarnation:
             self._incarnation, self._clusters = incarnation, ()
 
@@ -79,6 +85,9 @@ class HeardList:
         )
 
     def forget(self) -> None:
-        """Another bank has taken this one's place. It may have added clusters at other addresses."""
+        """Forget all that nodes have sent, because another bank has taken this one's place.
+
+        The new bank may have added clusters at other addresses.
+        """
         self._file = self._file.with_clusters(replace(c, retired_into=0) for c in self._file.first_clusters)
         self._incarnation, self._clusters, self._places = 0, (), {}

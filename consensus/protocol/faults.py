@@ -309,9 +309,10 @@ BY_NAME: Final = {fault.name: fault for fault in FAULTS}
 
 
 class NodeAction(NamedTuple):
-    """An action that begins or ends an outage. ``state`` and ``event`` are those that it leads to.
+    """An action that begins or ends an outage. It leads to the node's ``state`` and a trace ``event``.
 
-    The supervisor carries out an action on a process. Any other is a command to the node, and its method.
+    The supervisor carries out an action on a process. Any other action is an operator's command to the node,
+    which has a method of the same name.
     """
 
     name: str

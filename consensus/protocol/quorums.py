@@ -6,7 +6,10 @@ from consensus.protocol.types import majority
 
 
 class Quorums(NamedTuple):
-    """Paxos is safe if the two together exceed the number of members, so that they always share one."""
+    """The sizes of a cluster's two quorums.
+
+    Paxos is safe if their sum exceeds the number of members, so that the two always share a member.
+    """
 
     promises: int
     """For an election."""

@@ -1,5 +1,8 @@
 """The rules by which a bank begins an incarnation. docs/protocol/incarnations.md explains them.
 
+A *command* is one run of a program that begins an incarnation, such as a reset or a restore. A node gives a
+*ticket* to each command that asks it, and takes a seal only with the latest ticket.
+
 Nodes (``node/runtime.py``), commands (``client/sealing.py``) and the exhaustive search
 (``simulation/seal_search.py``) all decide by these functions.
 """
@@ -35,7 +38,7 @@ class Seal(msgspec.Struct, frozen=True, order=True):
 
 
 class Standing(msgspec.Struct, frozen=True, order=True):
-    """What a node tells a command. A node without data has incarnation 0."""
+    """A node's state, as it reports it to a command. A node without data has incarnation 0."""
 
     incarnation: int
     votes: bool
@@ -52,16 +55,19 @@ class Standing(msgspec.Struct, frozen=True, order=True):
 
 
 def is_quorum(members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
-    """Whether these nodes can speak for their cluster, and stop it.
+    """Whether the ``members`` that have answered (``standings``) suffice to speak for a cluster and stop it.
 
-    A learner may have forgotten a seal, so it counts only if no member is missing.
+    That takes a majority of voters, or all members, since a learner may have forgotten a seal.
     """
     votes = [standings[node].votes for node in members if node in standings]
     return len(votes) == len(members) or sum(votes) >= majority(len(members))
 
 
 def counts(change: Cluster, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
-    """Whether every later seal will carry this addition or retirement. ``members`` have decided it."""
+    """Whether the addition or retirement of the cluster ``change`` is final: every later seal carries it.
+
+    ``members`` are the nodes of the cluster that has decided the change. A quorum must have stored it.
+    """
     latest = max(standing.incarnation for standing in standings.values())
 
     def has_stored(own: Standing) -> bool:
@@ -76,7 +82,10 @@ def next_number(standings: Iterable[Standing], above: int = 0) -> int:
 
 
 def number_to_join(standings: Collection[Standing]) -> int | None:
-    """The bank's incarnation; None while another kind of command is under way, which forms all clusters."""
+    """The incarnation in which an added cluster begins, which is the bank's current one.
+
+    Returns None while another kind of command is under way, since that command forms all clusters.
+    """
     is_settled = all(seal.joins for standing in standings for seal in standing.seals)
     return max(standing.incarnation for standing in standings) if is_settled else None
 
@@ -86,11 +95,12 @@ type Role = Literal["voter", "latecomer", "learner"]
 
 
 def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Role | None:
-    """How a node begins the incarnation of which it hears; None if it stays where it is.
+    """The role in which a node begins incarnation ``number``; None if it stays in its present one.
 
-    Only its own cluster can tell it that it has missed a seal, since an added cluster has one of its own. And
-    only a voter there is sure to know which members were replaced. A node that still votes has forgotten
-    nothing, so it has never voted in a later incarnation.
+    A node without the seal of the command ``id`` follows only a voter of its own cluster. Another cluster
+    cannot tell it that it has missed a seal, since an added cluster has a seal of its own. And only a voter
+    is sure to know which members were replaced. A node that still votes has forgotten nothing, so it has
+    never voted in a later incarnation.
     """
     if number <= own.incarnation or number < own.highest:
         return None
@@ -102,18 +112,19 @@ def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Rol
 
 
 def can_show_void(seal: Seal, cluster: Cluster) -> bool:
-    """Whether :func:`is_void` applies to this cluster: the command had to stop it, or had not heard of it.
+    """Whether :func:`is_void` may be used with the answers of ``cluster``.
 
-    An added cluster begins only once its addition counts, and a seal with quorums carries all that count.
+    It may if the seal's command had to stop the cluster, or had not heard of it. An added cluster begins only
+    once its addition is final (:func:`counts`), and a seal that has quorums lists all final additions.
     """
     is_later = bool(cluster.enrolled_by) and all(each.id != cluster.id for each in seal.listed)
     return cluster.id in seal.clusters or is_later
 
 
 def is_void(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
-    """Whether this cluster shows that the seal's command has begun no node, and never will.
+    """Whether one cluster's answers prove that no node has begun the seal's incarnation, or ever will.
 
-    Its nodes must have been asked after the seal was seen. That has ended the command's tickets.
+    The ``members`` must have been asked after the seal was seen, since asking ends the command's tickets.
     """
     answers = (standings[node] for node in members if node in standings)
     unsealed = [each.votes and each.incarnation < seal.number and not each.seal(seal.id) for each in answers]
@@ -124,8 +135,8 @@ def is_revocable(seal: Seal, members: Collection[NodeId], standings: Mapping[Nod
     """Whether no node has begun the seal's incarnation, unless it has lost its disk since.
 
     ``members`` are those of all the seal's clusters, and were asked as for :func:`is_void`. The command's
-    ``begin``, or a Welcome from that lost disk, may still be on its way. So every node must *revoke* them,
-    with the ticket of this answer, before any drops the seal.
+    ``begin``, or a Welcome from that lost disk, may still be on its way. So before any node drops the seal,
+    every node must *revoke* these messages, with the ticket that it gave in this answer.
     """
     are_behind = (node in standings and standings[node].incarnation < seal.number for node in members)
     return not seal.joins and all(are_behind)

@@ -21,5 +21,8 @@ def is_in_doubt(waiting: Iterable[Attempted]) -> bool:
 
 
 def may_open_to_resolve(reason: int, *, is_opened: bool) -> bool:
-    """Whether a refused resolve is followed by an Open with ``in_doubt``, in case the first was lost."""
+    """Whether a client whose resolve was refused for ``reason`` should send an Open with ``in_doubt``.
+
+    It should if its first Open may have been lost, so that the cluster has never had the session.
+    """
     return reason == Refusal.SESSION_EXPIRED and not is_opened

@@ -19,18 +19,27 @@ def shape_of(topology: Topology) -> dict[str, str]:
 
 
 def lasting_shape(topology: Topology, node: NodeId) -> dict[str, str]:
-    """The part that a node's folder records. Its list has the added clusters, so its file may lack them."""
+    """The part of the shape that a node's folder records: the first clusters, and the node's own.
+
+    Other added clusters are left out. The node has them in its list, so its topology file may lack them.
+    """
     kept = (cluster for cluster in topology.listed if node in cluster.members or not cluster.begins_empty)
     return shape_of(topology.with_clusters(kept))
 
 
 def was_recorded(cluster: Cluster, shape: dict[str, str]) -> bool:
-    """Whether a folder of a release up to 0.11 knew ``cluster``. The oldest ones have no shape."""
+    """Whether the ``shape`` in a folder of a release up to 0.11 includes ``cluster``.
+
+    The oldest folders have no shape, and count as including every cluster.
+    """
     return not shape or f"cluster {cluster.id}" in shape
 
 
 def first_leader_key(cluster: ClusterId) -> str:
-    """The first node leads each incarnation without a Prepare, so all must agree on which one that is."""
+    """The key under which a shape names the first node of ``cluster``.
+
+    That node leads each incarnation without a Prepare, so all nodes must agree on which one it is.
+    """
     return f"the first node of cluster {cluster}"
 
 

@@ -45,7 +45,7 @@ class Cluster(msgspec.Struct, frozen=True, dict=True, omit_defaults=True):
 
     @property
     def shared(self) -> Cluster:
-        """Without the settings that only concern one machine."""
+        """This cluster without its nodes' ``listen`` and ``tls``, which concern only one machine."""
         return replace(self, nodes=tuple(replace(node, listen="", tls="") for node in self.nodes))
 
     @cached_property
@@ -154,12 +154,12 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
         return tuple(cluster for cluster in self.listed if not cluster.begins_empty)
 
     def why_first_are_gone(self) -> str:
-        """For what is written for the first clusters, such as a test set; "" if they all serve."""
+        """Why something that needs the first clusters, such as a test set, cannot run; "" if it can."""
         gone = [cluster.id for cluster in self.first_clusters if cluster.retired_into]
         return f"it needs cluster {gone[0]}, which is retired until the bank starts over" if gone else ""
 
     def heir_of(self, cluster: ClusterId, before: int | None = None) -> ClusterId:
-        """The cluster that serves in its place, which may be itself.
+        """The cluster that serves in place of ``cluster``; ``cluster`` itself unless it has retired.
 
         With ``before``, only the retirements of earlier incarnations count.
         """
@@ -183,7 +183,10 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
         return replace(self, clusters=serving, retired=tuple(c for c in listed if c.retired_into))
 
     def with_list(self, listed: Iterable[Cluster]) -> Topology:
-        """These settings with the bank's own list of clusters. At equal lives, these addresses win."""
+        """This topology with its clusters replaced by ``listed``, the list that the bank's nodes keep.
+
+        A node keeps the address that it has in this topology, unless ``listed`` has a later life of it.
+        """
 
         def local(node: Node) -> Node:
             own = self.listed_nodes.get(node.id)

@@ -17,12 +17,12 @@ from consensus.protocol.messages.bulk import Bulk, PackedBulk
 
 
 class EntryWords(NamedTuple):
-    """``word`` and ``traced`` stand in recordings, so they never change.
+    """The words for one kind of log entry. Recordings store ``word`` and ``traced``, so they never change.
 
     Attributes:
         word: what the entry does, in the trace's ``value`` and ``holds``.
         traced: its kind in the trace's ``has``, which is coarser.
-        label: what its cell reads, if that is not ``word``.
+        label: the text in its slot's cell on a page, if that is not ``word``.
         is_housekeeping: the stage draws it pale, and the sandbox does not stop for it.
         is_incidental: it names a slot in the trace only if the slot holds nothing else.
     """
@@ -127,11 +127,11 @@ def word_of_decision(row: entries.DecideRow | txn.DecisionRow) -> str:
 
 
 class MessageWords(NamedTuple):
-    """``traced`` stands in recordings, so it never changes.
+    """The words for one kind of message. Recordings store ``traced``, so it never changes.
 
     Attributes:
         traced: the field ``m`` of its events. A request and its answer may share it.
-        label: what its pill reads.
+        label: the text on its *pill*, the shape with which the stage draws a message.
         noun: what a sentence calls it.
         verdicts: the labels of a yes and of a no, if it carries one.
         finer: its type in a simulated scene and in the trace of a read, if that is not ``traced``.

@@ -9,7 +9,7 @@ from consensus.protocol.types import ClusterId
 
 
 class BirthsQuery(Message, tag=68):
-    """Asks for the receiver's births. If it has none, it logs that openings have begun instead."""
+    """Asks for the receiver's births. A receiver without any logs ``BeginOpenings`` instead of replying."""
 
     cluster: ClusterId
     audit: int = 0

@@ -13,7 +13,7 @@ _TYPES: Final = {width: np.dtype(f"<i{width}") for width in (1, 2, 4, 8)}
 
 
 def lowest(values: Integers) -> int:
-    """For a few thousand values, this takes half the time of ``values.min()``."""
+    """The smallest value. For a few thousand values, this takes half the time of ``values.min()``."""
     return values.item(values.argmin())
 
 
