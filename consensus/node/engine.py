@@ -265,7 +265,7 @@ class Engine:
         self._host.end_turn()
 
     def _precede(self, write_history: Callable[[], object]) -> None:
-        """What the checkpoint's thread does first."""
+        """Renew the stamp and write the history. The checkpoint's thread does this before its own work."""
         self._renew_stamp()
         write_history()
 

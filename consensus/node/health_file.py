@@ -28,7 +28,7 @@ def readiness(status: dict[str, Any]) -> str:
 
 
 async def keep(path: Path, status: Callable[[], dict[str, Any]]) -> None:
-    """Runs on the event loop, so the file grows old if the loop hangs."""
+    """Rewrite the file periodically. This runs on the event loop, so the file grows old if the loop hangs."""
     while True:
         await asyncio.sleep(INTERVAL_S)  # first, so that a new process has dialled its peers
         try:

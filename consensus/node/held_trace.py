@@ -71,9 +71,10 @@ class HeldTrace:
             self._size -= self._notes.popleft().size
 
     def page(self, move: str, span_ms: float, after: int) -> tuple[list[dict[str, Any]], int | None]:
-        """Events of the last ``span_ms``, and the next value for ``after``, if there are more.
+        """One page of the last ``span_ms`` of events, and the ``after`` of the next page (None at the end).
 
-        They are those of the batch ``move``, and of the held slots that are not known to be another's.
+        The events are those of the batch ``move``, and of the noted slots that are not known to belong to
+        another batch.
         """
         wanted = {move, *(slot for slot, moves in self._slots.items() if move in moves or not moves)}
         since_ns = time.time_ns() - 1e6 * span_ms
@@ -138,7 +139,11 @@ class HeldTrace:
             self.note("msg.drop", (head.slot,), fields.copy)
 
     def _slots_of(self, message: Message, peer: NodeId) -> list[Slot]:
-        """The held slot that it names, and those that it is the first between the two to call chosen."""
+        """The noted slots that ``message``, which was exchanged with ``peer``, is about.
+
+        These are the slot that it names, and those that no earlier message between the two reported as
+        chosen.
+        """
         slot, watermark = getattr(message, "slot", 0), getattr(message, "watermark", 0)
         slots = [slot] if slot in self._slots else []
         if type(message) is Accepted:

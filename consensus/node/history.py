@@ -51,7 +51,10 @@ class Refused(Exception):
 
 
 async def on_a_thread[T](job: Callable[[], T]) -> T:
-    """Unlike with ``asyncio.to_thread``, a job on a stalled disk does not keep the process from ending."""
+    """Run ``job`` on a new thread, and return its result.
+
+    Unlike with ``asyncio.to_thread``, a job on a stalled disk does not keep the process from ending.
+    """
     future: Future[T] = Future()
 
     def run() -> None:
@@ -106,14 +109,17 @@ class StoredHistory(ABC):
         self._new_excuses = widest(self._new_excuses, excuses)
 
     def learn_from(self, peer: Holdings) -> None:
-        """Why and when slots are missing must still be known when all nodes have been replaced."""
+        """Copy a peer's record of why slots are missing, and of the times at which the gaps lie.
+
+        That record must still exist when all nodes have been replaced.
+        """
         self.excuse(peer.excuses)
         self._new_times = merged(self._new_times, peer.times).near(
             edges([*self._spans(), *peer.spans], self.excuses)
         )
 
     def gaps(self) -> list[Span]:
-        """The applied slots that it lacks, without those that it has dropped or that precede a restore."""
+        """The applied slots that this history lacks, except those that were dropped or precede a restore."""
         first = max(self.files.marks.dropped, self.excuses.get("restore", 0)) + 1
         return without(Span(first, self.applied), self._spans())
 
@@ -190,7 +196,7 @@ class StoredHistory(ABC):
 
 
 class History(StoredHistory):
-    """That of the node's own cluster. It lasts for one incarnation.
+    """The history of the node's own cluster. It lasts for one incarnation.
 
     ``is_new`` says that the incarnation has just begun, so that a state can only be from a backup.
     """
@@ -220,7 +226,11 @@ class History(StoredHistory):
             _log.exception("the history has a gap: commits could not be packed")
 
     def _on_unknown_bulk(self, prepared: Prepared, slot: Slot) -> bool:
-        """No node knows the transfers of a bulk in a backup. Those from before an upgrade, a peer may."""
+        """Handle the commit of a bulk whose transfers this node lacks. Returns whether to keep the slot.
+
+        If the bulk was prepared before a restore, no node knows its transfers, so the slot is kept without
+        them. Otherwise, such as after an upgrade, a peer may know them, so the slot becomes a gap.
+        """
         if prepared.slot <= self.excuses.get("restore", 0):
             self._new_times = merged(self._new_times, Times(restored_bulks_ms=self._notes.latest_stamp[1]))
             return True
@@ -240,7 +250,10 @@ class History(StoredHistory):
         )
 
     def write_soon(self) -> None:
-        """A peer gets this node's state, and skips slots. After a crash, nobody might apply them again."""
+        """Start to write the blocks that are in memory, because a peer is getting this node's state.
+
+        That peer skips slots. If this node then crashed, no node might ever apply these slots again.
+        """
         if self._early_writer is None or not self._early_writer.is_alive():
             self._seal()
             job = partial(self.files.write, tuple(self._memory), self.excuses, self.times())
@@ -274,7 +287,10 @@ class History(StoredHistory):
         )
 
     def gaps_aside(self) -> list[Span]:
-        """The gaps that were set aside. What a peer has dropped can no longer be told from another log."""
+        """The parts of the gaps that the files which were set aside could fill (``HistoryFiles.begin``).
+
+        Slots that a peer has dropped are left out: nobody can tell any more whether they are of another log.
+        """
         undropped = Span(self.excuses.get("retention", 0) + 1, self._replica.applied)
         return common(common((file.span for file in self.files.aside), [undropped]), self.gaps())
 

@@ -25,7 +25,10 @@ _log = logging.getLogger(__name__)
 
 
 class Filling:
-    """``connect`` makes the connections of one round. It returns None while the node simulates a failure."""
+    """The background task that fills the gaps of one history.
+
+    ``connect`` opens the connections for one round. It returns None while the node simulates a failure.
+    """
 
     def __init__(
         self, history: StoredHistory, peers: Iterable[NodeId], connect: Callable[[], Replicas | None]
@@ -48,7 +51,10 @@ class Filling:
         )
 
     def status(self, awaits_state: bool) -> dict[str, Any]:
-        """A node that awaits a state will skip slots, which it must then fetch."""
+        """The history's part of the node's status.
+
+        A node that ``awaits_state`` counts as filling, since it will skip slots and must then fetch them.
+        """
         return {
             "filling": awaits_state or self.is_active,
             "missing_slots": sum(gap.last - gap.first + 1 for gap in self._history.gaps()),
@@ -58,7 +64,10 @@ class Filling:
         }
 
     def ask_again(self, peer: NodeId) -> None:
-        """It has connected. If it was upgraded, it has noted the slots of its journal."""
+        """Forget which slots ``peer`` lacks, because it has just connected.
+
+        If it was upgraded meanwhile, it has added the slots of its journal to its history.
+        """
         self._lacked_by[peer] = []
         self._history.may_have_gaps.set()
 
@@ -109,7 +118,10 @@ class Filling:
             self._lacked_by[peer] = without(Span(1, holdings.applied), [*holdings.spans, *holdings.aside])
 
     async def _take_back(self, peers: Replicas) -> None:
-        """What was set aside, and what no peer has or will apply, is the only copy."""
+        """Fill gaps from this node's files that were set aside, where these are the only copy.
+
+        That is so if all peers have answered, and each has applied the slots but lacks their history.
+        """
         spans = [] if peers.silent else self._history.gaps_aside()
         for holdings in peers.holdings.values():
             spans = common(spans, without(Span(1, holdings.applied), holdings.spans))

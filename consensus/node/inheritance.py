@@ -29,7 +29,10 @@ type Connect = Callable[[ClusterId, Sequence[NodeId]], Replicas | None]
 
 
 class Copy(StoredHistory):
-    """A retired cluster's history up to ``last_slot``. Once filled, it answers as that one's leader would."""
+    """A copy of a retired cluster's history, up to ``last_slot``.
+
+    Once it is filled, it answers queries as the leader of that cluster would.
+    """
 
     def __init__(self, files: HistoryFiles, last_slot: Slot) -> None:
         super().__init__(files)
@@ -47,7 +50,7 @@ class Copy(StoredHistory):
         return Holdings(self._spans(), self.excuses, self._last_slot, self.is_filled, self.times())
 
     def learn_from(self, peer: Holdings) -> None:
-        """That a peer's copy is filled does not fill this one."""
+        """Learn why the peer lacks slots, except the cause ``lost``, which would mark this copy filled."""
         excuses: Excuses = {cause: slot for cause, slot in peer.excuses.items() if cause != "lost"}
         super().learn_from(replace(peer, excuses=excuses))
 
@@ -89,7 +92,10 @@ class _Copying(Filling):
         return count == len(self._authors) or time.monotonic() > self._patient_until_s
 
     async def _store(self, blocks: list[Sealed]) -> bool:
-        """On a nearly full disk it waits, because giving way would drop what the donors still have."""
+        """Store ``blocks``, or return False if the disk is nearly full.
+
+        Making room would drop slots that the donors still have, so the copy waits instead.
+        """
         files = self._copy.files
         await on_a_thread(partial(files.room.bound, files.size, 2 * sum(len(each.data) for each in blocks)))
         if blocks and files.room.gives_way:
@@ -99,7 +105,7 @@ class _Copying(Filling):
 
 
 class Inheritance:
-    """Lasts for one incarnation."""
+    """A node's copies of the histories of retired clusters. It lasts for one incarnation."""
 
     def __init__(self, replica: Replica, own: History, files: Files, connect: Connect) -> None:
         self._replica, self._folder, self._files = replica, own.folder, files
@@ -109,7 +115,10 @@ class Inheritance:
         self.review(lacks_history=own.excuses.get("restore") == replica.applied)
 
     def review(self, lacks_history: bool = False) -> None:
-        """Begin the copies that are due. ``lacks_history``: the state is from a restore without any."""
+        """Start a copy for each inherited cluster that has none yet.
+
+        ``lacks_history`` says that the node's state comes from a backup without a history.
+        """
         for cluster, last_slot in self._last_slots().items():
             if cluster not in self._copies:
                 topology = self._replica.topology
@@ -123,9 +132,10 @@ class Inheritance:
                         files.write([], {"restore": last_slot})
 
     def _last_slots(self) -> dict[ClusterId, Slot]:
-        """A cluster that retired before a reset has no log, so its last slot is 0.
+        """The last slot of each retired cluster that this cluster has inherited.
 
-        A node that has applied nothing cannot tell, since its state may be a placeholder.
+        A cluster that retired before a reset has no log, so its last slot is 0. A node that has applied
+        nothing leaves such clusters out, since its state may be a placeholder.
         """
         replica = self._replica
         topology, retired = replica.ctx.topology, replica.machine.state.retired
@@ -150,7 +160,7 @@ class Inheritance:
         return Origin(complete=True) if cluster in self._last_slots() else None
 
     def add_to_status(self, status: dict[str, Any]) -> dict[str, Any]:
-        """``status`` is that of the node's own history."""
+        """Add the figures of the copies to ``status``, the status of the node's own history."""
         self.review()
         for each in (copying.status(awaits_state=False) for copying in self._copyings):
             status |= {name: status[name] + each[name] for name in ("missing_slots", "bytes")}

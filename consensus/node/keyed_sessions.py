@@ -1,4 +1,7 @@
-"""Lists how far a cluster has seen the sessions in which a site pays under keys, for the site to compare."""
+"""Lists the highest transaction number of each session in which a site pays under idempotency keys.
+
+The site compares these numbers with its own records.
+"""
 
 from heapq import nsmallest
 from itertools import chain
@@ -15,7 +18,10 @@ _PREFIXES: Final = (KEYED_MARK, KEPT_PREFIX + KEYED_MARK)
 
 
 def page(state: BankState, after: SessionId) -> dict[str, Any]:
-    """The highest number that is settled, decided or prepared, for the sessions that follow ``after``."""
+    """One page of the sessions with ids above ``after``, each with its highest transaction number.
+
+    A number counts if it is settled, decided or prepared.
+    """
     ids = nsmallest(PAGE_MAX, (id for id in state.sessions if id.startswith(_PREFIXES) and id > after))
     highest = {id: _highest_sent(state.sessions[id]) for id in ids}
     for id, number in chain(state.cross.prepared, state.cross.in_convoy):
@@ -29,7 +35,10 @@ def page(state: BankState, after: SessionId) -> dict[str, Any]:
 
 
 def _highest_sent(session: Session) -> int:
-    """A resolve has paid nothing. After a restore, the site also resolves ids from after the backup's cut."""
+    """The session's highest number that is settled or has an outcome, apart from outcomes of resolves.
+
+    A resolve has paid nothing. And after a restore, the site also resolves ids from after the backup's cut.
+    """
     sent = (
         number
         for number, outcome in session.outcomes.items()

@@ -76,9 +76,9 @@ class Membership:
 
     @property
     def has_found_bank(self) -> bool:
-        """Whether a node without data may take them from its peers.
+        """Whether this node knows its bank well enough to take data from its peers, if it has none.
 
-        Otherwise it would follow any caller without an identity, although its own bank has one.
+        Without this check, it would follow any caller that has no identity, although its own bank has one.
         """
         if self._node.label.bank:
             return True
@@ -134,7 +134,10 @@ class Membership:
     # --- what follows from it --------------------------------------------------------
 
     def review(self) -> None:
-        """Draw the conclusions from the answers. The node calls this at the start of each incarnation."""
+        """Move a node without an identity towards one: adopt its peers', or take a step to agree on one.
+
+        The node calls this at the start of each incarnation.
+        """
         label = self._node.label
         if not label.bank:
             self._store(self._with_existing_identity(label) or self._with_next_step_of_agreement(label))
@@ -175,7 +178,10 @@ class Membership:
         return {node: answer for node, answer in self._answers.items() if not self._misfit(answer)}
 
     def _misfit(self, answer: Welcome) -> str:
-        """Why this node could not replay the sender's log. Each records only its own added cluster."""
+        """Why the sender's shape would keep this node from replaying the sender's log; empty if it fits.
+
+        Only the values that both shapes have are compared, since a node records no added cluster but its own.
+        """
         ours, theirs = self._node.label.shape, answer.affiliation
         common = {name: value for name, value in theirs.shape.items() if name in ours}
         changed = "" if self._node.incarnation else difference(common, ours)
@@ -185,7 +191,7 @@ class Membership:
         return node in self._answers and self._answers[node].affiliation.process in self._callers[node]
 
     def _is_majority(self, nodes: Collection[NodeId]) -> bool:
-        """Of this node's cluster, or of the whole bank."""
+        """Whether ``nodes`` include a majority of this node's cluster, or a majority of the whole bank."""
         groups = (self._members, self._nodes)
         return any(sum(node in group for node in nodes) >= majority(len(group)) for group in groups)
 

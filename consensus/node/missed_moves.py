@@ -78,7 +78,10 @@ class MissedMoves:
         return any(is_cut_off) or self._replica.coordinator.is_kept_waiting()
 
     async def _catch_up_with(self, informant: Informant, turn: int) -> None:
-        """The members take turns, since any one of them may be behind."""
+        """Ask a member of the informant's cluster for the moves that this node's shard map lacks.
+
+        ``turn`` picks the member. The members take turns, since any one of them may be behind.
+        """
         cluster, replica = informant.cluster, self._replica
         if replica.frozen or not (members := self._connected_in(cluster)):
             return

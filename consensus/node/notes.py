@@ -34,11 +34,11 @@ _BULK_TRANSFERS_PER_ROW: Final = 4
 
 
 class Notes:
-    """The machine's ``Witness``.
+    """Collects the commits that the state machine reports to it (see ``core/bank/witness.py``).
 
     Args:
         prepared_bulks: the transfers of the bulks that wait for their decision, which the state lacks.
-        on_full: must call :meth:`take`.
+        on_full: called when the current block has to end. It must call :meth:`take`.
         on_unknown_bulk: called with a bulk that commits, but was prepared before the state that this node
             began with. Returns whether the slot is whole without it.
     """

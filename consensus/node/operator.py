@@ -128,7 +128,7 @@ class _ClaimArgs(_UnclaimArgs):
 
 
 class _Claim(NamedTuple):
-    """See :mod:`consensus.client.exclusive`."""
+    """A command's exclusive hold on this node; see :mod:`consensus.client.exclusive`."""
 
     owner: str
     title: str
@@ -452,7 +452,7 @@ class CommandHandler:
             self._end_claim()
 
     def _pause_openings(self, args: _Args, wire: Wire) -> dict[str, Any]:
-        """Until the claim ends."""
+        """Stop opening accounts until the claim on this node ends, and report the ids given out so far."""
         replica = self._node.replica
         replica.admission.openings.is_paused = self._claim is not None
         return {"incarnation": replica.incarnation, **inspect.given_ids(replica)}
@@ -465,7 +465,7 @@ class CommandHandler:
     # --- formation, reset, backup and restore ------------------------------------------
 
     def _formation(self, args: _Args, wire: Wire) -> dict[str, Any]:
-        """See ``client.sealing.Answer``."""
+        """Report the node's incarnation and seals, with a new ticket (see ``client.sealing.Answer``)."""
         node = self._node
         node.ticket = secrets.token_hex(8)
         return {
@@ -498,7 +498,10 @@ class CommandHandler:
             raise CommandError("this node has restarted since it was asked, or another command came between")
 
     def _revoke(self, args: _TicketArgs, wire: Wire) -> None:
-        """From now on, only a new Welcome of a peer that has begun lets this node use its seals."""
+        """Keep messages that are still on their way from beginning the incarnation of one of the seals.
+
+        From now on, the node uses a seal only after a new Welcome from a peer that has begun its incarnation.
+        """
         self._require_ticket(args.ticket)
         self._may_begin.clear()
         self._node.redial_peers()
@@ -520,7 +523,10 @@ class CommandHandler:
             self._hold(args.hold_ms)
 
     def _enrol(self, args: _EnrolArgs, wire: Wire) -> None:
-        """Only the registrar's leader acts on it. The seal that it names is of one incarnation."""
+        """Propose to add a cluster to the bank. Only the registrar's leader acts on this command.
+
+        It is ignored in any other incarnation than ``args.incarnation``, for which the cluster was sealed.
+        """
         if args.incarnation == self._node.incarnation:
             self._node.engine.step(Enrol(args.cluster))
 
@@ -645,7 +651,10 @@ class CommandHandler:
         return {"leads": leads, "accounts": len(state.accounts), "obstacle": obstacle}
 
     def _held(self, args: _HeldArgs, wire: Wire) -> dict[str, Any]:
-        """A watcher that asks has all other events of this node before it has the answer."""
+        """One page of the held events of a migration's batch (``held_trace.py``).
+
+        If a watcher asks, its buffered events are sent first, so that it has them before the answer.
+        """
         self._node.telemetry.report_now(wire)
         return self._node.telemetry.held_page(args.move, args.span_ms, args.after)
 

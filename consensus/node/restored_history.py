@@ -21,7 +21,7 @@ from consensus.storage.history import HistoryFiles
 
 
 class RestoredHistory:
-    """Has the chunks of one :class:`Parcel` at a time."""
+    """Collects the chunks of one :class:`Parcel` at a time, and stores the parcel when it is whole."""
 
     def __init__(self) -> None:
         self._id, self._received = "", bytearray()
@@ -29,7 +29,10 @@ class RestoredHistory:
     def receive(
         self, folder: NodeFolder, topology: Topology, id: str, offset: int, data: bytes, last: bool
     ) -> Coroutine[Any, Any, dict[str, Slot]] | None:
-        """The reply to a parcel's last chunk comes when it is durable. Raises :class:`Refused`."""
+        """Take one chunk of a parcel. Raises :class:`Refused`.
+
+        For the ``last`` chunk, it returns a coroutine that gives the reply once the parcel is durable.
+        """
         if offset == 0:
             self._id, self._received = id, bytearray()
         if (self._id, len(self._received)) != (id, offset) or not folder.has_upload(id):
@@ -42,7 +45,10 @@ class RestoredHistory:
 
 
 def _store(files: Files, folder: Path, topology: Topology, received: bytearray) -> dict[str, Slot]:
-    """Returns the last slot that is dropped. The bound may drop slots as always, but a full disk may not."""
+    """Write a received parcel into ``folder``. The reply has the last slot that the history has dropped.
+
+    Old slots may be dropped to keep the limit ``history_bytes``. If a full disk drops any, this refuses.
+    """
     try:
         parcel = msgspec.msgpack.decode(received, type=Parcel)
     except msgspec.DecodeError as error:

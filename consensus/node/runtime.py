@@ -184,11 +184,17 @@ class Node:
         return self.engine.replica
 
     def has_placeholder_state(self) -> bool:
-        """A node that missed the seal begins with the initial balances, which a restored bank never had."""
+        """Whether the node's state only stands in for the real one, which it has yet to get.
+
+        A node that missed the seal begins with the initial balances, which a restored bank never had.
+        """
         return not (self.replica.applied or self._has_first_state)
 
     def is_sure_of_origin(self) -> bool:
-        """An origin tells which payments are undone, but a reset that few have begun may yet be withdrawn."""
+        """Whether this node's origin is final, so that it may be used to tell which payments are undone.
+
+        A reset that only a few nodes have begun may still be withdrawn.
+        """
         if self.replica.acceptor.learner or self.has_placeholder_state():
             return False
         first_slot = self.replica.machine.state.origin.last_inherited_slot() or 1  # a fold may skip slot 1
@@ -397,7 +403,10 @@ class Node:
             self.inheritance.review()
 
     def _store_list(self, theirs: ClusterList) -> None:
-        """A seal carries the list that this node had when it was asked, so that list must not change."""
+        """Merge ``theirs`` into this node's list of clusters, and store and adopt the result.
+
+        A sealed node does nothing: its seal carries the list that it had when it was asked.
+        """
         clusters = merged(self.folder.clusters, theirs)
         if clusters == self.folder.clusters or self.folder.seals:
             return
@@ -421,7 +430,7 @@ class Node:
         self._peers.follow(self._nodes_to_dial())
 
     def _nodes_to_dial(self) -> list[Address]:
-        """A retired node dials its own cluster too, since a reset may undo its retirement."""
+        """All other serving nodes. A retired node adds its own cluster, since a reset may bring that back."""
         own = self.topology.cluster_by_node[self.me]
         nodes = self.topology.nodes | {node.id: node for node in own.nodes}
         return [node for node in nodes.values() if node.id != self.me]
@@ -537,7 +546,7 @@ class Node:
         self.engine.enqueue(Requests(connection, messages, FEATURE_LEVEL))
 
     def _refuse_reads(self, connection: int, messages: list[Any], now_us: int) -> list[Any]:
-        """Returns the other messages."""
+        """Refuse the reads among ``messages`` with ``NOT_LEADER``, and return the other messages."""
         requests = [item.request for each in messages if type(each) is Read for item in each.items]
         if requests:
             refusal = ReadRefused(requests, Refusal.NOT_LEADER, self.replica.acceptor.leader)
@@ -668,7 +677,10 @@ class Node:
         )
 
     def set_seals(self, seals: tuple[Seal, ...]) -> None:
-        """Raises StorageError, and then stops: the seals on disk are unknown."""
+        """Store the seals durably, and halt or resume the replica accordingly.
+
+        After a StorageError the node stops, since it no longer knows which seals are on its disk.
+        """
         self.ticket = ""
         try:
             self.folder.store_seals(seals)
@@ -680,7 +692,10 @@ class Node:
     def hear_of(
         self, incarnation: int, id: str, lives: Mapping[NodeId, int] | None = None, listed: ClusterList = ()
     ) -> None:
-        """The command ``id`` has begun ``incarnation``. ``lives`` come only from a voter of this cluster."""
+        """Begin ``incarnation``, which the command ``id`` has begun, if :func:`role_in` allows it.
+
+        ``lives`` is given only if the news comes from a voter of this cluster.
+        """
         role = role_in(self.standing, incarnation, id, is_from_own_voter=lives is not None)
         if role is None:
             return

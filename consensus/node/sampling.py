@@ -149,7 +149,7 @@ class Sampler:
 
     @property
     def is_thin(self) -> bool:
-        """Whether the bank is under load and the watchers want less than the full sample and its classes."""
+        """Whether the bank is under load, and the watchers have asked for less than the full sample."""
         return self.every != 1 and self.per_s < SAMPLED_PER_S
 
     def includes(self, tx: str) -> bool:

@@ -289,7 +289,10 @@ class Telemetry:
         self._record_event(kind, min_level, fields)
 
     def _admit_ordinary(self, tx: str, class_name: str) -> bool:
-        """The replica traces the sample and every abort. Aborts outside the sample have a rate limit."""
+        """Whether to record an event of a transaction that is not a kept one.
+
+        The replica traces the sample and every abort. Aborts outside the sample have a rate limit.
+        """
         if (
             not class_name
             or self._sampler.includes_all()
@@ -361,7 +364,7 @@ class Telemetry:
         self._schedule_window_close()
 
     def _catch_up_window(self) -> None:
-        """Report transactions that no timed reply has started a window for, such as those of bulks.
+        """Close the window if it has transactions that no measured reply announced, such as those of bulks.
 
         Otherwise they would pile up, and be counted as the traffic of the next window.
         """
@@ -422,7 +425,7 @@ class Telemetry:
 
 
 def _is_routine(name: str, min_level: int) -> bool:
-    """Whether nobody waits for this event or message, as one does for a kept transaction or an election."""
+    """Whether this event or message is routine. Those of kept transactions and elections are urgent."""
     return name == "agg" or (min_level == SAMPLE_LEVEL and name in _SAMPLE_NAMES)
 
 

@@ -23,7 +23,10 @@ HEARTBEATS_MAX: Final = 0.6
 
 
 class Thrift:
-    """Call :meth:`release` before a message that must not overtake the Accepts, such as a Commit."""
+    """Sends a leader's Accepts, and holds back the copies for the spare followers.
+
+    Call :meth:`release` before a message that must not overtake the Accepts, such as a Commit.
+    """
 
     def __init__(self, replica: Replica, transmit: Callable[[Nodes, bytes], None]) -> None:
         self._replica = replica
@@ -57,7 +60,10 @@ class Thrift:
             self._due_us = 0 if is_traced else ctx.now_us + self._delay_us
 
     def _prompt_followers(self, accept: Accept) -> Nodes:
-        """Those who have just chosen the previous slot with the leader; none if all must get ``accept``."""
+        """The followers that get ``accept`` at once; empty if it must not be held back from any.
+
+        They are those that have just formed a majority with the leader for the previous slot.
+        """
         ctx, accepted_by = self._replica.ctx, self._accepted_by
         is_busy = accept.slot == self._last_slot + 1 and ctx.now_us < self._due_us
         has_majority = ctx.me in accepted_by and len(accepted_by) >= ctx.quorums.acceptances
