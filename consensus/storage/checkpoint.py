@@ -87,7 +87,7 @@ class CheckpointWriter:
         return self._capture is not None
 
     def begin(self, capture: Capture, first: Callable[[], object] = lambda: None) -> None:
-        """The thread calls ``first`` before it writes the checkpoint."""
+        """Start to write ``capture`` on a thread. The thread calls ``first`` before it writes."""
         assert self._capture is None, "one checkpoint at a time"
         self._capture = capture
         self._pieces = SimpleQueue()

@@ -79,12 +79,15 @@ class Files:
     """Deletes what can be spared, if the disk lacks so many bytes."""
 
     def free_bytes(self, path: Path) -> int:
-        """What can still be written there. Some network file systems do not tell their size."""
+        """The free space on the disk of ``path``; unlimited if a network file system reports no size."""
         usage = shutil.disk_usage(path)
         return usage.free if usage.total else sys.maxsize
 
     def make_room(self, size: int) -> None:
-        """Call this before a write that the node cannot do without. A failed sync must not be retried."""
+        """Ask ``room_maker``, if there is one, to free disk space for a write of ``size`` bytes.
+
+        Call this before a write that the node cannot do without, since a failed sync must not be retried.
+        """
         if self.room_maker is not None:
             self.room_maker(size)
 

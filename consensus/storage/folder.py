@@ -178,7 +178,7 @@ class NodeFolder:
         return placeholder._replace(loss="the node's folder is missing")
 
     def _sync_names(self, incarnations: list[int]) -> None:
-        """A process that was killed may have left new names that a power cut would still take back."""
+        """Sync the folders, since a killed process may have left new names that a power cut would undo."""
         if not incarnations:
             self.files.sync_name(self.path)
         active = self._incarnation_folder(max(incarnations, default=UNKNOWN_INCARNATION))
@@ -186,7 +186,10 @@ class NodeFolder:
             self.files.sync_folder(folder)
 
     def _record_shape(self, topology: Topology, has_data: bool) -> None:
-        """The level is recorded with it, so that older releases are stopped before this one writes data."""
+        """Check the topology's shape against the label, and store the shape in the label.
+
+        The feature level is stored with it, so that older releases are stopped before this one writes data.
+        """
         changed = difference(self.label.shape, shape_of(topology))
         if changed and has_data:
             raise WrongFolder(
@@ -214,7 +217,7 @@ class NodeFolder:
         self.label = new
 
     def store_seals(self, seals: tuple[Seal, ...]) -> None:
-        """They are in the active incarnation's folder, so they end with it, or with the disk.
+        """Store the seals durably in the active incarnation's folder, so that they end with the incarnation.
 
         Raises:
             StorageError: the disk fails.
@@ -223,7 +226,7 @@ class NodeFolder:
         self.seals = seals
 
     def store_clusters(self, clusters: ClusterList) -> None:
-        """Raises StorageError if the disk fails."""
+        """Store the list of clusters durably. Raises StorageError if the disk fails."""
         self._store(_CLUSTERS_FILE, clusters)
         self.clusters = clusters
 
@@ -300,7 +303,9 @@ class NodeFolder:
         return opened_incarnation
 
     def restore(self, id: str, rows: list[Row]) -> None:
-        """Durably store the state with which the command ``id`` will begin. It replaces all unsealed ones.
+        """Durably store the uploaded state with which the command ``id`` will begin an incarnation.
+
+        Earlier uploads are removed, unless the node has a seal for them.
 
         Raises:
             StorageError: the disk fails.
@@ -332,7 +337,10 @@ class NodeFolder:
         return self.path / f"restored-{id}"
 
     def _remove_restored_folders(self) -> None:
-        """An upload first loses its name durably, since what a crash leaves of it would pass for a state."""
+        """Remove the uploaded states for which the node has no seal.
+
+        Each is first renamed durably, since a folder that a crash left half deleted would pass for a state.
+        """
         discarded = self.path / "restored.new"
         if discarded.exists():
             shutil.rmtree(discarded)

@@ -95,7 +95,7 @@ class SegmentId(NamedTuple):
 
     @property
     def created_bytes(self) -> int:
-        """0 if it is not known."""
+        """The size at which the segment's file was created; 0 if it is not known."""
         return (self.nonce ^ _HAS_SIZE) >> 32 if self.nonce & _HAS_SIZE else 0
 
 

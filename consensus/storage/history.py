@@ -8,6 +8,9 @@ Layout, in the folder of an incarnation::
     history.floor-<bytes>           see history_room.py
     history-<id>/, history-<id>.marks   the same for a retired cluster
 
+*Excuses* say why slots are missing: for each cause, the last slot that it explains. The *bound* is how
+much of the disk the history may take (``history_room.py``).
+
 A failing disk stops nothing here: ``trouble`` says what has happened, and the slots become a gap.
 Only ``__init__`` and ``begin`` are for the event loop; the other methods are for threads.
 """
@@ -49,7 +52,7 @@ class Unreadable(Exception):
 
 
 class Marks(msgspec.Struct, frozen=True):
-    """``dropped`` is the last slot that this node has dropped for room.
+    """What a history stores beside its blocks. ``dropped`` is the last slot that was dropped for room.
 
     ``prepared_bulks`` has the transfers of the bulks that were undecided when the newest file was written.
     ``written`` is the last slot that the files had then. Release 0.7 wrote neither that nor ``times``.
@@ -63,15 +66,18 @@ class Marks(msgspec.Struct, frozen=True):
 
 
 def make_room_for_start(files: Files, topology: Topology, incarnation: Path) -> None:
-    """Call this before the checkpoint and the journal are opened, which needs room too."""
+    """Let the history free disk space for the node's start.
+
+    Call this before the checkpoint and the journal are opened, since opening them needs room too.
+    """
     HistoryFiles(files, incarnation, topology, {}).make_room(topology.limits.segment_bytes)
 
 
 class HistoryFiles:
-    """Its attributes are replaced and never changed, so any thread may read them.
+    """The files of one history. Attributes are replaced and never changed, so any thread may read them.
 
-    ``first_excuses`` hold if the history is new. If it ``is_in_use``, ``files`` asks it for room from now on.
-    ``retired`` is the cluster whose history it is, unless that is the node's own.
+    A new history begins with ``first_excuses``. With ``is_in_use``, ``files`` asks this history to make room
+    from now on. ``retired`` is the retired cluster whose history this is, or 0 for the node's own cluster.
     """
 
     def __init__(
@@ -149,7 +155,7 @@ class HistoryFiles:
         """Set aside the slots beyond the checkpoint, and apply the bound.
 
         If a copy was put back over the folder, these slots were undone, and the log will use their numbers
-        again. After a crash they are true, and may be the only copy; see :meth:`take_back`.
+        again. After a mere crash they are still valid, and may be the only copy; see :meth:`take_back`.
         """
         marks, retention = self.marks, self.marks.excuses.get("retention", 0)
         self.marks = replace(
@@ -245,7 +251,10 @@ class HistoryFiles:
     def write_before_checkpoint(
         self, blocks: Sequence[Sealed], excuses: Excuses, times: Times, bulks: list[tuple[TxId, PackedBulk]]
     ) -> None:
-        """Like :meth:`write`, with room for the checkpoint. The marks need some of that room too."""
+        """Like :meth:`write`, but free disk space for the checkpoint, before the write and after it.
+
+        The marks need some of that space too.
+        """
         with self._surviving("making room in", self._folder):
             needed = self.room.checkpoint_bytes()
             self.make_room(needed, is_exact=False)
@@ -289,7 +298,10 @@ class HistoryFiles:
             self._written_marks = self.marks
 
     def _stamps_at_gaps(self) -> Iterator[Stamp]:
-        """Of the first and the last commit between each two gaps, unless the marks have these stamps."""
+        """The (slot, time) at both ends of each run of stored slots, unless the marks have it already.
+
+        The times are those of the run's first and last commit.
+        """
         stamped = dict(self.marks.times.stamps)
         for span in self.spans:
             files = [file for file in self.stored if span.has(file.span.first)]
@@ -307,9 +319,9 @@ class HistoryFiles:
     # --- room --------------------------------------------------------------------------------
 
     def make_room(self, needed: int, is_exact: bool = True) -> None:
-        """The journal or the checkpoint will write ``needed`` bytes, and the node stops if that fails.
+        """Drop old slots, if that helps the journal or the checkpoint to write ``needed`` bytes.
 
-        Unless ``is_exact``, that is only the most that it may write.
+        The node stops if that write fails. Without ``is_exact``, ``needed`` is only an upper bound.
         """
         with self._surviving("making room in", self._folder):
             if not self.room.lack(needed):
@@ -401,7 +413,10 @@ def _size_on_disk(*files: File) -> int:
 
 
 def _stamp_of(files: list[File], slot: Slot, is_last: bool) -> list[Stamp]:
-    """With the outermost commit of the first of ``files`` that has any. Queries report unreadable files."""
+    """Pair ``slot`` with the time of the first or last commit in the first of ``files`` that has any.
+
+    The result is empty if there is none. An unreadable file is no error here, since queries report it.
+    """
     with suppress(OSError, Damaged):
         for file in files:
             if (time_ms := file.outermost_time_ms(is_last)) is not None:

@@ -144,7 +144,9 @@ class File:
 
 
 def _last_up_to(high: int, lowest: float, count: int, versions_in: Callable[[int], range]) -> int:
-    """The index of the last of ``count`` blocks with a version up to ``high``. Their first is ``lowest``.
+    """The index of the last of ``count`` blocks that has a version of an account up to ``high``.
+
+    ``versions_in`` gives the account's versions in a block, and ``lowest`` is its first version in any.
 
     The newest block is tried first, since most queries want the newest versions. Then the search
     interpolates, which finds a steady account's block at once, and bisects at every third step.

@@ -24,7 +24,10 @@ _FLOOR_NAME: Final = re.compile(r"history\.floor-(\d{1,19})")
 
 
 class Room:
-    """In the methods, ``size`` is what the history takes now. They raise OSError."""
+    """Computes how much disk space one history may take, and how much it must free.
+
+    In the methods, ``size`` is the bytes that the history takes now. The methods raise OSError.
+    """
 
     def __init__(self, files: Files, incarnation: Path, limits: Limits) -> None:
         self._files, self._incarnation, self._limits = files, incarnation, limits
@@ -35,7 +38,7 @@ class Room:
         return self._ceiling is not None
 
     def checkpoint_bytes(self) -> int:
-        """A checkpoint may write each page of its file anew."""
+        """The most that the next checkpoint may write: the size of its file, since any page may change."""
         with suppress(FileNotFoundError):
             return database.newest(self._incarnation / "checkpoint.sqlite3").stat().st_size
         return 0
@@ -98,12 +101,16 @@ class Room:
         return max(0, min(size - reserve if floor is None else floor, self._limits.history_bytes - reserve))
 
     def _reserve(self) -> int:
-        """The journal grows by ``checkpoint_bytes``, rounded up to a segment, and prepares another one."""
+        """The free bytes that one node needs for its journal and its next checkpoint.
+
+        The journal grows by ``limits.checkpoint_bytes``, rounded up to a segment, and prepares another
+        segment.
+        """
         limits = self._limits
         return limits.checkpoint_bytes + 2 * limits.segment_bytes + self.checkpoint_bytes() + SPARE_BYTES
 
     def _nodes_on_disk(self) -> int:
-        """A bank on one machine has all its nodes in one folder, and each needs its reserve."""
+        """How many nodes have their folders beside this node's, on the same disk. Each needs its reserve."""
         own = self._incarnation.parent
         disk = own.stat().st_dev
         return max(1, sum(each.is_dir() and each.stat().st_dev == disk for each in own.parent.glob("node-*")))

@@ -34,7 +34,7 @@ class Label(_Level, frozen=True):
 
 
 def read(files: Files, folder: Path) -> Label:
-    """The label is blank in a new folder, and in one of release 0.5 or earlier.
+    """Read the label of ``folder``. It is blank in a new folder, and in one of release 0.5 or earlier.
 
     Raises:
         NewerData, WrongFolder, OSError

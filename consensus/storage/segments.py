@@ -123,7 +123,7 @@ def segment_path(folder: Path, number: int) -> Path:
 
 
 def identity_for(node: NodeId, incarnation: int, number: int, size: int = 0) -> SegmentId:
-    """A file of this identity that is shorter than ``size`` counts as damaged."""
+    """A new identity for a segment. It records ``size``, so that a shorter file counts as damaged."""
     return SegmentId(node, incarnation, number, sized_nonce(size, secrets.randbits(63)))
 
 
@@ -250,7 +250,10 @@ def recover(
 
 
 def fingerprints(files: Files, folder: Path) -> list[str]:
-    """One for each segment that the journal needs, oldest first. A segment that is rewritten gets another."""
+    """A hash of the header of each segment that the journal needs, oldest first.
+
+    A segment that is rewritten gets another hash.
+    """
     if not folder.is_dir():
         return []
     first_number, found = _read_first_file(files, folder)[0], []
@@ -301,7 +304,7 @@ def _read_first_file(files: Files, folder: Path) -> tuple[int, Slot, bool, str]:
 
 
 def _checksum(number: int, slot: Slot) -> int:
-    """With too high a number in ``first``, recovery would delete segments that it needs."""
+    """The checksum for the file ``first``. With a damaged number, recovery could delete needed segments."""
     return int(crc32c(f"{number} {slot}".encode()))
 
 
@@ -313,12 +316,15 @@ def _write_first_file(files: Files, folder: Path, number: int, slot: Slot, has_l
 
 
 def _recorded_last(files: Files, folder: Path) -> list[int]:
-    """The number of the file ``*.last``, if there is one. Several are sorted out before (stamp.py)."""
+    """The numbers in the names of the ``*.last`` files. At most one is left after ``stamp.py`` has run."""
     return [int(name.removesuffix(".last")) for name in files.names(folder) if _LAST_NAME.fullmatch(name)]
 
 
 def _record_last(files: Files, folder: Path, number: int) -> None:
-    """The number is in the file's name, because a rename needs no free space and only one sync."""
+    """Record durably that segment ``number`` is the newest that must exist.
+
+    The number is in the name of the ``*.last`` file, because a rename needs no free space and only one sync.
+    """
     path = folder / f"{number:08d}.last"
     recorded = _recorded_last(files, folder)
     if not recorded:

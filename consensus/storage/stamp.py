@@ -36,7 +36,10 @@ def paths(files: Files, folder: Path) -> list[Path]:
 
 
 def former_after_start(files: Files, folder: Path, label: Label, journal: Path) -> dict[str, str]:
-    """What the label lists once this start has renewed the stamp. Call it before the journal is opened."""
+    """The new value of ``Label.former``: its earlier stamps, and those that this start has found.
+
+    Call this before the journal is opened.
+    """
     newest = "".join(segments.fingerprints(files, journal)[-1:])
     former = label.former | {path.name: newest for path in paths(files, folder)}
     return dict(list(former.items())[-FORMER_MAX:])
@@ -70,7 +73,10 @@ def sort_out_copies(files: Files, folder: Path, label: Label, journal: Path) -> 
 
 
 def _has_sqlite_leftovers(incarnation: Path) -> bool:
-    """These files are temporary. If an earlier copy has left them, they overrule the later checkpoint."""
+    """Whether the folder has a checkpoint's WAL or standby file that is not empty.
+
+    These files are temporary. If an earlier copy has left them, they overrule the later checkpoint.
+    """
     found = [*incarnation.glob("checkpoint.sqlite3-wal"), *incarnation.glob("checkpoint.standby.sqlite3")]
     return any(path.stat().st_size for path in found)
 
