@@ -43,7 +43,7 @@ class TornError(BackupError):
 
 
 class UnconfirmedError(BackupError):
-    """The bank is restored, or has its data but may be sealed."""
+    """The end of a restore is unconfirmed: the bank is restored, or has the data but may be sealed."""
 
 
 async def save(
@@ -119,7 +119,10 @@ async def _capture(
 
 
 async def _request_snapshots(fleet: AdminClient, nodes: list[NodeId], cut_number: int) -> None:
-    """Ask one cluster's sources, and remove from ``nodes`` those that do not answer, unless none does."""
+    """Ask ``nodes``, all of one cluster, to capture their state at the cut.
+
+    A node that does not answer is removed from ``nodes``. If none answers, the error is raised.
+    """
 
     async def request(node: NodeId) -> None:
         try:
@@ -133,7 +136,10 @@ async def _request_snapshots(fleet: AdminClient, nodes: list[NodeId], cut_number
 
 
 def _prove(path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, bytes]) -> dict[ClusterId, Slot]:
-    """Returns the last slot of each log, also of the retired clusters."""
+    """Check that the states which the nodes sent are intact, and form a whole bank at one cut.
+
+    Returns the last slot of each cluster's log, also for the retired clusters.
+    """
     name, states = "the state that the nodes sent", {}
     for own, stream in streams.items():
         starts = range(0, len(stream), CHUNK_STREAM_BYTES)
@@ -295,7 +301,10 @@ async def _require_quorums(command: sealing.Sealing) -> None:
 
 
 def _with_adopted(command: sealing.Sealing, contents: Contents, report: Report) -> Topology:
-    """The bank's topology after the restore. The uploads will fit only that, so the list must not change."""
+    """Add the backup's clusters that the bank never had to ``command``, and return the new topology.
+
+    The uploads will fit only that topology, so the command gives up if a cluster comes or goes meanwhile.
+    """
     before, check = command.topology, command.when_sealed
     command.adopted = folding.adopted(contents, before)
     after = before.with_clusters((*before.listed, *command.adopted))

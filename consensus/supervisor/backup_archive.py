@@ -59,7 +59,7 @@ class Archive:
             return self._zip.getinfo(member).file_size
 
     def pieces(self, member: str, piece_bytes: int = PIECE_BYTES) -> Iterator[bytes]:
-        """Each piece but the last has ``piece_bytes``."""
+        """Yield the content of ``member`` in pieces. Each piece but the last has ``piece_bytes``."""
         with self.reporting_damage(), self._zip.open(member) as file:
             while piece := file.read(piece_bytes):
                 yield piece
@@ -79,7 +79,7 @@ class Archive:
 
     @contextmanager
     def reporting_damage(self) -> Iterator[None]:
-        """Also for the code that decodes a member."""
+        """Turn the block's errors from damaged data into :class:`BackupError`. Use it around decoding too."""
         try:
             yield
         except _DAMAGE as error:
@@ -130,7 +130,7 @@ def opened(path: Path) -> Iterator[Archive]:
 
 @contextmanager
 def drafted(path: Path) -> Iterator[Draft]:
-    """The draft takes the place of ``path`` if the block ends without an exception, and it reads back."""
+    """Yield a new draft. It replaces ``path`` if the block raises nothing and its checksums are right."""
     hidden = path.with_name(f".{secrets.token_hex(8)}{_DRAFT_SUFFIX}")
     _delete_abandoned_drafts(path.parent)
     with _writing(path):
@@ -154,7 +154,10 @@ def drafted(path: Path) -> Iterator[Draft]:
 
 
 def _delete_abandoned_drafts(folder: Path) -> None:
-    """A draft is locked from before its first byte until its process ends."""
+    """Delete the drafts that killed backups have left in ``folder``.
+
+    A draft in use is empty or locked: its process locks it before the first byte, and until it ends.
+    """
     for draft in folder.glob(f".*{_DRAFT_SUFFIX}"):
         with suppress(OSError), draft.open("r+b") as file:
             if draft.stat().st_size:

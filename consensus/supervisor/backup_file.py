@@ -49,7 +49,10 @@ class Backup(NamedTuple):
 
 
 class Cut(msgspec.Struct, frozen=True):
-    """``slots`` has each cluster's last slot before the cut. Releases up to 0.6 name no ``bank``."""
+    """The cut at which a backup was taken. ``slots`` has each cluster's last slot before the cut.
+
+    Releases up to 0.6 name no ``bank``.
+    """
 
     incarnation: int
     number: int

@@ -64,7 +64,10 @@ def _member(cluster: ClusterId, part: Span) -> str:
 async def save(
     fleet: AdminClient, cut: Cut, last_slots: Mapping[ClusterId, Slot], draft: Draft, report: Report
 ) -> None:
-    """Add each log up to its last slot. All are read at once, since each goes on dropping its oldest."""
+    """Add each cluster's history to ``draft``, up to its slot in ``last_slots``.
+
+    All clusters are read at the same time, since the nodes go on dropping their oldest slots.
+    """
     report("The clusters send their history.")
     progress = _Progress(report, "The history is being saved", sum(last_slots.values()))
     copies = {
@@ -122,7 +125,10 @@ async def _save_cluster(
 
 
 def _require_lasting(gap: Missing, replicas: Replicas, at_first: list[Holdings]) -> None:
-    """A backup needs only a majority. But it must not lack slots because nodes went away while it ran."""
+    """Raise BackupError if ``gap`` may exist only because nodes stopped answering during the backup.
+
+    Nodes that were down from the start are no error, since a backup needs only a majority.
+    """
     if gap.cause != "unreachable":
         return
     has_majority = len(replicas.holdings) >= majority(len(replicas.nodes))
@@ -135,7 +141,10 @@ def _require_lasting(gap: Missing, replicas: Replicas, at_first: list[Holdings])
 
 
 def _inventory(parts: list[Span], heard: list[Holdings], last: Slot, incarnation: int) -> Inventory:
-    """A restored log uses the slots after ``last`` anew, so nothing may be said of them."""
+    """Describe a saved history: its parts, and what the nodes (``heard``) know about its gaps.
+
+    A restored log uses the slots after ``last`` anew, so the description must say nothing about them.
+    """
     excuses = widest(*(holdings.excuses for holdings in heard))
     times = merged(*(holdings.times for holdings in heard))
     return Inventory(
@@ -153,7 +162,7 @@ def _inventory(parts: list[Span], heard: list[Holdings], last: Slot, incarnation
 
 
 def verify_all_else(archive: Archive) -> None:
-    """A damaged history must not keep the rest of a backup from being restored."""
+    """Check the checksums of all members but the history's, whose damage must not prevent a restore."""
     archive.verify(lambda member: not member.startswith(_PREFIX))
 
 
@@ -183,7 +192,10 @@ async def upload(
     nodes: Collection[NodeId],
     report: Report,
 ) -> None:
-    """Send the histories that belong to ``state`` to ``nodes``, which have it under the command's ``id``."""
+    """Send the history of cluster ``own``, and those of the retired clusters in ``state``, to ``nodes``.
+
+    The nodes must already have received ``state`` under the ``id`` of the restore.
+    """
     send = partial(_upload_log, fleet, archive, id, nodes, report)
     if own in inventories:
         await send(own, Parcel(inventories[own], []))

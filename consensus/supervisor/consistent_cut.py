@@ -190,7 +190,10 @@ async def _last_cut(
     nodes_of: Callable[[Cluster], Sequence[NodeId]],
     pending_clusters: list[ClusterId],
 ) -> _LastCut:
-    """The last cut in a state that has all that the cluster has acknowledged so far."""
+    """Ask the cluster's confirmed leader for the number of its latest cut.
+
+    That leader's state includes everything that the cluster has acknowledged so far.
+    """
     while True:
         if leader := await _confirmed_leader(cluster, ask, nodes_of(cluster)):
             # Any cut number will do, because every reply gives the node's latest cut in "last".

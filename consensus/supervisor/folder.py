@@ -183,7 +183,10 @@ class DataFolder:
             self.store_created(self.created_nodes() | {node})
 
     def store_created(self, nodes: set[NodeId]) -> None:
-        """Only a new bank may leave out a node that was recorded before."""
+        """Replace the record of the nodes that have created their subfolder.
+
+        Only a new bank may leave out a node that was recorded before.
+        """
         with self._translate_os_errors():
             write_durably(self._created_path, json.dumps({"nodes": sorted(nodes)}) + "\n")
         self._created_nodes = nodes
@@ -253,7 +256,10 @@ def _hash_of(data: bytes) -> str:
 
 
 def _fits(stored: Topology, wanted: Topology) -> bool:
-    """Without ``init``, the nodes of an added cluster would take themselves for a new bank."""
+    """Whether the bank that has the topology ``stored`` may start with ``wanted``.
+
+    Clusters may be added, but only with ``init``. Otherwise their nodes would start a new bank.
+    """
     return _fixed_parts(stored) == _fixed_parts(wanted) or (wanted.init and _has_grown(stored, wanted))
 
 

@@ -53,14 +53,17 @@ def adopted(contents: Contents, topology: Topology) -> tuple[Cluster, ...]:
 
 
 def needs_folding(contents: Contents, topology: Topology) -> bool:
-    """Also if a cluster was retiring. It is open again afterwards, unless the bank has retired it since."""
+    """Whether one of the backup's clusters has another heir in the bank, or was retiring at the cut.
+
+    A cluster that was retiring is open again after the restore, unless the bank has retired it since.
+    """
     metadata = contents.metadata
     has_other_heir = any(topology.heir_of(id) != metadata.heir_of(id) for id in map(int, metadata.clusters))
     return has_other_heir or any(state.moves.last_batch for state in contents.states.values())
 
 
 def first_states(contents: Contents, topology: Topology) -> States:
-    """What each cluster that serves begins with. It uses up the states of ``contents``.
+    """The state with which each serving cluster begins. The states in ``contents`` are changed for this.
 
     Raises:
         BackupError: a folded bank would differ from the backup's.
@@ -121,7 +124,10 @@ def logs_in(states: States) -> dict[ClusterId, Retired]:
 
 
 def _place_accounts(contents: Contents, topology: Topology, states: States) -> dict[AccountId, Forward]:
-    """Returns where each account is, unless it has never moved. A fold counts as a move."""
+    """Put each account of the backup into the state of its new owner, in ``states``.
+
+    Returns the owner and the epoch of each account that has ever moved. A fold counts as a move.
+    """
     shards, owners = ShardMap(topology), {}
     shards.learn_births(next(iter(states.values())).births)
     epochs = _epochs(contents.states.values())
@@ -139,7 +145,10 @@ def _place_accounts(contents: Contents, topology: Topology, states: States) -> d
 
 
 def _epochs(states: Iterable[BankState]) -> dict[AccountId, int]:
-    """Of the accounts that have moved. Only its forward has the epoch of one that is in flight."""
+    """The epoch of each account that has moved.
+
+    For an account in flight, only the source's record of where it went (its *forward*) has the new epoch.
+    """
     claims: list[tuple[AccountId, int]] = []
     for state in states:
         claims += (each for each in zip(state.accounts.ids, state.accounts.epochs, strict=True) if all(each))
@@ -148,7 +157,11 @@ def _epochs(states: Iterable[BankState]) -> dict[AccountId, int]:
 
 
 def _take_sessions(state: BankState, own: ClusterId, sources: Mapping[ClusterId, BankState]) -> None:
-    """Those of other clusters arrive as in a last batch: unopened, and with a mark if some may be gone."""
+    """Fill ``state`` with the sessions of ``sources``, the backup's states that cluster ``own`` takes.
+
+    The sessions of other clusters arrive as in a last batch: they are not open, and ``state`` is marked as
+    forgetful if their source may have evicted some.
+    """
     if own in sources:
         state.sessions = {
             id: Session.of_columns(id, *each.columns()) for id, each in sources[own].sessions.items()

@@ -42,9 +42,10 @@ async def keep(
 
 
 async def _last_given(fleet: AdminClient, command: Sealing) -> AccountId:
-    """The last id, if every opening commits that is in some node's log, and that no node has applied.
+    """Pause openings on all nodes, and return the highest id that the bank may have given out.
 
-    Each acknowledged opening is in a majority's logs, but no single node need have them all.
+    An opening that is in some node's log, but that no node has applied, is assumed to commit. Each
+    acknowledged opening is in a majority's logs, but no single node need have them all.
     """
     answers = await asyncio.gather(*(fleet.ask_one(node, "pause_openings") for node in command.nodes))
     replies = [(node, each) for node, each in zip(command.nodes, answers, strict=True) if each is not None]
@@ -72,7 +73,10 @@ async def _has_seen_all(fleet: AdminClient, command: Sealing, contents: Contents
 
 
 def _add(states: dict[ClusterId, BankState], last: AccountId) -> None:
-    """The ids go to the opener, or to any cluster with accounts if the opener was changing."""
+    """Add empty accounts up to the id ``last`` to ``states``.
+
+    They go to the opener, or to the cluster with the most accounts if the opener was changing.
+    """
     own = max(states, key=lambda each: (states[each].is_opener, len(states[each].accounts)))
     home = states[own]
     openings.begin(home)

@@ -71,7 +71,7 @@ class GrowthStatus(msgspec.Struct, frozen=True):
 
 
 class Processes(Protocol):
-    """The supervisor."""
+    """What :class:`Growth` needs from the supervisor."""
 
     def run_node(self, node: NodeId) -> None: ...
 
@@ -223,7 +223,7 @@ class Growth:
             raise GrowthError(f"cluster {unfinished.id} is being added; finish that first")
 
     def end_resizing(self, cluster: ClusterId) -> None:
-        """Both clusters stay."""
+        """Forget that another cluster is to take the place of ``cluster``. Both clusters stay in the bank."""
         self._store([replace(each, replaces=0) if each.replaces == cluster else each for each in self._added])
 
     async def _begin_or_continue(self, key: str, size: int, replaces: ClusterId = 0) -> ClusterId:
@@ -252,7 +252,10 @@ class Growth:
 
     @contextlib.contextmanager
     def _experiments_kept_out(self, what: str, title: str) -> Iterator[None]:
-        """An experiment has its own copy of the topology, and its own plans for the nodes."""
+        """Hold the experiment lock within the block; raises GrowthError if an experiment has it.
+
+        An experiment has its own copy of the topology, and its own plans for the nodes.
+        """
         about = {"what": what, "title": title, "path": ""}
         lock = experiment_lock.claim(self._bank.folder.path, about)
         if not isinstance(lock, experiment_lock.ExperimentLock):
@@ -263,7 +266,11 @@ class Growth:
             lock.release()
 
     def _extend_topology(self, listed: Topology, key: str, size: int, replaces: ClusterId) -> ClusterId:
-        """``listed`` has the bank's own list, in which a restore may have used further ids."""
+        """Record a new cluster of ``size`` nodes, add it to the stored topology, and return its id.
+
+        ``listed`` has the nodes' own list of clusters, in which a restore may have used ids that the file
+        lacks.
+        """
         file = self._bank.topology
         further = (cluster for cluster in listed.retired if cluster.id not in file.listed_by_id)
         before = file.with_clusters([*file.listed, *further])
@@ -315,7 +322,9 @@ class Growth:
         return "no cluster was added to this bank or retired, so a plain reset is enough"
 
     async def decide_start_over(self, bank: str, stop_nodes: Callable[[], None]) -> start_over.NewBank:
-        """``stop_nodes`` is called while experiments, backups, restores and resets are still kept out.
+        """Record that the bank with the identity ``bank`` is to be replaced by a new one, and stop its nodes.
+
+        ``stop_nodes`` is called while experiments, backups, restores and resets are still kept out.
 
         Raises:
             GrowthError, StartOverError: nothing was done.
@@ -344,7 +353,7 @@ class Growth:
     # --- the steps -----------------------------------------------------------------------
 
     def _start(self, held: contextlib.AsyncExitStack) -> None:
-        """The task releases ``held``."""
+        """Start the task that adds the cluster. That task releases ``held``."""
         self._failure, self._step = "", "its nodes start"
         self._task = asyncio.create_task(self._run(held), name="add a cluster")
 
@@ -372,7 +381,10 @@ class Growth:
         self._report(self._failure)
 
     async def _form(self) -> None:
-        """A node that dies meanwhile is started again, and ``form`` waits for it."""
+        """Start the nodes of the incomplete clusters, form these clusters, and wait for their leaders.
+
+        A node that dies meanwhile is started again, and ``form`` waits for it.
+        """
         topology = replace(self._bank.topology, init=True)
         unfinished = [topology.cluster_by_id[each.id] for each in self._added if not each.is_complete]
         self._announce("its nodes start")

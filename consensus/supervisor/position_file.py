@@ -122,7 +122,7 @@ class PositionFile:
         self._files.sync_folder(path.parent)
 
     def note_pending(self, path: Path, export: Export) -> Piece:
-        """Call it once :meth:`hidden_file` has been written."""
+        """Step 2: record the hidden file as pending. Call this once :meth:`hidden_file` has been written."""
         end = export.end
         piece = Piece(
             str(path.resolve()), end.bank, end.incarnation, export.began_anew, export.transfers, export.gaps
@@ -132,9 +132,10 @@ class PositionFile:
         return piece
 
     def complete(self, report: Callable[[Piece], None]) -> bool:
-        """Name the pending file, and advance. If it is gone or its name is taken, stay, and return False.
+        """Give the pending file its name, and advance the position.
 
-        ``report`` is called before the position forgets the piece, so that no kill hides its gaps.
+        If the file is gone or its name is taken, the position stays, and the result is False. ``report`` is
+        called before the position forgets the piece, so that a kill cannot hide the piece's gaps.
         """
         pending = self._stored.pending
         assert pending is not None
@@ -177,7 +178,7 @@ class PositionFile:
         self._stored = document
 
     def _delete_leftovers(self) -> None:
-        """Those of a position that was being written, and the newest hidden file unless it is pending."""
+        """Delete what a killed export has left: drafts of the position, and a hidden file not yet pending."""
         for path in self._path.parent.iterdir():
             if re.fullmatch(rf"\.{re.escape(self._path.name)}\.[0-9a-f]{{8}}\.new", path.name):
                 path.unlink()
@@ -202,7 +203,7 @@ class PositionFile:
 
 
 def _add_name(hidden: Path, path: Path) -> bool:
-    """False if the name is taken."""
+    """Give the file ``hidden`` the name ``path``. Returns False if that name is taken."""
     try:
         os.link(hidden, path)
     except OSError:  # it is taken, or this file system has no hard links

@@ -73,9 +73,9 @@ def runbank(
 
 @asynccontextmanager
 async def served_bank(topology: Topology, *, ambient: bool | None = False) -> AsyncIterator[ServedBank]:
-    """Run a temporary bank and its site, from when each cluster has a leader with a majority.
+    """Run a temporary bank and its site. The block begins when each cluster has a leader with a majority.
 
-    With ``ambient`` None, the bank has the ambient traffic that nobody asks for.
+    ``ambient`` turns the ambient traffic on or off. With None, the default of ``runbank`` applies.
     """
     with temporary_folder() as folder:
         data_path, topology_path = folder / "data", folder / "nodes.yaml"

@@ -52,7 +52,10 @@ class _Answer(NamedTuple):
 
 
 class Merged(msgspec.Struct):
-    """The site's answer to a chunk. A disputed key is settled if the chunk comes again after the restore."""
+    """The site's answer to a chunk of the books.
+
+    If it ``has_disputes`` about keys, the chunk must be sent again after the restore, which settles them.
+    """
 
     has_disputes: bool
     added_people: list[str]
@@ -71,7 +74,10 @@ class Site:
         """False for a bank that has never had a site, such as a shell's."""
 
     async def ask(self, body: bytes | None = None, **query: str | int) -> _Answer:
-        """Raises SiteError. Every request may be repeated, so a failure of the site does no harm."""
+        """Send a request to the sites in turn, until one answers. Raises SiteError if none does in time.
+
+        Every request is safe to repeat, so a failure of the site does no harm.
+        """
         deadline_s = time.monotonic() + PATIENCE_S
         while True:
             failures, may_pass = [], False
@@ -127,7 +133,10 @@ def _throttled(report: Report) -> Report:
 
 
 async def save(site: Site, draft: Draft, report: Report) -> None:
-    """Call it after the cut. After a SiteError, the backup has the chunks that had come, or none."""
+    """Add the site's books to ``draft``. Call this after the cut.
+
+    After a SiteError, the draft has the chunks that had arrived, or none.
+    """
     report("The site sends its keys, references and paid files.")
     end, head = await site.ask(cursor="end"), await site.ask(cursor="head")
     draft.add(HEAD_MEMBER, head.data)
@@ -164,7 +173,7 @@ class Restoration:
         await self._send(self._chunks(None), incarnation=0)
 
     async def conclude(self, incarnation: int) -> None:
-        """``incarnation`` is that of the restored bank."""
+        """Send the disputed chunks again, now that the bank is restored and has begun ``incarnation``."""
         await self._send(self._chunks(self._disputed.copy()), incarnation)
 
     def _chunks(self, numbers: set[int] | None) -> Iterator[tuple[int, bytes]]:

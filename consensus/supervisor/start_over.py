@@ -148,7 +148,10 @@ def _renew_node(folder: DataFolder, topology: Topology, node: NodeId, new: NewBa
 
 
 def _delete_node(folder: DataFolder, node: NodeId) -> None:
-    """Its lock is taken too, since the node of a supervisor that was just killed may still be running."""
+    """Delete what a node has written, and its folder if nothing else is in it.
+
+    The node's lock is taken first, since the node of a supervisor that was just killed may still be running.
+    """
     with closing(NodeFolder(folder.path, node, BALLOT_NONE, segment_bytes=0)) as own:
         _delete_data(own.path)
     for path in stamp.paths(own.files, own.path):
@@ -173,7 +176,7 @@ def _banks_of(folder: DataFolder, nodes: list[NodeId]) -> set[str]:
 
 
 def _bank_of(node_folder: Path) -> str:
-    """Empty if the node has yet to learn its bank, or if its label is damaged."""
+    """The bank's identity in a node's label; empty if the node has none yet, or if the label is damaged."""
     try:
         return label.read(Files(), node_folder).bank
     except NewerData:
@@ -183,7 +186,7 @@ def _bank_of(node_folder: Path) -> str:
 
 
 def _highest_incarnation(folder: DataFolder, nodes: list[NodeId]) -> int:
-    """The disks know it also while nodes are down."""
+    """The highest incarnation in the folders of ``nodes``, which can be read even while nodes are down."""
     paths = (path for node in nodes for path in folder.path.glob(f"node-{node}/incarnation-*"))
     numbers = (path.name.removeprefix("incarnation-") for path in paths)
     return max(map(int, filter(str.isdecimal, numbers)), default=0)

@@ -418,7 +418,7 @@ class Supervisor:
 
     async def _start_over(self, bank: str) -> dict[str, Any]:
         def kill_nodes() -> None:
-            """Before the answer, so that the old bank acknowledges no transfer after it."""
+            """Kill the nodes before the request is answered, so that the old bank confirms nothing later."""
             self._starts_over.set()
             for process in self.processes.values():
                 try:
