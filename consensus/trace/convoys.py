@@ -61,13 +61,16 @@ class _Convoy:
 
 
 class MemberSteps:
-    """Nodes report at different times, so a step may arrive before or after the news of who shares it."""
+    """Derives the trace events of a convoy's members from those of the convoy.
+
+    Nodes report at different times, so a step may arrive before or after the events that name the members.
+    """
 
     def __init__(self) -> None:
         self._convoys: dict[str, _Convoy] = {}
 
     def added_to(self, events: Iterable[TraceEvent]) -> list[TraceEvent]:
-        """``events``, which need not be valid, with the steps of members that follow from them."""
+        """Return ``events``, with the members' steps that follow from them. The events need not be valid."""
         result: list[TraceEvent] = []
         for event in events:
             tx = event.get("tx")

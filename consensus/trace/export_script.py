@@ -59,7 +59,10 @@ def acts(events: Iterable[TraceEvent]) -> Iterator[Act]:
 
 
 def _transaction_act(event: TraceEvent) -> Act:
-    """``from``, ``to`` and ``amt`` only summarize the legs. Raises TraceError if the legs are malformed."""
+    """The action for a transaction's event. Raises TraceError if the event's legs are malformed.
+
+    The legs decide whether it is a transfer, since ``from``, ``to`` and ``amt`` only summarize them.
+    """
     transfer = {name: event[name] for name in ("from", "to", "amt")}
     flat_legs = event.get("legs") or []
     if len(flat_legs) % 2 or any(type(value) is not int for value in flat_legs):
@@ -72,7 +75,7 @@ def _transaction_act(event: TraceEvent) -> Act:
 
 
 def _left_out_comment(act: Act) -> str:
-    """Has no commas, so that it stays one cell of a CSV file."""
+    """The comment for a transaction that a format cannot express. It has no commas, to stay one CSV cell."""
     legs = " ".join(f"{account}:{delta:+}" for account, delta in act.args["legs"])
     return f"# left out because only the REST export can send its legs: {legs}"
 

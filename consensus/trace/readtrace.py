@@ -37,7 +37,7 @@ _LEVEL_NAMES: Final = {int(level): level.name.lower() for level in Level}
 
 
 class ReadTrace:
-    """Call it only while a watcher has level 1 or above."""
+    """Records one node's reads and their messages. Call it only while a watcher has level 1 or above."""
 
     def __init__(self, me: NodeId, tell: EventReporter, clock: Clock = SYSTEM) -> None:
         self._me = me
