@@ -16,7 +16,7 @@ def check(history: History) -> list[Anomaly]:
 
 
 def last_opened_before(history: History) -> Callable[[int], int]:
-    """For any time, the highest id that was initial, or whose opening had been answered by then."""
+    """A function from a time to the highest id known by then: an initial one, or of an answered opening."""
     answered = sorted((each.end_ns, max(each.reported_accounts)) for each in _committed(history))
     times = [end_ns for end_ns, _ in answered]
     lasts = list(accumulate((last for _, last in answered), max, initial=max(history.genesis)))

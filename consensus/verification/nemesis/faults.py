@@ -177,7 +177,10 @@ class Injector:
         return template.format(node, fault), undo
 
     async def _heal(self, source: NodeId, target: NodeId) -> None:
-        """``source`` may have a fault of its own for a while, and would then keep this one for good."""
+        """Heal the link from ``source`` to ``target``, and retry while ``source`` does not answer.
+
+        ``source`` may be down with another fault for a while. Without retries, its link would stay broken.
+        """
         deadline_s = time.monotonic() + REJOIN_TIMEOUT_S
         while True:
             try:

@@ -18,7 +18,10 @@ NEWEST: Final = 6
 
 
 class Newcomers:
-    """``opener`` is another client than the recorder's, which so has an old map. ``funders`` pay first."""
+    """The load that opens accounts, and pays between them and the existing accounts ``funders``.
+
+    ``opener`` is the client that opens them. The recorder has another, whose shard map is thus out of date.
+    """
 
     def __init__(
         self, recorder: Recorder, opener: BankClient, funders: list[AccountId], random: Random

@@ -133,7 +133,10 @@ class Outcome(msgspec.Struct):
         return dict(sorted(Counter(fault.kind for fault in self.faults).items()))
 
     def commits_over_time(self, spans: int = 60) -> tuple[list[int], float]:
-        """The probes' commits in each of equal spans, and the second of the run at which the last ends."""
+        """Divide the run into ``spans`` equal periods, and count the probes' commits in each.
+
+        Returns the counts, and the seconds from the start of the run to the end of the last period.
+        """
         until_s = max(gaps[-1].end_s for gaps in self.gaps.values()) - self.started_s
         counts = [0] * spans
         for gaps in self.gaps.values():
@@ -173,7 +176,10 @@ class Outcome(msgspec.Struct):
 
 
 def _further_faults(gap: Gap, faults: list[Period]) -> list[Gap]:
-    """The durations of the faults in ``gap``, except the first: a majority must overcome that one in time."""
+    """The periods of the faults that overlap ``gap``, except the first fault.
+
+    The first one excuses no delay, since a majority must overcome a single fault in time.
+    """
     durations = sorted(Gap(fault.begin_s, fault.undone_s) for fault in faults)
     return [one for one in durations if one.begin_s < gap.end_s and one.end_s > gap.begin_s][1:]
 

@@ -85,7 +85,7 @@ class Recorder:
         return result
 
     async def open_accounts(self, client: BankClient, count: int) -> None:
-        """If the answer is lost, a resolve asks for it once."""
+        """Open ``count`` accounts, and record that. If the outcome is unknown, one resolve asks for it."""
         self.operation_count += 1
         name = f"open-{self.operation_count}"
         self.events.append(Event(name, "invoke", OPEN, name, time.monotonic_ns(), count=count))

@@ -82,7 +82,7 @@ def over_rest(rest: RestClient, path: str, body: Any, key: str) -> Ask:
 
 
 class Books:
-    """Every request that has touched some accounts. New ones use ``accounts``."""
+    """Sends random payments among ``accounts``, and keeps each request and its answer in ``entries``."""
 
     def __init__(
         self, client: BankClient, rest: RestClient | None, accounts: list[AccountId], random: Random

@@ -258,7 +258,10 @@ class _Run:
             await asyncio.sleep(BULK_INTERVAL_S)
 
     async def _move_accounts(self, admin: AdminClient, accounts: list[AccountId], random: Random) -> None:
-        """Ask a cluster to give up those of some accounts that it owns. The bank finishes what it begins."""
+        """Periodically ask a random cluster to move a few random ``accounts``, if it owns them, to another.
+
+        Nothing waits for a move, since the bank finishes each one that it begins.
+        """
         clusters, plan = self._bank.topology.clusters, random.randbytes(16).hex()
         for part in itertools.count():
             await asyncio.sleep(MOVE_INTERVAL_S)
