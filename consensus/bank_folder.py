@@ -21,7 +21,7 @@ FREE_BYTES_MIN: Final = 16 << 20
 
 
 def lock(fd: int) -> None:
-    """Lock ``fd`` exclusively. A shared lock is only :func:`is_locked` at work, so that is waited for.
+    """Lock ``fd`` exclusively. Waits for a shared lock, since only :func:`is_locked` takes one, briefly.
 
     Raises:
         BlockingIOError: another process holds the exclusive lock.
@@ -86,7 +86,10 @@ class HeldFolder:
             return error.errno in (errno.ENOENT, errno.ESTALE)  # how network file systems say it
 
     async def until_deleted(self, poll_s: float = 1.0) -> str:
-        """Returns a sentence for the user. Writes to the files that are still open would be lost."""
+        """Wait until the folder is deleted, and return a sentence that tells the user so.
+
+        From then on, writes to the files that are still open would be lost.
+        """
         while not self.is_deleted():  # noqa: ASYNC110  (no portable notification exists)
             await asyncio.sleep(poll_s)
         return f"the data folder {self._path} was deleted, so nothing more can be stored"

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 
 def rank(count: int, percent: float) -> int:
-    """The smallest of ``count`` values has rank 1."""
+    """The position of a percentile among ``count`` sorted values. The smallest value has position 1."""
     return max(1, math.ceil(round(percent * count / 100, 6)))  # 99.9 % of 1,000 must be 999 in floats, too
 
 

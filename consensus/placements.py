@@ -19,13 +19,13 @@ class RingPoint(NamedTuple):
 
 
 def hash_of(name: str, seed: int) -> int:
-    """A number below ``HASHES``."""
+    """A seeded hash of ``name``, below ``HASHES``."""
     digest = hashlib.blake2b(name.encode(), digest_size=4, salt=seed.to_bytes(4)).digest()
     return int.from_bytes(digest, "little")
 
 
 def by_ranges(names: Sequence[str], clusters: int) -> list[int]:
-    """The sorted names are cut into equal ranges."""
+    """The cluster of each name, when the sorted names are cut into ranges of equal size."""
     are_numbers = all(map(str.isdecimal, names))
     order = sorted(names, key=lambda name: (are_numbers and len(name), name))
     ranks = {name: rank for rank, name in enumerate(order)}
@@ -37,7 +37,10 @@ def by_hash(names: Sequence[str], clusters: int, seed: int) -> list[int]:
 
 
 def ring_of(clusters: int, seed: int, points: int = POINTS_PER_CLUSTER) -> list[RingPoint]:
-    """A cluster's points do not depend on the other clusters, so a new one takes accounts only for itself."""
+    """The ring for consistent hashing: ``points`` points for each cluster, sorted by their hashes.
+
+    A cluster's points do not depend on the other clusters, so a new cluster takes accounts only for itself.
+    """
     return sorted(
         RingPoint(hash_of(f"cluster {cluster} point {point}", seed), cluster)
         for cluster in range(clusters)

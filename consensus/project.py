@@ -44,7 +44,7 @@ def command(words: str = "") -> str:
 
 
 def shell_word(word: str | Path) -> str:
-    """Text cannot hold a path that is not UTF-8, so the shell has to make the bytes of such a word."""
+    """Quote ``word`` for a shell. Bytes that are not UTF-8 cannot be printed, so ``printf`` makes them."""
     data = os.fsencode(word)
     try:
         return shlex.quote(data.decode())
