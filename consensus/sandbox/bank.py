@@ -1,5 +1,7 @@
 """A bank in which time passes one happening after the other, and stops whenever its caller wants.
 
+A *happening* is the arrival of messages, the firing of a timer, or a request of the client.
+
 A disk write completes at once, unless the disk is stalled. A visitor who watches the disks also sees the
 instant between a message that has left too early and its write. All clocks run together, but a move may put
 one node's clock forward, which is how its timer is made to fire.
@@ -65,7 +67,11 @@ SENT_EARLY: Final[dict[str, type[Message]]] = {
 
 
 class Bank(ManualCluster):
-    """If the caller has switched a ``rule`` off, only the damage is looked for."""
+    """The sandbox's simulated bank, with its network and its client.
+
+    If the caller has switched a safety ``rule`` off, the invariants are not checked. The bank then looks only
+    for the resulting damage (see ``damage.py``).
+    """
 
     policy = WaitDie
     """It forms no convoys, and so shows plain two-phase commit."""
@@ -175,11 +181,11 @@ class Bank(ManualCluster):
         return replica is not None and replica.leader is not None
 
     def replicas_of(self, cluster: Cluster) -> dict[NodeId, Replica]:
-        """Those that are up."""
+        """The replicas of the cluster's nodes that are up."""
         return {node: replica for node in cluster.members if (replica := self.nodes[node].replica)}
 
     def leader_of(self, cluster: Cluster) -> Replica | None:
-        """Of two nodes that believe that they lead, the one with the higher ballot."""
+        """The cluster's leader, if any. If several nodes believe that they lead, the highest ballot wins."""
         leaders = [replica for replica in self.replicas_of(cluster).values() if replica.leader is not None]
         return max(leaders, key=lambda replica: replica.acceptor.promised, default=None)
 
@@ -205,7 +211,10 @@ class Bank(ManualCluster):
         return {slot: value for slot, value in values.items() if value}
 
     def with_effect(self, cluster: ClusterId, slot: Slot, deed: Mark) -> Mark:
-        """An entry can be chosen and yet do nothing: for lack of money, or because of a move or a lock."""
+        """Returns the mark ``deed``, flagged ``isVoid`` if its entry was applied and did nothing.
+
+        An entry can be chosen and yet do nothing: for lack of money, or because of a migration or a lock.
+        """
         may_fail = deed["word"] in ("transfer", "prepare", "freeze")
         is_applied = slot <= self.ahead[cluster].slot
         is_void = may_fail and is_applied and (cluster, slot, deed["tx"]) not in self.effective
@@ -221,7 +230,7 @@ class Bank(ManualCluster):
         return self.nodes[node].up and not self.nodes[node].disk.dirty
 
     def deposes(self, trip: Trip) -> bool:
-        """Whether it is a leader's routine message, on its way to one that leads in a lower ballot."""
+        """Whether ``trip`` is a leader's routine message that will reach a leader of a lower ballot."""
         target = self.nodes[trip.target].replica
         return (
             isinstance(trip.message, Heartbeat | Commit | NewViewNotice)
@@ -232,7 +241,7 @@ class Bank(ManualCluster):
         )
 
     def _may_prepare(self, cluster: ClusterId, request: Request) -> bool:
-        """Whether the request is in a node's memory or log there, or is about to arrive."""
+        """Whether a node of ``cluster`` has the request in its memory or log, or will soon receive it."""
         tx = TxId(SESSION, request.number)
         nodes = [node for node, home in self.topology.cluster_by_node.items() if home.id == cluster]
         replicas = [replica for node in nodes if (replica := self.nodes[node].replica)]
@@ -304,7 +313,7 @@ class Bank(ManualCluster):
         return super().sync(node)
 
     def _start_write(self, node: NodeId) -> None:
-        """An acceptance counts from the moment at which it is on disk."""
+        """Start the node's disk write, and count the acceptances in it, which may make values chosen."""
         disk, cluster = self.nodes[node].disk, self.topology.cluster_by_node[node]
         history = self.acceptances[cluster.id]
         disk.start_write()
@@ -423,7 +432,10 @@ class Bank(ManualCluster):
             self.settle(node)
 
     def land(self, trips: Iterable[Trip], crashes: bool = False) -> None:
-        """What shares a link arrives as one frame. If it ``crashes``, the receiver dies before its write."""
+        """Deliver ``trips``. The messages from one sender to one receiver arrive as one frame.
+
+        With ``crashes``, each receiver dies before its disk write, and restarts.
+        """
         frames: dict[tuple[NodeId, NodeId], list[Trip]] = {}
         for trip in trips:
             if self.reaches(trip.source, trip.target):
@@ -452,7 +464,10 @@ class Bank(ManualCluster):
                 request.obstacle = stale_map or freeze_among(states, request.accounts)
 
     def _note_arrival(self, replica: Replica, message: Message) -> None:
-        """Only an established leader acts on a message from another cluster."""
+        """Note what captions need to know about an arriving message, such as why it will be ignored.
+
+        Only an established leader acts on a message from another cluster, so other replicas are skipped.
+        """
         if not replica.established:
             return
         state, log = replica.machine.state, self.acceptances[replica.ctx.cluster.id]
@@ -462,7 +477,7 @@ class Bank(ManualCluster):
             self.confirmed[replica.acceptor.promised, message.number] = is_locked
 
     def ask(self, request: Request, node: NodeId) -> None:
-        """The client reaches every node that is up, whatever is cut between the nodes."""
+        """Send the client's request to ``node``. Cuts between the nodes do not affect the client."""
         self.notes.append(Note("asked", node, request))
         self.request(node, self.client.send(self.now_us, request, node))
         self.settle(node)
@@ -510,7 +525,7 @@ class Bank(ManualCluster):
         self.kill(node)
 
     def write_checkpoint(self, node: NodeId) -> None:
-        """Begin one now, as the replica would after many more slots, and complete it."""
+        """Make ``node`` write a whole checkpoint now, as it would after many more slots."""
         sim_node, replica = self.nodes[node], self.replica(node)
         replica.checkpoints._begin(is_full=False)
         sim_node.capture = replica.ctx.out.checkpoint
@@ -519,7 +534,10 @@ class Bank(ManualCluster):
         self.checkpoints[node] += 1
 
     def unlock_by_hand(self, node: NodeId, account: AccountId) -> TxId:
-        """Returns who has held the lock. From now on, only the damage is looked for."""
+        """Release the lock on ``account`` at ``node``, and return the transaction that held it.
+
+        From now on, the invariants are not checked, and the bank looks only for the resulting damage.
+        """
         self.unlocked_by_hand.add(node)
         for each in self.nodes.values():
             cluster = self.topology.cluster_by_node[each.id]
@@ -567,9 +585,10 @@ def _confirms_a_copy(message: Message) -> TypeGuard[MoveReply | MoveActivate]:
 
 
 def _revive_overtaken_requests(paxos: Paxos) -> None:
-    """Keep primary order only if a decision is at stake. A revived request is no worse than a late one.
+    """Patch ``paxos`` to keep primary order only if it would drop a record that ends a two-phase commit.
 
-    So a new leader proposes an overtaken transfer again, as in textbook Paxos, and links keep their beats.
+    Otherwise a new leader proposes an older leader's transfer again, as in textbook Paxos. That is no worse
+    than a request that arrives late, and saved links keep their beats.
     """
     in_primary_order = paxos._in_primary_order
 

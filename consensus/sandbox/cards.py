@@ -78,7 +78,7 @@ def _waiters(moment: Moment, cluster: Cluster, account: AccountId) -> list[Mark]
 
 
 def _abort(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | None:
-    """What an abort of this happening means for the account."""
+    """The remark on the account's card if a transaction has just aborted: a change undone, or a shortage."""
     for node, fields in moment.events("tx.apply"):
         is_news = node in cluster.members and fields["s"] > moment.before.applied[cluster.id]
         # A node that restarts also applies the accounts' funding again, which is no request.
@@ -127,7 +127,10 @@ def _deadline(bank: Bank, cluster: Cluster, account: AccountId) -> Mark | None:
 
 
 def _older_copies(bank: Bank, cluster: Cluster, account: AccountId) -> Mark | None:
-    """The nodes that have another balance. Among several clusters, only those that were asked for it."""
+    """The remark on the account's card that names nodes whose balance differs from the newest one.
+
+    In a bank of several clusters, it names only nodes from which the client has read the account.
+    """
     requests = [each for each in bank.client.requests if not each.item and each.accounts == (account,)]
     newest = bank.ahead[cluster.id].accounts[account].balance
     older = {

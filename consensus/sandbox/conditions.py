@@ -53,7 +53,7 @@ def _event(example: str, count: Callable[..., int]) -> _Kind:
 
 
 class Claim(NamedTuple):
-    """``text`` is without the negation."""
+    """One claim of a condition, such as "n2 is down", or its negation. ``text`` omits the negation."""
 
     text: str
     kind: _Kind
@@ -65,11 +65,11 @@ class Claim(NamedTuple):
 
     @property
     def is_event(self) -> bool:
-        """That something has never happened is a state."""
+        """Whether the claim is about an event. The claim that an event never happened is about a state."""
         return self.kind.is_event and not self.is_negated
 
     def level(self, state: State) -> int:
-        """It rises whenever the event happens, or the state turns true."""
+        """A number that rises whenever the claim's event happens, or the claim turns true."""
         return int(self.kind.holds(state, **self.names) if self.is_event else self.holds(state))
 
     def obstacle(self, state: State) -> str:
@@ -95,7 +95,7 @@ class Condition(NamedTuple):
         return all(claim.holds(state) for claim in self.states)
 
     def obstacle(self, state: State) -> str:
-        """Why it cannot come true from now on. Empty if it can, or if that is not known."""
+        """Why the condition can no longer come true. Empty if it can, or if that is not known."""
 
         def is_spent(claim: Claim) -> bool:
             return claim.kind.lasts and not claim.is_event and claim.holds(state)

@@ -24,7 +24,10 @@ from consensus.sandbox.shape import Shape
 
 
 class Damage(NamedTuple):
-    """``harm`` is written on the card of the request ``letter``. The cards of ``account`` turn red."""
+    """Damage that was found: the ``facts`` for its caption, and where the picture shows it.
+
+    ``harm`` is written on the card of the request ``letter``. The cards of ``account`` turn red.
+    """
 
     facts: list[Fact]
     cluster: ClusterId = 0
@@ -91,7 +94,10 @@ class Watchman:
             self._check_reads()
 
     def after_step(self, states: States) -> None:
-        """With a rule of migration off, this takes the place of :meth:`after`."""
+        """Raise ``DamageError`` if an account has two owners or a stale copy, or a transfer has run twice.
+
+        With a rule of migration off, this takes the place of :meth:`after`.
+        """
         for find in (self._two_owners, self._stale_copies, self._second_runs):
             for damage in find(states):
                 raise DamageError(damage)
@@ -107,7 +113,10 @@ class Watchman:
                 yield Damage([fact("two_owners", clusters=serving, accounts=(name,))], account=name)
 
     def _stale_copies(self, states: States) -> Iterator[Damage]:
-        """From the flip on, the copy is all that there is of an account."""
+        """Find the accounts of flipped batches whose copy at the destination has a wrong balance.
+
+        That is damage, because from the flip on, the copy is all that there is of an account.
+        """
         for source, state in states.items():
             for number, batch in state.moves.batches.items():
                 arriving = states[batch.destination].moves.incoming.get((source, number))
@@ -139,7 +148,10 @@ class Watchman:
         return Damage([twice], letter=request.letter, harm="paid twice")
 
     def after_move(self, told: list[Fact]) -> None:
-        """A crash can erase the only trace of a yes. ``told`` describes the move."""
+        """Check both sides of each transfer after a move, since a crash can erase the only trace of a yes.
+
+        ``told`` describes the move, and opens the caption of any damage.
+        """
         try:
             for request in self._requests:
                 for payer, payee in product(request.payers, request.payees):
@@ -199,7 +211,7 @@ class Watchman:
             raise DamageError(Damage(facts, letter=request.letter, harm=f"{request.amount} {harm}"))
 
     def _home(self, account: AccountId) -> ClusterId:
-        """Accounts do not move while a rule of Paxos or two-phase commit is off."""
+        """The account's first owner. No account moves while a rule of Paxos or two-phase commit is off."""
         owner = self._shape.topology.initial_owner(account)
         assert owner is not None
         return owner.id
@@ -217,6 +229,9 @@ def _two_outcomes(request: Request) -> Damage:
 
 
 def _outcomes(states: States, request: Request) -> list[Outcome]:
-    """The different ones that the clusters have stored. One that has moved with its payer counts once."""
+    """The distinct outcomes that the clusters have stored for ``request``.
+
+    An outcome that has moved with its payer is in two clusters, and counts once.
+    """
     stored = [state.sessions[SESSION].outcomes.get(request.number) for state in states.values()]
     return [each for index, each in enumerate(stored) if each is not None and each not in stored[:index]]

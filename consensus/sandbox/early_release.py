@@ -11,7 +11,10 @@ from consensus.protocol.types import AccountId, Slot, TxId
 
 
 class LooseLocks(TwoPhaseState):
-    """Takes over from ``strict``, and lets a prepared transaction have fewer locks than legs."""
+    """A two-phase commit state in which a prepared transaction may hold fewer locks than it has legs.
+
+    It takes over the contents of the usual state, ``strict``.
+    """
 
     def __init__(self, strict: TwoPhaseState) -> None:
         vars(self).update(vars(strict))
@@ -30,7 +33,10 @@ class LooseLocks(TwoPhaseState):
 
 
 def release_early(replica: Replica, account: AccountId) -> TxId:
-    """Returns the former holder. Its change stays in the balance, and an abort will still subtract it."""
+    """Release the lock on ``account``, and return the transaction that held it.
+
+    That transaction's change stays in the balance, and an abort will still subtract it.
+    """
     state = replica.machine.state
     locks = state.cross = state.cross if isinstance(state.cross, LooseLocks) else LooseLocks(state.cross)
     holder = locks.release_early(account)

@@ -20,7 +20,7 @@ type _Doubts = dict[PeerRow, dict[ClusterId, Prepared]]
 
 
 class Ending(NamedTuple):
-    """``word`` stands at the end of a branch of the time line."""
+    """How a run has ended: a ``word`` for the end of its branch of the time line, and a caption's facts."""
 
     word: str
     facts: list[Fact]
@@ -62,7 +62,11 @@ def check_at_rest(bank: Bank) -> None:
 
 
 def ending_of(bank: Bank) -> Ending:
-    """Without replicas, who owns an account that has moved says more than the state of the logs."""
+    """How the run has ended, including where any migrated accounts are.
+
+    If each cluster is a single node, the owners of migrated accounts replace the remark that the logs are
+    equal.
+    """
     word, facts = _ending_of_requests(bank)
     moved = [each for each in whereabouts(bank) if each.kind != "owns" or bank.shape.is_unreplicated]
     is_trivial = moved and bank.shape.is_unreplicated and facts[-1].kind == "same_log"
@@ -110,7 +114,7 @@ def _who_is_blocked(bank: Bank, doubts: _Doubts) -> Iterator[Fact]:
 
 
 def _peers(bank: Bank, doubts: _Doubts) -> Iterator[Fact]:
-    """What asking the other participants has to do with the last of the blocked transactions."""
+    """Facts on whether asking the other participants can free the last of the blocked transactions."""
     attempt, parts = [*doubts.items()][-1]
     variants, txs = bank.variants, (letter_of(attempt.session, attempt.number),)
     knowing = [each for each, state in bank.ahead.items() if variants.decision_at(each, state, attempt)]

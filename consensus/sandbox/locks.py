@@ -9,7 +9,11 @@ from consensus.sandbox.scene import letter_of
 
 
 class Wait(NamedTuple):
-    """``is_older``: it holds a lock in another cluster, and wait-die lets it wait because of its age."""
+    """The request ``letter`` waits for ``account``, which the request ``holder`` has locked.
+
+    With ``is_older``, the waiter holds a lock in another cluster, and wait-die lets it wait because of its
+    age.
+    """
 
     letter: str
     account: AccountId

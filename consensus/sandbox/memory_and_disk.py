@@ -23,7 +23,10 @@ def has_this_picture(bank: Bank) -> bool:
 
 
 def storage_of(moment: Moment, node: NodeId, cards: list[Mark]) -> Mark:
-    """``cards`` are those of the cluster's accounts. A node that is down has no ``memory``."""
+    """The picture of a node's memory, log and checkpoint, and of the records that a crash has taken.
+
+    ``cards`` are the cards of the cluster's accounts. A node that is down has no ``memory``.
+    """
     bank = moment.bank
     replica, checkpoint = bank.nodes[node].replica, _checkpoint_on_disk(bank, node)
     has_started = replica is not None and node in dict(moment.noted("started"))
@@ -45,7 +48,7 @@ def storage_of(moment: Moment, node: NodeId, cards: list[Mark]) -> Mark:
 
 
 def redone_slots(bank: Bank, node: NodeId) -> list[Slot]:
-    """Those that a node which has just started has found on its disk, and applied again."""
+    """The slots that a node which has just started has found on its disk, and applied again."""
     replica = bank.replica(node)
     found = range(replica.checkpoint + 1, min(replica.applied, bank.last_slot_found[node]) + 1)
     return [slot for slot in _written(bank, node) if slot in found]
@@ -116,7 +119,10 @@ def _memory(bank: Bank, replica: Replica, cards: list[Mark]) -> Mark:
 
 
 def _account(bank: Bank, state: BankState, account: AccountId) -> Mark:
-    """``undo`` has a change for each prepared transfer. Only a lock keeps that to one."""
+    """The picture of an account in ``state``: its balance, its lock and its undo records.
+
+    ``undo`` has a change for each prepared transfer. There can be several only if a lock was released early.
+    """
     holder = state.cross.locks.get(account)
     undo = [
         {"tx": letter_of(*tx), "change": change}

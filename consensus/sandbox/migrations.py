@@ -20,9 +20,10 @@ def is_frozen(states: States, account: AccountId) -> bool:
 
 
 class Obstacle(NamedTuple):
-    """How a move holds a request up: ``accounts`` are frozen, or ``cluster`` was asked for them in vain.
+    """How a migration holds a request up: ``accounts`` are frozen, or ``cluster`` does not own them.
 
-    The protocol has one vote and one refusal for both. If neither is so any more, it was ``interrupted``.
+    The protocol has the same vote and the same refusal for both causes. If neither cause holds any more,
+    ``kind`` is ``interrupted``.
     """
 
     kind: Literal["frozen", "stale_map", "interrupted"]
@@ -36,12 +37,15 @@ def freeze_among(states: States, accounts: Iterable[AccountId]) -> Obstacle:
 
 
 def copies_in(state: BankState) -> list[MovedAccount]:
-    """Those that a destination has logged, and has neither activated nor dropped."""
+    """The copies of accounts that a destination has logged, and has neither activated nor dropped."""
     return [copy for batch in state.moves.incoming.values() for copy in batch.accounts]
 
 
 def stage_of(states: States, logs: Mapping[ClusterId, Acceptances], account: AccountId) -> Stage:
-    """Of the account's latest move. A move is decided when its entry is chosen, whoever knows that."""
+    """How far the account's latest migration has come; empty if there was none.
+
+    A migration counts as decided once its flip or rollback is chosen, whether or not a node knows that.
+    """
     moves = [
         (part, source, answer)
         for source, state in states.items()
@@ -61,7 +65,10 @@ def stage_of(states: States, logs: Mapping[ClusterId, Acceptances], account: Acc
 
 
 def _unapplied_decision(state: BankState, log: Acceptances, answer: PartAnswer) -> Stage:
-    """The first one counts, so the search ends at a gap."""
+    """The stage that a chosen but unapplied flip or rollback gives the batch, or else "undecided".
+
+    The first such entry in the log counts, so the search ends at a gap.
+    """
     slot = state.slot + 1
     while slot in log.chosen:
         for entry in decode_batch(log.chosen[slot].value).entries:

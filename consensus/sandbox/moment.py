@@ -47,7 +47,7 @@ class Before(NamedTuple):
 
 
 class Moment:
-    """It begins when this is made, and has the bank's notes from then on."""
+    """One happening. It begins when this object is created, and collects the bank's notes from then on."""
 
     def __init__(self, bank: Bank, move: str = "") -> None:
         self.bank = bank
@@ -69,7 +69,7 @@ class Moment:
 
     @property
     def is_routine(self) -> bool:
-        """Most happenings are heartbeats that no read waits for."""
+        """Whether only routine things have happened, such as heartbeats that no read waits for."""
         return all(map(_is_routine, self._notes))
 
     def noted(self, kind: str) -> list[tuple[NodeId, Any]]:
@@ -86,7 +86,7 @@ class Moment:
         return [(node, send.message) for node, send in self.noted("send") if type(send.message) is kind]
 
     def flights(self, kind: type[Message], source: NodeId = 0) -> list[Flight]:
-        """What was sent, once for each receiver."""
+        """The messages of this ``kind`` that ``source`` has sent (0: any node), once for each receiver."""
         return [
             Flight(node, target, send.message)
             for node, send in self.noted("send")
@@ -104,7 +104,7 @@ class Moment:
         ]
 
     def has_brought(self, trip: Trip) -> bool:
-        """Whether it has arrived in this happening."""
+        """Whether the message ``trip`` has arrived in this happening."""
         arrived = (trip.target, trip.message) in self.received(type(trip.message))
         return arrived and self.bank.arrivals.get(trip) == self.bank.now_us
 
@@ -115,14 +115,18 @@ class Moment:
         return len(self.bank.topology.cluster_by_node[node].members)
 
     def stage(self, node: NodeId) -> tuple[ClusterId, Slot]:
-        """Campaigns can fail for ever, each with a higher ballot. Until this changes, that is no news."""
+        """The node's cluster and its last applied slot before this happening, as part of a key for news.
+
+        Campaigns can fail for ever, each with a higher ballot. Until this pair changes, a further campaign is
+        no news.
+        """
         return self.cluster(node), self.before.applied[self.cluster(node)]
 
     def request(self, tx: str) -> Request:
         return self.bank.client.requests[parse_tx_id(tx).number - 1]
 
     def was_locked(self, cluster: ClusterId, request: Request) -> tuple[int, ...]:
-        """The names of the accounts that the request had locked there before."""
+        """The names of the accounts in ``cluster`` that the request had locked before this happening."""
         locks, tx = self.before.locks[cluster], TxId(SESSION, request.number)
         return tuple(
             self.bank.shape.names[account] for account in request.accounts if locks.get(account) == tx

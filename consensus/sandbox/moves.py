@@ -42,7 +42,7 @@ _MESSAGE: Final = "([0-9]+-[0-9]+ [A-Za-z]+(?: [0-9]+)?)"
 
 
 def make(bank: Bank, move: str) -> list[Fact]:
-    """Raises ``RefusedError`` if it is no move, or cannot be made now."""
+    """Make ``move``, and return its facts. Raises ``RefusedError`` if it is unknown or impossible now."""
     for pattern, act in _MOVES:
         if found := pattern.fullmatch(move):
             lost = [trip for trip in bank.network.trips if bank.loses(trip)]
@@ -108,7 +108,10 @@ def _restart(bank: Bank, node: NodeId) -> list[Fact]:
 
 
 def _resume_alone(bank: Bank, node: NodeId) -> list[Fact]:
-    """A cluster of one node elects it without any message, so there is nothing to wait for."""
+    """Make a restarted node that is alone in its cluster lead at once, and return facts on its recovery.
+
+    Such a node is elected without any message, so there is nothing to wait for.
+    """
     replica = bank.replica(node)
     if replica.ctx.others or replica.acceptor.learner:
         return []
@@ -145,7 +148,10 @@ def _connect(bank: Bank, node: NodeId) -> list[Fact]:
 
 
 def _stand(bank: Bank, node: NodeId) -> list[Fact]:
-    """Pre-votes would be refused while a leader is heard, so the visitor's hand stands in for them."""
+    """Make ``node`` stand for election now.
+
+    Its peers would refuse their pre-votes while they hear a leader, so this move forges their consent.
+    """
     replica = _running(bank, node)
     if replica.leader is not None or replica.acceptor.learner:
         raise RefusedError(f"n{node} has no election timer now.")
@@ -319,7 +325,11 @@ def _request(bank: Bank, node: NodeId, names: list[int]) -> Request:
 
 
 def _ask(bank: Bank, kind: str, request: Request, node: NodeId) -> list[Fact]:
-    """A leader that has a slot open waits a moment for more requests. The visitor need not."""
+    """Send a new request to ``node``, and return the facts that say so.
+
+    A leader with an open slot would wait a moment for more requests. Its clock is put forward to skip that
+    wait.
+    """
     names = tuple(bank.shape.names[account] for account in request.accounts)
     asked = fact(kind, node, txs=(request.letter,), accounts=names)
     bank.client.map[request.accounts[0]] = bank.topology.cluster_by_node[node].id

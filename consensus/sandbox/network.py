@@ -25,7 +25,10 @@ type Link = frozenset[NodeId]
 
 @dataclass(eq=False, slots=True)
 class Trip:
-    """``name`` stands for it in moves: ``1-2 Accept`` is the first from n1 to n2, then ``1-2 Accept 2``."""
+    """A message on its way. ``name`` identifies it in moves.
+
+    The first Accept from n1 to n2 is named ``1-2 Accept``, and the second ``1-2 Accept 2``.
+    """
 
     id: int
     name: str
@@ -50,7 +53,7 @@ class Network:
         self._sent: Counter[tuple[NodeId, NodeId, type]] = Counter()
 
     def link_of(self, a: NodeId, b: NodeId) -> Link:
-        """Two clusters have one link, which all their nodes share."""
+        """The link between two nodes. Two clusters have only one link, which all their nodes share."""
         home, other = self._cluster_by_node[a], self._cluster_by_node[b]
         return frozenset((a, b) if home is other else (home.first_leader, other.first_leader))
 

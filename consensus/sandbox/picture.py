@@ -37,7 +37,10 @@ _QUIET: Final = (
 def scene_of(
     moment: Moment, news: list[News], first_trip: int, is_blocked: bool, damage: Damage | None = None
 ) -> Mark:
-    """``first_trip`` is the id of the first message that was sent since the beat before."""
+    """The scene of the beat that ends with ``moment``.
+
+    ``first_trip`` is the id of the first message that was sent since the beat before.
+    """
     bank = moment.bank
     focus = next((each for each in news if each.slot), news[0] if news else None)
     clusters = [_cluster(moment, cluster, focus, is_blocked) for cluster in bank.topology.clusters]
@@ -115,7 +118,7 @@ def _slot_in_hand(moment: Moment, cluster: Cluster) -> Slot:
 
 
 def _mark_double_choices(bank: Bank, cluster: Cluster, mark: Mark) -> None:
-    """Two chosen values are damage before any node knows of them."""
+    """Mark each slot that has two chosen values as a conflict, even if no node knows of them yet."""
     for slot in mark["slots"]:
         if len(values := bank.acceptances[cluster.id].values_chosen(slot)) > 1:
             held = {
@@ -126,7 +129,10 @@ def _mark_double_choices(bank: Bank, cluster: Cluster, mark: Mark) -> None:
 
 
 def _role(bank: Bank, cluster: Cluster) -> str:
-    """In two-phase commit. A participant is in doubt from its vote until its leader hears the decision."""
+    """The cluster's role in two-phase commit, as a label; empty if it has none.
+
+    A participant is in doubt from its vote until its leader hears the decision.
+    """
     cross, leader = bank.ahead[cluster.id].cross, bank.leader_of(cluster)
     roles = {"coordinator" if each.coordinates else "participant" for each in cross.prepared.values()}
     txs = [TxId(scene.SESSION, request.number) for request in bank.client.requests]
@@ -271,10 +277,11 @@ def _trip(bank: Bank, trip: Trip) -> Mark:
 
 
 def _between_beats(moment: Moment, first_trip: int) -> Mark:
-    """A repetition has no beat, so it can leave and arrive between two, and yet cause a record.
+    """The messages that have both left and arrived since the last beat, under the key ``passed``.
 
-    Such messages have ``passed``. Their ``start`` and ``end`` are shares of the way from the beat before, in
-    the order of time. ``landed`` has the ends of the other messages, so that no answer precedes its question.
+    A repeated message has no beat of its own, and yet it can cause a record, so it must be drawn. Its
+    ``start`` and ``end`` are fractions of the way from the last beat to this one, in the order of time.
+    ``landed`` has the arrivals of the other messages, so that no answer precedes its question.
     """
     bank = moment.bank
     passed = [*_passed_trips(moment, first_trip), *_passed_requests(moment)]
@@ -294,7 +301,11 @@ def _between_beats(moment: Moment, first_trip: int) -> Mark:
 
 
 def _passed_trips(moment: Moment, first_trip: int) -> Iterator[Mark]:
-    """Of equal messages the last one. Of those who keep asking in vain, only what this beat is about."""
+    """The marks of the nodes' messages that have both left and arrived since the last beat.
+
+    Of equal messages, only the last is drawn. A question that is repeated in vain is drawn only if it has
+    arrived in this happening.
+    """
     bank, last = moment.bank, {}
     for trip, at_us in bank.arrivals.items():
         is_in_vain = _is_in_vain(bank, trip) and not moment.has_brought(trip)
@@ -312,7 +323,10 @@ def _is_in_vain(bank: Bank, trip: Trip) -> bool:
 
 
 def _passed_requests(moment: Moment) -> Iterator[Mark]:
-    """A node may take a request in silence, and propose it a moment later, or once it leads."""
+    """The marks of the client's requests that a node has taken between two beats.
+
+    A node may take a request without a beat, and propose it a moment later, or once it leads.
+    """
     for (node, request), at_us in moment.bank.taken.items():
         if (node, request) not in moment.noted("asked"):
             mark = {"from": "client", "to": node, "type": "request", "label": "again", "tx": request.letter}
@@ -420,7 +434,10 @@ def _arcs(bank: Bank) -> list[Mark]:
 
 
 def _speaker(bank: Bank, cluster: Cluster) -> NodeId:
-    """The leader, or else the first one: a link that jumped to a follower would suggest that it leads."""
+    """The node at which the cluster's links are drawn: its leader, or else its first leader.
+
+    A link that jumped to another follower would suggest that this follower leads.
+    """
     leader = bank.leader_of(cluster)
     return leader.ctx.me if leader is not None else cluster.first_leader
 

@@ -139,7 +139,10 @@ class Attempt(NamedTuple):
 
 
 def play(request: Request) -> Answer:
-    """Not for two threads at once: switching a rule off patches the replicas' classes."""
+    """Play the request's moves, and return its beats.
+
+    Two threads must not call this at once: switching a rule off patches the replicas' classes.
+    """
     answer = Answer([])
     try:
         _check_limits(request)
@@ -281,14 +284,20 @@ def _differ(one: Beat, other: Beat) -> bool:
 
 
 def _essence(beat: Beat) -> object:
-    """Timers are left out: a rule can change how long the opening of the bank takes."""
+    """The parts of a beat's scene that are compared to see whether a rule has made a difference.
+
+    Timers are left out, because a rule can change how long the bank takes to start.
+    """
     nodes = [node for cluster in beat.scene["clusters"] for node in cluster["nodes"]]
     accounts = [cluster["accounts"] for cluster in beat.scene["clusters"]]
     return [node | {"timer": 0, "timerMs": 0} for node in nodes], accounts, beat.scene["messages"]
 
 
 def _hint(request: Request, referee: Referee) -> rules.Hint:
-    """Its ``kept`` is a beat, and its move may be to let one beat pass."""
+    """A hint towards the exercise's solution.
+
+    The hint's ``kept`` counts beats rather than moves, and its move may be to let one beat pass.
+    """
 
     def after_the_start(tried: Sequence[str], ahead: int = 0) -> Attempt:
         return attempt(msgspec.structs.replace(request, moves=(*request.start, *tried), ahead=ahead))
@@ -306,7 +315,7 @@ def _hint(request: Request, referee: Referee) -> rules.Hint:
 
 
 class Run:
-    """One playing of a request."""
+    """Plays the moves of one request on a new bank, and turns what happens into beats."""
 
     def __init__(self, request: Request) -> None:
         self._request = request
@@ -323,7 +332,7 @@ class Run:
         self._end = "at rest"
 
     def beats(self) -> Iterator[Beat]:
-        """While the caller holds a beat, ``bank`` is as the beat shows it."""
+        """The beats that the request wants. Until the next is asked for, ``bank`` is as the beat shows it."""
         return islice(self.all_beats(), self._request.first, self._request.last + 1)
 
     def all_beats(self) -> Iterator[Beat]:
@@ -384,7 +393,10 @@ class Run:
         return self._beat(facts, [])
 
     def _unseen_causes(self, news: list[News]) -> list[Fact]:
-        """A repetition has no beat. Without a word on it, a participant would seem to act alone."""
+        """Facts on the prepare requests and decisions that caused ``news``, but had no beat of their own.
+
+        Such messages are repetitions. Without a word on them, a participant would seem to act alone.
+        """
         causes = [
             fact("arrives", trip.source, other=trip.target, word=MESSAGES[type(trip.message)].noun)
             for trip in self.bank.arrivals
@@ -435,7 +447,11 @@ class Run:
         return Beat(caption, ms, marks, moment.move, steps, self._end, waited_s=waited_s)
 
     def _with_ignored(self, facts: list[Fact], opening: int) -> list[Fact]:
-        """What a move delivers is ignored after the ``opening``. All else was ignored before the beat."""
+        """Add to ``facts`` the sentences on messages that were ignored, as far as the caption has room.
+
+        After a move, they follow the first ``opening`` facts, which describe the move. Otherwise they come
+        first, since the messages were ignored before the beat.
+        """
         place, told = opening if self._moment.move else 0, list[Fact]()
         for each in self.bank.ignored:
             if (each,) not in self._told and _length_of([*facts, *told, each]) <= FULL_CAPTION_MAX:
@@ -445,7 +461,7 @@ class Run:
         return [*facts[:place], *told, *facts[place:]]
 
     def _caption(self, opening: list[Fact], news: list[News]) -> list[Fact]:
-        """It ends with what has been chosen or held up since the last beat."""
+        """A caption's facts: ``opening``, the news, and what was chosen or held up since the last beat."""
         holdups = rounds.holdups(self.bank)
         closing = [
             *rounds.choices(self.bank),

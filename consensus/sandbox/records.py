@@ -24,7 +24,7 @@ class Record(NamedTuple):
 
 @lru_cache(maxsize=4_096)
 def records_in(value: bytes) -> tuple[Record, ...]:
-    """Those of a slot. An end record often shares its slot with another transaction."""
+    """The records in a slot's value. An end record often shares its slot with another transaction."""
     ended = [row for entry in decode_batch(value).entries if isinstance(entry, Finish) for row in entry.rows]
     return (
         *(Record(deed.word, deed.tx) for deed in deeds_of(value) if deed.tx or deed.word in _OF_MOVES),

@@ -16,7 +16,7 @@ _IMPLIED: Final = {"lost": "drop", "crash": "restart"}
 
 
 def is_allowed(move: str, allowed: Sequence[str], is_one_value: bool) -> bool:
-    """static/js/sandbox/allowed.js filters the menus by the same rule."""
+    """Whether an exercise permits ``move``. static/js/sandbox/allowed.js filters menus by the same rule."""
     words = move.split()
     if not allowed or move == PASS:
         return True
@@ -27,7 +27,7 @@ def is_allowed(move: str, allowed: Sequence[str], is_one_value: bool) -> bool:
 
 class Referee:
     def __init__(self, start: Sequence[str], allowed: Sequence[str], goal: list[Condition]) -> None:
-        """``start`` is a path."""
+        """``start`` is the exercise's opening as a *path*: a list with one move for each beat."""
         self.start, self._allowed, self._goal = start, allowed, list(goal)
         self.path: list[str] = []
         self.ticks: list[int] = []
@@ -67,7 +67,7 @@ class Referee:
             self.ticks.append(len(self.path))
 
     def _fired(self, state: State) -> list[Claim]:
-        """The triggers of this beat. Those of the start do not count."""
+        """The triggers that have happened or turned true since the last call. None have at the first call."""
         levels = [claim.level(state) for claim in self._triggers]
         before, self._levels = self._levels or levels, levels
         return [claim for claim, old, new in zip(self._triggers, before, levels, strict=True) if new > old]

@@ -29,7 +29,10 @@ _OF_MOVES: Final[dict[tuple[type[Message], int], str]] = {
 
 
 def ignored(leader: Replica, log: Acceptances, message: Message, is_cooperative: bool) -> Iterator[Fact]:
-    """To be called before the leader gets the message. ``log`` is its cluster's."""
+    """Facts on why ``leader`` will ignore ``message``; none if the message is neither repeated nor late.
+
+    Call this before the leader gets the message. ``log`` is the log of the leader's cluster.
+    """
     node, state = leader.ctx.me, leader.machine.state
     if isinstance(message, TxPrepare):
         finished_below = state.cross.finished_below.get(message.coordinator, 0)
@@ -52,7 +55,10 @@ def ignored(leader: Replica, log: Acceptances, message: Message, is_cooperative:
 
 
 def _decisions_in(log: Acceptances, applied: Slot, coordinator: ClusterId) -> list[DecisionRow]:
-    """The bank's state forgets finished attempts, but a log does not."""
+    """The decisions of ``coordinator`` that a participant has logged, up to the slot ``applied``.
+
+    They are read from the log, because the bank's state forgets finished attempts.
+    """
     return [
         row
         for slot, choice in log.chosen.items()

@@ -39,7 +39,7 @@ class Deed(NamedTuple):
 
 
 def letter_of(session: SessionId, number: int) -> str:
-    """Empty for the requests of other clients."""
+    """The letter, from A on, that names a request of the visitor; empty for another client's request."""
     return chr(ord("A") + (number - 1) % 26) if session == SESSION else ""
 
 
@@ -112,7 +112,7 @@ def _cell(entry: LogEntry) -> Mark:
 
 
 def chosen_marks(chosen: Mapping[Slot, Choice], slots: list[Slot]) -> dict[Slot, Mark]:
-    """A cluster's ``chosen``: the truth about these slots, whatever its nodes know."""
+    """The scene's field ``chosen`` of a cluster: which ``slots`` are chosen, whatever its nodes know."""
     return {slot: _choice(chosen[slot]) for slot in slots if slot in chosen}
 
 
@@ -188,7 +188,7 @@ def _value(entry: paxos.SlotValue) -> Mark:
 
 
 def account_of(state: BankState, account: AccountId) -> Mark:
-    """While an account is locked, ``was`` is the balance that its undo record would bring back."""
+    """An account's card. If it is locked, ``was`` is the balance that its undo record would bring back."""
     row = state.accounts[account]
     card: Mark = {"id": account, "balance": row.balance}
     if (holder := state.cross.locks.get(account)) is not None:

@@ -74,7 +74,7 @@ def shape_of(text: str) -> Shape:
 
 
 def one_cluster(nodes: int) -> Shape:
-    """For One value, which has limits of its own."""
+    """A shape of one cluster, with no check of its size: the mode One value has limits of its own."""
     return _build([_plain_cluster(0, nodes)], spare=0)
 
 

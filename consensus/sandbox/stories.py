@@ -25,10 +25,11 @@ class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """A story of a ``bank``, a small ``map``, or ``one`` value on so many nodes with a ``rule`` off or none.
+    """A story of Learn. It plays on a ``bank``, on a small ``map``, or in One value on ``one`` nodes.
 
-    ``card`` is the beat that its card shows, and ``scenario`` one that does the same on real processes.
-    ``answers`` lists the questions of a syllabus that it answers, by which Learn's filter finds it.
+    ``rule`` is a safety rule to switch off, if any. ``card`` is the beat that the story's card shows.
+    ``scenario`` names a scenario that does the same on real processes. ``answers`` lists the questions of a
+    syllabus that the story answers, by which Learn's filter finds it.
     """
 
     name: str
@@ -58,12 +59,15 @@ class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
 
     @property
     def asks(self) -> str:
-        """Its own questions, which the filter searches too."""
+        """The text of the story's questions, which Learn's filter searches too."""
         return " ".join(question.ask for question in self.questions.values())
 
     @property
     def query(self) -> str:
-        """Of its address. A plain move, or a plain commit with several participants, opens as a diagram."""
+        """The query string of the story's URL, which makes some stories open as a diagram of messages.
+
+        These are the stories on clusters of one node that show a migration, or have more than two clusters.
+        """
         if not self.bank or not (shape := shape_of(self.bank)).is_unreplicated:
             return ""
         return "?view=messages" if self.chapter == "moving" or len(shape.topology.clusters) > 2 else ""
@@ -117,7 +121,7 @@ def chapter_of(bank: str, moves: Sequence[str], name: str = "") -> str:
 
 
 def stories() -> list[Story]:
-    """Those of the bank."""
+    """The stories that play on a bank, rather than on a small map or in One value."""
     return _stories_in("stories.yaml")
 
 

@@ -87,7 +87,10 @@ class Variants:
     # --- a participant's records ---
 
     def decision_at(self, cluster: ClusterId, state: BankState, row: PeerRow) -> DecisionRow | None:
-        """What a participant can pass on. The bank's state forgets finished attempts, but a log does not."""
+        """The decision on the attempt ``row`` that ``cluster`` can pass on to a peer; None if it has none.
+
+        The bank's state forgets finished attempts, so the variant ``cooperative`` reads the log instead.
+        """
         if self._has_prepared_twice(cluster, row):
             return None
         if COOPERATIVE in self.on:
@@ -101,7 +104,10 @@ class Variants:
         return None if commit is None else DecisionRow(row.session, row.number, row.attempt_slot, commit)
 
     def has_not_voted_yes(self, cluster: ClusterId, state: BankState, row: PeerRow) -> bool:
-        """A yes leaves its prepare in force, until a decision on this attempt or a later one is logged."""
+        """Whether ``cluster`` certainly has not voted yes on the attempt ``row``.
+
+        After a yes, the transaction stays prepared until a decision on this attempt or a later one is logged.
+        """
         return not (
             TxId(row.session, row.number) in state.cross.prepared
             or self._has_prepared_twice(cluster, row)
@@ -111,7 +117,7 @@ class Variants:
         )
 
     def _decisions(self, cluster: ClusterId, state: BankState, tx: TxRow) -> list[tuple[PeerRow, bool]]:
-        """The applied ones on any attempt at ``tx``, each with whether it commits."""
+        """The decisions on ``tx`` that ``cluster`` has applied, as pairs of (attempt, whether it commits)."""
         return [
             (_attempt(tx, entry.coordinator, row.attempt_slot), row.commit)
             for slot, choice in sorted(self._logs[cluster].chosen.items())
@@ -122,10 +128,12 @@ class Variants:
         ]
 
     def _has_prepared_twice(self, cluster: ClusterId, tx: TxRow) -> bool:
-        """The coordinator's ``verdict`` on a late copy differs between participants, so only it can tell.
+        """Whether ``cluster`` has logged two prepares of ``tx``, of which one may be a late copy.
 
-        One that is asked again after a no prepares the same attempt again. That is no late copy, but released
-        links with ask-peers depend on its counting as one.
+        The coordinator's ``verdict`` on a late copy differs between participants, so no peer may pass it on.
+
+        A participant that is asked again after a no prepares the same attempt again. That is no late copy,
+        but links from earlier releases with ask-peers depend on its counting as one.
         """
         values = [each.value for each in self._logs[cluster].chosen.values()]
         if COOPERATIVE not in self.on:

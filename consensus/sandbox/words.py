@@ -55,5 +55,5 @@ def value_words(*values: bytes) -> str:
 
 
 def is_worth_naming(value: bytes) -> bool:
-    """Of all housekeeping, only the no-op belongs to Paxos as it is taught."""
+    """Whether captions name this value. Of all housekeeping, only the no-op is part of textbook Paxos."""
     return not is_housekeeping(value) or deeds_of(value)[0].word == NO_OP.word

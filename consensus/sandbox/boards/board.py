@@ -60,7 +60,11 @@ def actor_of(move: str) -> NodeId | None:
 
 
 def conflict_of(view: View, topology: Topology, replicas: Replicas) -> Conflict | None:
-    """A violation names its slot in words. It is in the cluster where the last move happened."""
+    """The slot that the view's violation names, and the nodes that disagree on it. None if it names none.
+
+    The slot's number is read from the violation's text. Its cluster is the one in which the last move
+    happened.
+    """
     named = re.search(r"[Ss]lot (\d+)", view.reason) if view.end == "broken" and view.turns else None
     cluster = named and topology.cluster_by_node.get(actor_of(view.turns[-1].move) or 0)
     if not named or not cluster:
@@ -77,7 +81,10 @@ def draw(
     waiting: list[Waiting],
     first_slot: Slot = 1,
 ) -> Board:
-    """Without accounts and caption. ``moves`` are the nodes' own. Slots below ``first_slot`` recede."""
+    """Draw the board, as yet without accounts and caption.
+
+    ``moves`` has the moves that each node offers. Slots below ``first_slot`` recede in the picture.
+    """
     conflict = conflict_of(view, topology, replicas)
     actor = actor_of(view.turns[-1].move if view.turns else view.run.next if view.run else "")
     scene: Mark = {"clusters": [], "messages": [], "requests": [], "faults": {}}
@@ -202,7 +209,10 @@ def glance(replica: Replica, first_slot: Slot, checker: Checker | None = None) -
 def caption_of_turn(
     turn: Turn, message: Message | None, sent: list[Message], before: Glance, after: Glance
 ) -> str:
-    """``message`` is the one that the move names, and ``sent`` are the new ones that it caused."""
+    """The caption that says what one move has done at its node.
+
+    ``message`` is the message that the move names, and ``sent`` are the new messages that the move caused.
+    """
     verb, node = turn.move.partition(" ")[0], f"n{actor_of(turn.move)}"
     opening = _OPENINGS[verb].format(node=node, message=message and f"“{labels.of_message(message)}”")
     if verb in ("drop", "double", "restart"):
@@ -224,7 +234,7 @@ def caption_of_turn(
 
 
 def caption_of_choice(before: Mapping[NodeId, Glance], after: Mapping[NodeId, Glance], node: NodeId) -> str:
-    """Empty unless the move of ``node`` has made slots chosen that no node knows as such."""
+    """A sentence on the slots that the move of ``node`` has made chosen, if no node knows so; else empty."""
     earlier = set[Slot]().union(*(each.truly_chosen for each in before.values()))
     known = set[Slot]().union(*(each.chosen for each in after.values()))
     slots = sorted(after[node].truly_chosen - earlier - known)
@@ -273,7 +283,10 @@ def _slots(slots: list[Slot]) -> str:
 
 
 def caption_of_conflict(conflict: Conflict, overwriting: Sent | None, lost: Item | None) -> str:
-    """Empty unless a chosen value meets another chosen one, or an Accept that overwrites it."""
+    """The caption for a slot that has two chosen values, or whose chosen value an Accept overwrites.
+
+    It is empty for any other conflict.
+    """
     chosen = {entry.value: node for node, entry in reversed(conflict.entries.items()) if entry.chosen}
     sides = [
         f"“{labels.of_value(value)}” at n{chosen[value]}" for value in sorted(chosen, key=chosen.__getitem__)

@@ -27,7 +27,7 @@ def of_ballot(ballot: Ballot) -> str:
 
 
 def of_value(value: bytes) -> str:
-    """As its cell reads on the stage."""
+    """The label of a slot's value, such as ``pay 5``, as it reads in a log's cell on the stage."""
     deed, *others = deeds_of(value)
     labels = {word: each.label for word, each in ENTRIES_BY_WORD.items()}
     words = f"pay {deed.amount:,}" if deed.word == TRANSFER.word else labels.get(deed.word) or deed.word

@@ -150,7 +150,7 @@ def _glances(cluster: SteppedCluster) -> dict[int, board.Glance]:
 
 
 def _board(view: View, cluster: SteppedCluster, before: dict[int, board.Glance]) -> Board:
-    """``before`` describes the nodes before the last move."""
+    """Draw the board with its money and its caption. ``before`` describes the nodes before the last move."""
     replicas = {node: cluster.replica(node) for node in cluster.nodes}
     waiting = [
         board.Waiting(sent.name + "'" * copy, *sent)

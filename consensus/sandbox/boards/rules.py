@@ -279,7 +279,11 @@ class Hint(NamedTuple):
 
 
 def hint_towards(solution: list[str], moves: list[str], wins: Callable[[list[str]], bool]) -> Hint:
-    """Go on with the moves of the solution that are still missing if that wins. Otherwise go back to it."""
+    """A hint that leads from the visitor's ``moves`` towards the ``solution``.
+
+    If adding the solution's missing moves wins, the hint is the first of them. Otherwise the hint goes back
+    to where the visitor left the solution.
+    """
     missing = list(solution)
     for move in moves:
         if move in missing:

@@ -26,7 +26,10 @@ _MEMORY: Final[WeakKeyDictionary[Participant, dict[TxId, Yes]]] = WeakKeyDiction
 
 
 def unwritten_votes(participant: Participant) -> dict[TxId, Yes]:
-    """They are gone when the node crashes or stops leading. With the rule on, there are none."""
+    """The yes votes that the participant holds only in memory. With the rule on, there are none.
+
+    They are gone when the node crashes or stops leading.
+    """
     return _MEMORY.setdefault(participant, {})
 
 
@@ -85,7 +88,7 @@ def _prepare_committed(self: Participant) -> None:
 
 
 def _log_postponed(self: Participant, tx: TxId) -> bool:
-    """Returns False if no commit has waited for this prepare record."""
+    """Log the commit that has waited for the prepare record of ``tx``. Returns False if none has waited."""
     yes = unwritten_votes(self).pop(tx, None)
     if yes is None or yes.commit is None:
         return False

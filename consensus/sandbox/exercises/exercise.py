@@ -22,7 +22,7 @@ GRAPH: Final = ("nets", "sides", "limit")
 
 
 class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """With nothing in ``allowed``, every move is allowed.
+    """An exercise: its sandbox, task, goal and solution. If ``allowed`` is empty, every move is allowed.
 
     The ``solution`` goes on from the ``start``, as does each answer in ``must_pass`` and ``must_fail``.
     """
@@ -50,7 +50,10 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     homework: bool = False
 
     def request(self, moves: tuple[str, ...]) -> Request:
-        """``moves`` begin with the start. After them a bank runs on, but in One value nothing travels."""
+        """The request that plays ``moves`` in this exercise. The moves must begin with its ``start``.
+
+        After the last move a bank runs on, but in One value no further message is delivered.
+        """
         return Request(
             self.bank,
             moves,
@@ -73,7 +76,7 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
         return msgspec.structs.replace(shown, hints=(), solution=()) if self.homework else shown
 
     def link_fields(self) -> dict[str, str]:
-        """All but the hints and the solution. Such a link opens in any playground."""
+        """The fields of a link that holds the exercise, without hints and solution, for any playground."""
         words = {name: getattr(self, name) for name in (*SETUP, "title", "task")}
         lists = {name: ",".join(getattr(self, name)) for name in ("start", "allowed", "goal")}
         graph = {name: getattr(self, name) for name in GRAPH} | {"homework": "1" * self.homework}
@@ -182,7 +185,11 @@ def _check_allowed(exercise: Exercise) -> None:
 
 
 def _check_moves(key: str, before: Request, moves: tuple[str, ...]) -> None:
-    """A sandbox passes over two kinds of mistakes, so that the same moves play with any rules."""
+    """Play ``moves`` after ``before``, and raise ``RefusedError`` at the first impossible one.
+
+    That includes two mistakes that a sandbox tolerates, so that the same moves play with any rules:
+    delivering a message that is absent, and an ``until`` whose step never comes.
+    """
     first = len(play(before).beats) - 1
     steps: list[str] = []
     for number, move in enumerate(moves, 1):

@@ -53,12 +53,19 @@ def _hints() -> dict[str, tuple[str, ...]]:
 
 
 def opening_of(puzzle: Exercise) -> tuple[str, ...]:
-    """The moves with which its page opens. Its ``start`` stays as it is in released answers."""
+    """The moves with which the puzzle's page opens: its ``start``, and perhaps a move to watch the disks.
+
+    That move is not part of ``start``, which must stay as it is in answers made with earlier releases.
+    """
     return (*puzzle.start, WATCH) if puzzle.rule in SENT_EARLY else puzzle.start
 
 
 def _solution(rule: str) -> tuple[str, ...]:
-    """While the disks are watched, the crash before a write is a move of its own."""
+    """The moves that solve the puzzle of ``rule``.
+
+    While the disks are watched, a crash before a write is a move of its own, so ``deliver ... crash`` becomes
+    a delivery and a restart.
+    """
     moves = [WATCH] if rule in SENT_EARLY else []
     for move in SOLUTIONS[rule]:
         delivery = re.fullmatch(r"(deliver \d+-(\d+) .*) crash", move)
@@ -77,7 +84,7 @@ def built_in() -> dict[str, Exercise]:
 
 
 def is_exercise(entry: object) -> bool:
-    """The other entries of a teacher's file are stories."""
+    """Whether an entry of a teacher's file is an exercise. The other entries are stories."""
     return isinstance(entry, dict) and bool(entry.keys() & {"task", "goal", "solution"})
 
 
@@ -100,7 +107,10 @@ def entries_in(file: Path) -> list[tuple[Any, int]]:
 
 
 def exercises_in(file: Path) -> list[Exercise]:
-    """Each is checked, and its solution is played. Raises ``RefusedError`` or ``OSError``."""
+    """The exercises of a teacher's file. Each is checked, and its solution is played.
+
+    Raises ``RefusedError`` or ``OSError``.
+    """
     found: dict[str, Exercise] = {}
     for entry, line in entries_in(file):
         if not is_exercise(entry):

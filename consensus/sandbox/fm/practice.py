@@ -17,7 +17,10 @@ _NETS_NAMED_MAX: Final = 3
 
 
 class Scene(msgspec.Struct, omit_defaults=True):
-    """``locked`` has the vertices in the order of their moves. For those in ``blocked`` there is no room.
+    """What the page draws of a pass.
+
+    ``locked`` has the moved vertices, in the order of their moves. The vertices in ``blocked`` cannot move,
+    because the other side has no room.
 
     In homework, the student works out the ``cut`` and the ``gains``, so they are missing. ``picked`` is the
     vertex of a wrong move, and ``kept`` the length of a prefix that was picked, rightly or not.
@@ -65,7 +68,7 @@ class Pass(NamedTuple):
         return sorted(set(range(len(self.graph.sides))).difference(self.moved, self.blocked))
 
     def effects(self, vertex: int) -> list[tuple[Net, int]]:
-        """Each net of ``vertex``, with how far the cut falls through it if the vertex moves."""
+        """Each net of ``vertex``, with the amount by which that net's cut falls if the vertex moves."""
         before = self.sides
         after = [side ^ (other == vertex) for other, side in enumerate(before)]
         nets = [net for net in self.graph.nets if vertex in net.pins]
@@ -76,7 +79,7 @@ class Pass(NamedTuple):
 
 
 class Step(NamedTuple):
-    """``end`` is "wrong" after a mistake, and "kept" once a prefix is kept."""
+    """One beat of a pass. ``end`` is "wrong" after a mistake, and "kept" once a prefix is kept."""
 
     move: str
     caption: str
@@ -86,7 +89,11 @@ class Step(NamedTuple):
 
 
 def steps(nets: str, sides: str, limit: str, moves: Sequence[str], is_blind: bool) -> Iterator[Step]:
-    """A move against the rules raises ``RefusedError``. A wrong one is the last, unless ``is_blind``."""
+    """Play the student's ``moves``, and yield the opening step and then a step for each move.
+
+    A move against the rules raises ``RefusedError``. A legal but wrong move ends the pass, unless
+    ``is_blind``.
+    """
     try:
         state = Pass(graph_of(nets, sides, limit))
     except ValueError as error:

@@ -11,7 +11,7 @@ from consensus.sandbox.stories import Question
 
 
 class Graph(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The fields of a link."""
+    """A hypergraph and its split into two sides, written as in the fields of a link."""
 
     nets: str
     sides: str
@@ -36,7 +36,7 @@ class Beat(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_default
 
 
 class GraphStory(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Its card shows the first graph."""
+    """A story about the partitioner. Its card on Learn shows the first of its ``graphs``."""
 
     name: str
     title: str

@@ -1,5 +1,7 @@
 """Finds what is worth a beat in a happening, as facts (``facts.py`` has their sentences).
 
+A *happening* is one event in the sandbox, such as the arrival of a message (``moment.py``).
+
 What has no news passes in silence: heartbeats, housekeeping, and messages that change nothing. The facts come
 from the trace events and the messages of the replicas.
 """

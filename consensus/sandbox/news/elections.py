@@ -92,7 +92,7 @@ def _contested(reports: Reports) -> list[Slot]:
 
 
 def _who_reports_what(reports: Reports) -> list[Fact]:
-    """Nodes share a sentence only if they report the same values from the same ballot."""
+    """Facts on what the promises report. Nodes share a fact if they report equal values from one ballot."""
     by_source: dict[tuple[NodeId, Ballot], dict[Slot, bytes]] = {}
     for slot, each in reports.items():
         for node, entry in each.items():
@@ -107,7 +107,7 @@ def _who_reports_what(reports: Reports) -> list[Fact]:
 
 
 def _brief(reports: Reports) -> list[Fact]:
-    """All reports if they take few words, and otherwise those on one slot."""
+    """Facts on all that the promises report if that takes few words, and otherwise on one slot only."""
     facts = _who_reports_what(reports)
     if len(reports) == 1 or len(facts) + len(reports) <= _REPORTS_MAX:
         return facts

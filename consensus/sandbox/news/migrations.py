@@ -20,7 +20,10 @@ _AGAINST_THE_RULE: Final = {
 
 
 def results(bank: Bank, cluster: ClusterId, batches: Mapping[str, str]) -> Iterator[Fact]:
-    """``batches`` is that field of the event ``paxos.applied``."""
+    """Facts on the states that migrating batches have reached in ``cluster``.
+
+    ``batches`` is the field of that name in the event ``paxos.applied``.
+    """
     rule = bank.watchman.rule if bank.watchman else ""
     for batch, state in batches.items():
         source, number = map(int, batch.split("."))
@@ -31,7 +34,7 @@ def results(bank: Bank, cluster: ClusterId, batches: Mapping[str, str]) -> Itera
 
 
 def left_out(moment: Moment, node: NodeId, applied: Fields) -> Iterator[Fact]:
-    """A freeze does not wait for an account that is not free."""
+    """Facts on the accounts that a freeze has left out, since it does not wait until an account is free."""
     bank, cluster = moment.bank, moment.cluster(node)
     for entry in applied["batch"].entries:
         if isinstance(entry, entries.MovePrepare):
@@ -45,7 +48,7 @@ def left_out(moment: Moment, node: NodeId, applied: Fields) -> Iterator[Fact]:
 
 
 def _locks_after(moment: Moment, node: NodeId, slot: Slot) -> dict[AccountId, TxId]:
-    """The node may have applied later slots in the same step."""
+    """The cluster's locks just after ``slot``, although ``node`` may have applied later slots already."""
     cluster = moment.cluster(node)
     locks = dict(moment.before.locks[cluster])
     for reporter, event in moment.noted("event"):
@@ -69,7 +72,7 @@ def why_again(moment: Moment, node: NodeId, message: MoveInstall | MoveFlip | Mo
 
 
 def whereabouts(bank: Bank) -> list[Fact]:
-    """Of the accounts that a move has taken."""
+    """Facts on where each account is that a migration has taken: frozen, with an owner, or unserved."""
     alike: dict[Fact, list[int]] = {}
     for account, name in bank.shape.names.items():
         if stage_of(bank.ahead, bank.acceptances, account):

@@ -62,7 +62,7 @@ def acceptances(moment: Moment) -> Iterator[News]:
 
 
 def early_messages(moment: Moment) -> Iterator[News]:
-    """Only a visitor who watches the disks sees these."""
+    """News of messages that have left before their disk write, for a visitor who watches the disks."""
     early = {
         node: message
         for node, message in moment.bank.sent_early.items()
@@ -89,7 +89,7 @@ def _who_accepts_what(moment: Moment, accepted: list[tuple[NodeId, Fields]], is_
 
 
 def _broken_promise(moment: Moment, node: NodeId, ballot: Ballot) -> list[Fact]:
-    """Only if that rule is switched off."""
+    """The fact that ``node`` has accepted ``ballot`` below its promise, as it can with a rule off."""
     promised = moment.bank.replica(node).acceptor.promised
     had_promised = promised > ballot and not moment.events("paxos.ballot", node)
     return [fact("breaks_promise", node, ballot=promised)] if had_promised else []
@@ -143,7 +143,10 @@ def _replacements(moment: Moment) -> Iterator[News]:
 
 
 def choices(bank: Bank) -> list[Fact]:
-    """The slots that were chosen since the last beat. If a node knows of one, that is its news."""
+    """Facts on the slots that were chosen since the last beat, and that no node knows to be chosen.
+
+    A slot that a node knows of is told as that node's news. A second value for a slot is always told here.
+    """
     unknown: dict[Cluster, dict[Slot, Choice]] = {}
     facts = []
     for cluster, slot, choice in bank.fresh_choices:
@@ -162,7 +165,7 @@ def choices(bank: Bank) -> list[Fact]:
 
 
 def _choice(bank: Bank, cluster: Cluster, by_slot: dict[Slot, Choice]) -> Fact:
-    """Among the many rounds of several clusters, the count is left out."""
+    """The fact that these slots are chosen. It counts the acceptances only in a bank of one cluster."""
     brief = fact(
         "chosen_in", clusters=(cluster.id,), **held({slot: each.value for slot, each in by_slot.items()})
     )
@@ -188,7 +191,7 @@ def holdups(bank: Bank) -> list[Fact]:
 
 
 def _are_chosen(bank: Bank, node: NodeId, values: dict[Slot, bytes]) -> bool:
-    """With a rule switched off, a node can be wrong about that."""
+    """Whether ``values`` really are chosen. With a rule switched off, ``node`` can be wrong about that."""
     history = bank.acceptances[bank.topology.cluster_by_node[node].id]
     return all(value in history.values_chosen(slot) for slot, value in values.items())
 
@@ -209,7 +212,7 @@ def counts(moment: Moment) -> Iterator[News]:
 
 
 def learning(moment: Moment) -> Iterator[News]:
-    """A leader applies slots."""
+    """News of the slots that a leader has applied: how it knows that they are chosen, and what they do."""
     for node in dict(moment.events("paxos.applied")):
         applied = {
             fields["s"]: encode_batch(fields["batch"]) for _, fields in moment.events("paxos.applied", node)
@@ -242,7 +245,10 @@ def _how_it_knows(moment: Moment, node: NodeId, values: dict[Slot, bytes]) -> Fa
 
 
 def announcements(moment: Moment) -> Iterator[News]:
-    """Between the many rounds of several clusters, followers learn without a beat of their own."""
+    """News that a leader announces a chosen slot to its followers.
+
+    A bank of several clusters has many rounds already, so its followers learn without a beat of their own.
+    """
     for node, commit in moment.sent(paxos.Commit) if len(moment.bank.topology.clusters) == 1 else ():
         slot = commit.watermark
         entry = moment.bank.replica(node).acceptor.log.get(slot)

@@ -31,7 +31,7 @@ def _letters(message: txn.CommitMessage) -> tuple[str, ...]:
 
 
 def _addressed(moment: Moment, node: NodeId, kind: type[Message], letter: str) -> tuple[ClusterId, ...]:
-    """The clusters to which ``node`` has sent such a message about that request."""
+    """The clusters to which ``node`` has sent a message of this ``kind`` about the request ``letter``."""
     flights: list[Any] = moment.flights(kind, node)
     return tuple(
         sorted({moment.cluster(each.target) for each in flights if letter in _letters(each.message)})
@@ -64,7 +64,10 @@ def proposal(moment: Moment, node: NodeId, slot: Slot, value: bytes) -> Fact:
 
 
 def _round_in_vain(moment: Moment, node: NodeId, entry: entries.PartPrepare, plain: Fact) -> Fact | None:
-    """No yes must be promised for accounts that a move has taken."""
+    """The fact that a participant logs a prepare for accounts that are frozen or gone; else None.
+
+    It replaces the fact ``plain``, whose sentence would let the visitor expect a yes vote.
+    """
     state = moment.bank.replica(node).machine.state
     asked = [account for row in entry.rows for account in row.legs[::2]]
     gone = [account for account in asked if account not in state.accounts]
@@ -83,7 +86,7 @@ def _is_own_abort(moment: Moment, node: NodeId, entry: entries.Entry) -> bool:
 
 
 def _purpose(entry: entries.Entry) -> str:
-    """Empty for housekeeping."""
+    """The kind of fact that says why a leader proposes ``entry``; empty for housekeeping."""
     match entry:
         case entries.Transact():
             return "proposes_transfer"
@@ -103,7 +106,10 @@ def _purpose(entry: entries.Entry) -> str:
 
 
 def with_reason(moment: Moment, applied: Fact) -> list[Fact]:
-    """A cluster of one node has no beat for its proposal. So why it logs a record is told with the record."""
+    """The fact ``applied``, with the reason why the record is logged if the cluster has only one node.
+
+    Such a cluster has no beat for its proposal, which would otherwise give the reason.
+    """
     deed, *others = (deed for value in applied.values for deed in deeds_of(value))
     (node,), txs = applied.nodes, (deed.tx,)
     if applied.kind != "logs" or others:
@@ -119,7 +125,10 @@ def with_reason(moment: Moment, applied: Fact) -> list[Fact]:
 
 
 def end_records(bank: Bank) -> list[Fact]:
-    """Those since the last beat. Nobody waits for one, so it has no beat of its own."""
+    """Facts on the end records that were chosen since the last beat.
+
+    Nobody waits for an end record, so it has no beat of its own.
+    """
     return _joined(
         [
             fact("ends", clusters=(cluster.id,), txs=(record.tx,))
@@ -149,13 +158,19 @@ def effects(moment: Moment, node: NodeId) -> Iterator[Fact]:
 
 
 def _asking_alone(moment: Moment, node: NodeId, letter: str) -> Iterator[Fact]:
-    """A cluster of one node has no beat for its proposal, in which this would be told."""
+    """The fact that a coordinator of one node asks its participants to prepare the request ``letter``.
+
+    A larger cluster tells this in the beat of its proposal, but a cluster of one node has no such beat.
+    """
     if moment.size(node) == 1 and (asked := _addressed(moment, node, txn.TxPrepare, letter)):
         yield fact("asks_too", node, txs=(letter,), clusters=asked)
 
 
 def _outcome(moment: Moment, node: NodeId, fields: Fields) -> Iterator[Fact]:
-    """A participant ends only its part of one attempt. The coordinator's decision is the outcome."""
+    """Facts on a commit or abort that ``node`` has applied: the locks it frees, and whom the node tells.
+
+    A participant ends only its part of one attempt. The coordinator's decision is the outcome.
+    """
     request, cluster, tx = moment.request(fields["tx"]), moment.cluster(node), parse_tx_id(fields["tx"])
     about: dict[str, Any] = {"txs": (request.letter,), "clusters": (cluster,)}
     commits, is_part = fields["outcome"] == "committed", _is_part(moment, node, fields)
@@ -228,7 +243,7 @@ def _with_obstacle(moment: Moment, vote: Fact, request: Request) -> Fact:
 
 
 def late_votes(moment: Moment) -> Iterator[News]:
-    """A vote can be on its way while the coordinator has already given up."""
+    """News of votes that reach the coordinator after it has aborted the transaction."""
     for node, vote in moment.received(txn.TxVote):
         request = moment.bank.client.requests[vote.rows[0].number - 1]
         if moment.bank.leads(node) and request.outcome is not None and request.outcome.status:

@@ -228,7 +228,10 @@ class _Beat:
                 )
 
     def _disagreement(self) -> Iterator[Fact]:
-        """Consensus also breaks without a second chosen value, if a node has decided too early."""
+        """The fact that some nodes have decided on a wrong value, although no second value is chosen.
+
+        That happens if a node has decided too early.
+        """
         world, latest = self.world, self.all("decide", "learn", "chosen")[-1:]
         for event in latest if world.is_broken and len(world.chosen) < 2 else ():
             right = world.chosen[0] if world.chosen else event.value

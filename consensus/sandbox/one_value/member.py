@@ -46,7 +46,10 @@ class _Acceptor(Acceptor):
     raises_promise = True
 
     def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: int = 0) -> Position:
-        """Without the rule ``accepted-ballot`` or ``fresh-ballot``, another value may have this ballot."""
+        """Accept ``value``, even if the log holds another value with the same ballot.
+
+        That can happen without the rule ``accepted-ballot`` or ``fresh-ballot``.
+        """
         if entry := self.log.get(slot):
             entry.ballot = BALLOT_NONE
         promised = self.promised
@@ -83,7 +86,7 @@ class Member(Paxos):
 
     @property
     def asks_in(self) -> Ballot | None:
-        """The ballot for which it collects promises."""
+        """The ballot for which this node collects promises, if any."""
         return self.election.ballot if self.election.phase is Phase.PREPARE else None
 
     @property
@@ -110,7 +113,10 @@ class Member(Paxos):
         self.propose(values[SLOT].value if SLOT in values else self.wish.encode())
 
     def on_accept(self, sender: NodeId, message: Accept) -> None:
-        """Without the rule ``promise``, a lower ballot can replace the proposer's own acceptance."""
+        """Handle an Accept, and step down if it has replaced this proposer's own acceptance.
+
+        Without the rule ``promise``, even a lower ballot can do that.
+        """
         super().on_accept(sender, message)
         if self.leader and self.vote and self.vote.ballot != self.leader.ballot:
             self.step_down()

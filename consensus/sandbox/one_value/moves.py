@@ -24,7 +24,7 @@ VERBS_OF_A_NODE: Final = ("prepare", "kill", "restart")
 
 
 def make(world: World, move: str) -> str:
-    """Returns the move's few words for the time line."""
+    """Make ``move``, and return its short label for the time line."""
     words = move.split()
     fate = words.pop() if words[2:] and words[-1] in ("late", "lost") else ""
     match words:
@@ -50,7 +50,10 @@ def make(world: World, move: str) -> str:
 
 
 def offered(world: World) -> list[Flight]:
-    """What the latest attempt sends next, or else the newest one that has something to send."""
+    """The messages that *Play* delivers next.
+
+    They belong to the latest attempt or, if that has nothing to deliver, to the newest attempt that has.
+    """
     attempts = [
         event.ballot for event in world.events if event.ballot != BALLOT_NONE and event.kind != "quit"
     ]
@@ -106,7 +109,10 @@ def _crash(world: World, verb: str, node: NodeId) -> str:
 
 
 def _reach(world: World, sender: NodeId, kind: str, receivers: list[NodeId], fate: str) -> None:
-    """The sender may be named too. It needs no message."""
+    """Deliver the sender's message of this ``kind`` to ``receivers``; ``fate`` applies to their answers.
+
+    The sender may be among the receivers, and is skipped, because it needs no message from itself.
+    """
     answers = []
     for receiver in receivers:
         if receiver != sender and (flight := _find(world, sender, receiver, kind)):
@@ -115,7 +121,7 @@ def _reach(world: World, sender: NodeId, kind: str, receivers: list[NodeId], fat
 
 
 def _arrive(world: World, flight: Flight) -> list[Flight]:
-    """Returns the answer, if there is one."""
+    """Deliver ``flight``, and return the receiver's answer, if there is one."""
     index = len(world.events)
     world.deliver(flight)
     return [each for each in world.flights if each.cause == index and each.kind in ANSWERS]
@@ -138,7 +144,11 @@ def _find(
     newer: int = 0,
     verb: str = "deliver",
 ) -> Flight | None:
-    """The newest such message but ``newer``. Its absence is no error, so that moves play with any rules."""
+    """The matching message that is under way: the newest one, after skipping ``newer`` of them.
+
+    If there is none, this records an ``absent`` event and returns None. That is no error, so that the same
+    moves play with any rules.
+    """
     alike = _alike(world, sender, receiver, kind, round)
     if newer < len(alike) and (verb == "drop" or receiver not in world.down):
         return alike[newer]
@@ -156,7 +166,10 @@ def _alike(world: World, sender: NodeId, receiver: NodeId, kind: str, round: int
 
 
 def name_of(world: World, flight: Flight) -> str:
-    """For a move. Of a ballot that is used twice, two such messages can be under way."""
+    """The name of a message in moves, such as ``1-2 Accept 3`` for round 3.
+
+    If a ballot is used twice, two such messages can be under way. The older one then has the suffix ``.1``.
+    """
     sender, receiver, round = flight.sender, flight.receiver, flight.ballot.round
     newer = _alike(world, sender, receiver, flight.kind, round).index(flight)
     return f"{sender}-{receiver} {flight.kind} {round}" + (f".{newer}" if newer else "")

@@ -18,7 +18,7 @@ OPENING_APART: Final = "The acceptors must choose one value. Click a proposer to
 
 
 class Step(NamedTuple):
-    """A beat. ``world`` is as the beat shows it only until the next one is asked for."""
+    """A beat. ``world`` is not a copy: it changes as soon as the next step is asked for."""
 
     world: World
     facts: list[Fact]
@@ -41,7 +41,7 @@ class Step(NamedTuple):
 
     @property
     def end(self) -> str:
-        """How it has come out, if *Play* has nothing more to do."""
+        """The result, such as "X chosen" or "broken"; empty while nothing is broken and *Play* can go on."""
         chosen = self.world.chosen
         if self.world.is_broken:
             return "broken"
@@ -49,7 +49,7 @@ class Step(NamedTuple):
 
     @property
     def scene(self) -> dict[str, Any]:
-        """static/js/sandbox/onevalue/blackboard.js describes it."""
+        """The scene of this beat, in the form that static/js/sandbox/onevalue/blackboard.js describes."""
         world, offered = self.world, moves.offered(self.world)
         is_hasty = "decide-chosen" in world.off
         decided = world.decided if is_hasty else {}
@@ -86,7 +86,7 @@ class Step(NamedTuple):
 
 
 def size_of(text: str) -> tuple[int, int]:
-    """The number of acceptors, and of proposers that are none."""
+    """Parse a size such as ``3p2`` into the number of acceptors and the number of separate proposers."""
     found = _SIZE.fullmatch(text)
     if not found:
         raise RefusedError(
@@ -97,9 +97,10 @@ def size_of(text: str) -> tuple[int, int]:
 
 
 def steps(size: str, made: Sequence[str], rule: str = "", ahead: int = 0, shown: int = 0) -> Generator[Step]:
-    """After the last move, ``ahead`` beats may pass, or as many as lead to the beat ``shown``.
+    """Play the moves ``made``, and yield a step for each beat.
 
-    The ``rule`` is off until this is closed.
+    After the last move, up to ``ahead`` beats pass, or more if that is needed to reach the beat ``shown``.
+    The ``rule`` stays off until this generator is closed.
     """
     acceptors, proposers = size_of(size)
     off = rules.rules_in(rule)

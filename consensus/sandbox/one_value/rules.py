@@ -9,7 +9,7 @@ from consensus.sandbox.shape import RefusedError
 
 
 class Rule(NamedTuple):
-    """``without`` says what happens instead."""
+    """A rule that can be switched off. ``without`` says what happens while it is off."""
 
     title: str
     without: str

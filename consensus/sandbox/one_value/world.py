@@ -117,7 +117,10 @@ class World:
         return len({*self.chosen, *self.decided.values()}) > 1
 
     def acceptances(self, ballot: Ballot, value: str) -> list[int]:
-        """The indexes of their events, one for each node. An acceptor that proposes accepts as it does so."""
+        """The indexes of the events in which acceptors have accepted ``value`` in ``ballot``, one per node.
+
+        A proposer that is also an acceptor accepts in the event in which it proposes.
+        """
         by_node: dict[NodeId, int] = {}
         for index in self._indexes(ballot, "propose", "accept"):
             event = self.events[index]
@@ -126,7 +129,10 @@ class World:
         return list(by_node.values())
 
     def promises(self, ballot: Ballot) -> list[int]:
-        """The indexes of the promises that the proposer has counted. Its own is part of ``want``."""
+        """The indexes of the events of the promises that the proposer of ``ballot`` has counted.
+
+        The proposer's own promise is part of its ``want`` event.
+        """
         want = self._indexes(ballot, "want")[-1]
         own = [want] if ballot.node in self.acceptors else []
         heard = [self.events[index] for index in self._indexes(ballot, "hear") if index > want]

@@ -32,6 +32,6 @@ class Hints:
         return is_news
 
     def hear_all(self) -> None:
-        """A real refusal, too, has hints about other accounts that have moved."""
+        """Give the client the newest hint on every account. A real refusal also has hints on others."""
         for account in self.homes:
             self.hear(account, self.epoch(account))

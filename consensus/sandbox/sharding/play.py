@@ -24,7 +24,7 @@ _TRAFFIC: Final = {
 
 
 def steps(traffic: str, moves: Sequence[str]) -> Iterator[tuple[str, SmallMap]]:
-    """Each beat's move. The map is as that beat shows it only until the next one is asked for."""
+    """Yield each beat's move with the map after it. The map changes when the next beat is asked for."""
     state = SmallMap(traffic)
     yield "", state
     for move in moves:
@@ -98,7 +98,7 @@ def _why_uneven(state: SmallMap) -> str:
 
 
 def scene_of(state: SmallMap, move: str) -> dict[str, Any]:
-    """static/js/sandbox/sharding/smallmap.js describes it."""
+    """The scene of a beat, in the form that static/js/sandbox/sharding/smallmap.js describes."""
     accounts = [
         {
             "id": account,
@@ -136,7 +136,7 @@ def _heat(state: SmallMap) -> list[bool]:
 
 
 def _short(move: str) -> str:
-    """For the time line."""
+    """The move's short label for the time line."""
     match move.split():
         case ["move", accounts, cluster]:
             return f"{accounts.replace('.', ', ')} → {cluster}"

@@ -44,7 +44,7 @@ class Lookup(NamedTuple):
 
 
 class LateHint(NamedTuple):
-    """It says that ``cluster`` had ``account`` in ``epoch``."""
+    """A hint that reaches the client late. It says that ``cluster`` had ``account`` in ``epoch``."""
 
     account: int
     cluster: int
@@ -53,7 +53,7 @@ class LateHint(NamedTuple):
 
 
 class SmallMap:
-    """It begins with three clusters and ranges."""
+    """The owners of the accounts, and what the client believes. At first, three clusters own ranges."""
 
     def __init__(self, traffic: str) -> None:
         self.traffic = _one_of(traffic, tuple(TRAFFIC), "traffic")
@@ -144,7 +144,7 @@ class SmallMap:
         return [clusters.count(cluster) for cluster in range(1, self.clusters + 1)]
 
     def _place(self, placement: str) -> None:
-        """A directory lists the accounts where they are. Hints begin with ranges, as the bank does."""
+        """Switch to ``placement``. A directory leaves the accounts in place; hints begin with ranges."""
         self.placement, self.hints = placement, None
         if placement == "hints":
             self.owners = self._by_rule("ranges")
