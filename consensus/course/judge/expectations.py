@@ -68,7 +68,7 @@ class PossibleStates:
         self._group_by_account: dict[int, _Group] = {}
 
     def balances(self, account: int) -> set[int] | None:
-        """None if there are too many to track."""
+        """The balances that ``account`` may have; None if there are too many states to track."""
         group = self._group_for(account)
         return {self._balance(account, group, mask) for mask in group.masks} if group.is_tracked else None
 

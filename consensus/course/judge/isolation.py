@@ -103,7 +103,10 @@ def _try(command: list[str]) -> str:
 
 
 def _needed_files(command: Sequence[str]) -> Iterator[tuple[str, str]]:
-    """The files that the command names and that exist outside, each with a shell test for the inside."""
+    """The files that the command needs, each with a shell test of whether the sandbox can reach it.
+
+    They are the program, the arguments that are existing paths, and the interpreter on its ``#!`` line.
+    """
     otherwise = "|| { echo it is neither installed software nor in the folder of the program >&2; exit 1; }"
     yield command[0], f'test -x "$0" {otherwise}'
     for argument in command[1:]:

@@ -245,7 +245,10 @@ class SetRun:
         return reply
 
     async def _check_print_db(self, accounts: Sequence[int]) -> None:
-        """After a lost mark only the form is judged, because the balances would repeat the mistake."""
+        """Send PrintDB and judge the answer.
+
+        Once a mark is lost, only the answer's form is judged, because its balances would repeat the mistake.
+        """
 
         async def attempt() -> tuple[Reply, Allowed, Wrong | None]:
             reply = await self._program.ask("print_db")

@@ -62,7 +62,7 @@ class Client:
 
 
 class Miss(NamedTuple):
-    """A request that did not succeed, and the period of one timeout before that was clear."""
+    """A request that did not succeed. The period, at least one timeout long, ends when that was clear."""
 
     operation: Operation
     since_ns: int

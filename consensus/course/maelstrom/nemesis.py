@@ -101,7 +101,7 @@ class Nemesis:
         self._end_outage(victims)
 
     def _begin_outage(self, event_kind: str) -> list[str]:
-        """Choose its victims: a minority, or one node if there are fewer than three."""
+        """Choose and return the nodes of an outage: a minority, or one node if there are fewer than three."""
         victims = self._rng.sample(self._nodes, self._rng.randint(1, max(1, (len(self._nodes) - 1) // 2)))
         for node in victims:
             self._outages_ns[node].append((self._clock_ns(), FOREVER_NS))

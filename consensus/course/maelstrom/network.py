@@ -207,7 +207,7 @@ type Neighbours = dict[str, list[str]]
 
 
 def _build_neighbours(nodes: Sequence[str], are_linked: Callable[[int, int], bool]) -> Neighbours:
-    """``are_linked`` takes two node indexes, the lower one first."""
+    """Each node's neighbours, according to ``are_linked``, which takes two indexes, the lower one first."""
     indexes = range(len(nodes))
     return {
         nodes[index]: [

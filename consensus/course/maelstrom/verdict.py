@@ -180,7 +180,10 @@ class Progress:
             self._findings.doubts.append("no request was made; raise --rate or --time-limit")
 
     def check_convergence(self, final: Findings, begin_ns: int, end_ns: int) -> None:
-        """``final`` holds what the final reads show. The period is the one that the nodes had to converge."""
+        """Report the anomalies of the final reads, ``final``, unless the machine was too slow.
+
+        The period from ``begin_ns`` to ``end_ns`` is the time that the nodes had to converge.
+        """
         if not final.anomalies or self._was_load_too_slow:
             return
         if self._lost_time.was_too_slow(begin_ns, end_ns):
@@ -230,7 +233,7 @@ class Progress:
             self.withhold(text, miss.since_ns, miss.until_ns)
 
     def withhold(self, text: str, begin_ns: int, end_ns: int) -> None:
-        """Report ``text`` as the doing of the machine, which was too slow in the period."""
+        """Report the finding ``text`` as a doubt only, because the machine was too slow in this period."""
         share = self._lost_time.share(begin_ns, end_ns)
         self._findings.doubts.append(
             f"the machine was too slow: from {max(0, begin_ns) / 1e9:.1f} s to {end_ns / 1e9:.1f} s, the run "

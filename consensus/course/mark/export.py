@@ -1,4 +1,7 @@
-"""Finds the students, and all the links that each has handed in, in a course system's export."""
+"""Finds the students, and all the links that each has handed in, in a course system's export.
+
+A heading's *stem* is its words without numbers, so "Answer 1" and "Answer 2" have the same stem.
+"""
 
 import re
 from collections import defaultdict
@@ -30,7 +33,7 @@ class Choices(msgspec.Struct, frozen=True):
 
 
 class Answer(NamedTuple):
-    """One cell."""
+    """One cell in a column of answers, with the links that were found in it."""
 
     row: int
     heading: str
@@ -55,7 +58,7 @@ class Export(NamedTuple):
 
 
 def read_export(data: bytes, choices: Choices) -> Export:
-    """Raises ``RefusedError`` or ``NoTextError``."""
+    """Read an export's students and their answers. Raises ``RefusedError`` or ``NoTextError``."""
     table, notices = table_in(data)
     links: _Links = defaultdict(dict)
     for row in table.rows:
@@ -103,7 +106,9 @@ def _is_empty(cell: str) -> bool:
 
 
 def _answer_columns(table: Table, links: _Links, notices: list[str]) -> list[int]:
-    """Those with links, but not the question's or the model answer's. Adds its doubts to the ``notices``.
+    """The columns that hold the students' links, rather than the question's or the model answer's.
+
+    Doubtful cases are added to ``notices``.
 
     Shuffled questions move between "Answer 1" and "Answer 2", so columns with one stem are judged together.
     """
@@ -131,7 +136,7 @@ def _answer_columns(table: Table, links: _Links, notices: list[str]) -> list[int
 
 
 def _by_stem(headings: list[str], columns: list[int]) -> dict[str, list[int]]:
-    """Without the columns whose heading says that they are the teacher's."""
+    """Group ``columns`` by stem. A column is left out if its heading says that it is the teacher's."""
     stems = ["answer" if _CANVAS_QUESTION.match(each) else meaning.stem(each) for each in headings]
     numbers = [re.sub(r"\D", "", each) for each in headings]
     answered = {number for stem, number in zip(stems, numbers, strict=True) if meaning.ANSWER.fullmatch(stem)}
@@ -161,7 +166,10 @@ def _moves_by_exercise(groups: dict[str, list[int]], links: _Links) -> list[_Mov
 
 
 def _alike_in_every_row(moves: _Moves) -> set[str]:
-    """That is how a question or a model answer looks, under a heading in any language."""
+    """The stems that have the same moves in every row, unless their heading says "answer".
+
+    That is how a question or a model answer looks, under a heading in any language.
+    """
     everybody = {row for rows in moves.values() for row in rows}
     return {
         stem
@@ -183,10 +191,11 @@ def _given_by_the_teacher(exercises: list[_Moves]) -> set[str]:
 def _may_hold_the_answers(
     stem: str, exercises: list[_Moves], table: Table, groups: dict[str, list[int]]
 ) -> bool:
-    """A whole class may find the same moves, so they are the teacher's only if the answers are elsewhere.
+    """Whether the columns of ``stem`` may hold the students' answers, although all rows are alike.
 
-    That takes two of three signs in the other column: its heading says so, it has the same number as this
-    one's, as in the export of a quiz, or most rows have moves in it.
+    A whole class may find the same moves, so the moves are the teacher's only if another column has the
+    answers. That takes two of three signs in the other column: its heading says so, its heading has the same
+    number as this one's (as in the export of a quiz), or most rows have moves in it.
     """
 
     def numbers(each: str) -> set[str]:
@@ -208,7 +217,10 @@ def _may_hold_the_answers(
 
 
 def _may_hold_a_model(stem: str, moves: _Moves) -> bool:
-    """Whether one link recurs wherever this stem has any, also in rows that have another answer."""
+    """Whether the columns of ``stem`` may hold a model answer.
+
+    The sign is that one link recurs in all their rows with links, even where a student has another answer.
+    """
     rows = moves[stem]
     recurring = set.intersection(*rows.values()) - {""}
     if meaning.ANSWER.fullmatch(stem) or len(rows) < 2 or not recurring:

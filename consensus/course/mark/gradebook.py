@@ -35,9 +35,10 @@ class Gradebook(NamedTuple):
 def read(
     data: bytes, points_column: str = "", student_column: str = "", export: Export | None = None
 ) -> Gradebook:
-    """The ``export``'s students show which columns have them, whatever the language of the headings.
+    """Read a gradebook, and find its columns for the students and for the points.
 
-    Raises ``RefusedError`` or ``NoTextError``.
+    The students of ``export`` help to find their columns, whatever the language of the headings. Raises
+    ``RefusedError`` or ``NoTextError``.
     """
     check_size(len(data))
     table = read_table(decode_file(data))
@@ -109,7 +110,7 @@ type _Index = dict[str, set[int]]
 
 
 def _student_columns(table: Table, students: list[Person], chosen: str) -> PersonColumns:
-    """Those that the headings name, and those that have the names or identifiers of these ``students``."""
+    """The columns that identify students, found by their headings or by the data of ``students``."""
     names, spare_names, ids = person_columns(table)
     stems = list(map(meaning.stem, table.headings))
     candidates = [column for column, stem in enumerate(stems) if not meaning.SOMEBODY_ELSE.fullmatch(stem)]
@@ -127,13 +128,16 @@ def _student_columns(table: Table, students: list[Person], chosen: str) -> Perso
 
 
 def _identifies(index: _Index, keys: set[str]) -> bool:
-    """Small numbers prove nothing, since points and groups look the same."""
+    """Whether a column, given by its ``index``, has unique identifiers that include some of ``keys``.
+
+    A column of small numbers does not count, since points and group numbers look the same.
+    """
     is_unique = all(len(rows) == 1 for rows in index.values())
     return is_unique and not keys.isdisjoint(index) and not all(map(_SMALL_NUMBER.fullmatch, index))
 
 
 def _name_columns(table: Table, columns: Sequence[int], students: list[Person]) -> list[int]:
-    """Up to three ``columns`` that make up the most names of students. None, if that is unclear."""
+    """Up to three ``columns`` that spell the most names of ``students``; empty if that is unclear."""
     wanted = {person.words for person in students if any(map(str.isalpha, person.name))}
     words = {word for name in wanted for word in name}
 
@@ -151,7 +155,10 @@ def _name_columns(table: Table, columns: Sequence[int], students: list[Person]) 
 
 
 def _index_of(values: Sequence[str]) -> _Index:
-    """Where all values are a word and a number, as "Participante 7", the number alone finds the row too."""
+    """Map each value of a column to the rows that have it.
+
+    If all values are one word and a number, such as "Participante 7", the number alone finds the row too.
+    """
     numbered = {row: _LABELLED.fullmatch(value) for row, value in enumerate(values) if value}
     labels = {found[1] + found[3] if found else "" for found in numbered.values()}
     is_labelled = len(labels) == 1 and not re.fullmatch(r"[\w.@-]*", min(labels), re.ASCII)
@@ -222,7 +229,10 @@ def _counterparts(values: set[str], indexes: list[_Index]) -> list[_Index]:
 
 
 def _may_be_one(*people: Person) -> bool:
-    """One name may lack a middle name or accents, or be run together, as in the name of a file."""
+    """Whether the names of two people may belong to the same student.
+
+    One name may lack a middle name or accents, or be run together, as in the name of a file.
+    """
     if any(person.name in person.ids for person in people):
         return True  # the teacher has chosen the numbers as names
     plain = [unicodedata.normalize("NFKD", " ".join(person.words)) for person in people]
@@ -234,7 +244,10 @@ def _may_be_one(*people: Person) -> bool:
 
 
 def _with_cells(data: bytes, separator: str, column: int, cells: list[tuple[Row, str]]) -> bytes:
-    """Course systems are strict about their own files, so encoding, quotes and line ends are all kept."""
+    """The file ``data`` with new texts in some cells of ``column``.
+
+    Course systems are strict about their own files, so encoding, quotes and line ends are all kept.
+    """
     text, encoding = decode(data)
     mark = data.removesuffix(text.encode(encoding))
     line_starts = [0, *(end.end() for end in re.finditer("\r\n?|\n", text))]

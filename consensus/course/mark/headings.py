@@ -30,7 +30,7 @@ _CHARS_MAX: Final = 300
 
 
 def stem(heading: str) -> str:
-    """Its words in small letters. "Answer 1" and "Answer 2" have the same stem."""
+    """The heading's words in lower case, without numbers. "Answer 1" and "Answer 2" have the same stem."""
     return " ".join(re.findall(r"[^\W\d_]+", heading[:_CHARS_MAX].lower()))
 
 

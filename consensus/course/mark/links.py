@@ -34,7 +34,10 @@ _UP_TO_PUNCTUATION: Final = re.compile(r".*[^\W_]|", re.DOTALL)
 
 
 class Link(NamedTuple):
-    """``address`` is before the ``#``, if it is a web address. ``is_cut``: its moves have an ellipsis."""
+    """A link to a sandbox. ``address`` is the part before the ``#``, if that is a web address.
+
+    ``is_cut`` says that the moves contain an ellipsis, so the link was shortened.
+    """
 
     address: str
     fields: dict[str, str]
@@ -45,7 +48,7 @@ class Link(NamedTuple):
 
 
 def links_in(cell: str) -> list[Link]:
-    """Those of the text, and then the targets of anchors, since an anchor's text may be shortened."""
+    """The sandbox links in a cell. Targets of HTML anchors come last, since their text may be shortened."""
     text = cell[:CELL_CHARS_MAX].strip()
     if not re.search("[=%&]", text):
         return []

@@ -30,7 +30,10 @@ type Progress = Callable[[int, int], object]
 def mark(
     sheet: Sequence[Exercise], export: Export, *, sandbox: str = "", on_progress: Progress = lambda *_: None
 ) -> Marks:
-    """The table's links lead to ``sandbox``, or else to the one that most students have used."""
+    """Mark each student's answers to the exercises of ``sheet``.
+
+    The links in the result lead to the address ``sandbox``, or else to the one that most students have used.
+    """
     answers = [answer for each in export.submissions for answer in each.answers]
     used_addresses = [link.address for answer in answers for link in answer.links[-1:] if link.address]
     # The sandbox passes a link about FM on to the partitioner's page.
@@ -65,7 +68,7 @@ def mark(
 
 
 def _rows_of(submission: Submission) -> list[Submission]:
-    """Each row as if it were all that the student has handed in."""
+    """Split a student's submission into one submission for each of its rows."""
     rows = groupby(submission.answers, key=lambda answer: answer.row)
     return [Submission(submission.person, [row], list(answers)) for row, answers in rows]
 
@@ -77,7 +80,10 @@ def _merit(mark: Mark) -> tuple[bool, float, int, bool]:
 def _attempts(
     exercise: Exercise, submission: Submission, sheet: Sequence[Exercise], sandbox: str
 ) -> list[Mark]:
-    """Without a link to the exercise, there is one mark, which says what was handed in instead."""
+    """A mark for each link that the student has handed in for ``exercise``.
+
+    Without such a link, there is one mark, which says what was handed in instead.
+    """
 
     def blank(row: int, reason: str = "") -> Mark:
         return Mark(row, submission.person.label, False, 0, len(exercise.goal), 0, reason, "", 0)
@@ -143,7 +149,7 @@ def _mark(exercise: Exercise, link: Link, blank: Mark, sandbox: str) -> Mark:
 
 
 def _is_for(exercise: Exercise, link: Link) -> bool:
-    """A link that names no exercise is for each that has its nodes and rules."""
+    """Whether ``link`` answers ``exercise``: it names the exercise, or names none and has the same setup."""
     name = link.fields.get("exercise")
     return not _difference(exercise, link) if name is None else name == exercise.name
 
@@ -166,7 +172,10 @@ def _difference(exercise: Exercise, link: Link) -> str:
 
 
 def _difference_of_variants(exercise: Exercise, link: Link) -> str:
-    """A link that only names the exercise gets its variants from there."""
+    """A sentence on how the link's variants differ from the exercise's; empty if they do not.
+
+    A link that only names the exercise need not list the variants, since it gets them from the exercise.
+    """
     wanted, given = set(exercise.variant.split(",")) - {""}, set(link.listed("variant"))
     if others := sorted(given - wanted):
         return f"The link switches on the variant “{others[0][:40]}”."

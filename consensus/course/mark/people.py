@@ -1,4 +1,4 @@
-"""Whose each row of a table is. Only an identifier shows that two rows are one student's."""
+"""Finds the student to whom each row of a table belongs. Only an identifier can join two rows."""
 
 import re
 import unicodedata
@@ -35,7 +35,7 @@ class Person(NamedTuple):
 
     @property
     def words(self) -> tuple[str, ...]:
-        """The name's, so that it is the same with the family name first or last."""
+        """The words of the name, sorted, so that it does not matter whether the family name comes first."""
         return tuple(sorted(folded(self.name).replace(",", " ").split()))
 
     def __str__(self) -> str:
@@ -47,7 +47,10 @@ class Person(NamedTuple):
 
 
 class PersonColumns(NamedTuple):
-    """``names`` are joined. Where they are empty, one of the ``spare_names`` stands in."""
+    """The columns that say whose a row is.
+
+    The cells in ``names`` are joined into a name. If they are empty, one of the ``spare_names`` is used.
+    """
 
     names: list[int]
     spare_names: list[int]
@@ -62,7 +65,7 @@ class PersonColumns(NamedTuple):
 def person_columns(
     table: Table, names: Sequence[str] = (), identifier: str = "", with_links: Collection[int] = ()
 ) -> PersonColumns:
-    """The teacher may have chosen the columns of the ``names`` and of the ``identifier``."""
+    """Find the columns of names and identifiers. ``names`` and ``identifier`` are the teacher's choices."""
     stems = {
         column: stem
         for column, stem in enumerate(map(meaning.stem, table.headings))
@@ -105,7 +108,10 @@ def _value(row: Row, column: int) -> str:
 
 
 def _numbers_the_responses(table: Table, mails: list[int]) -> bool:
-    """Microsoft Forms begins with such a column "ID", and then has two times and the mail address."""
+    """Whether the first column, "ID", numbers the responses instead of identifying students.
+
+    Microsoft Forms begins with such a column, and then has two times and the mail address.
+    """
     rows = table.rows
     if len({row.cells[0] for row in rows}) < len(rows):
         return False
@@ -117,7 +123,10 @@ def _numbers_the_responses(table: Table, mails: list[int]) -> bool:
 
 
 def students_in(rows: list[Row], columns: PersonColumns, trusts_ids: bool) -> list[tuple[Person, list[Row]]]:
-    """An identifier may be mistyped, so the names must agree too, unless the teacher ``trusts_ids``."""
+    """Group the rows by student. Rows belong together if they have the same identifiers.
+
+    An identifier may be mistyped, so the names must agree too, unless the teacher ``trusts_ids``.
+    """
     students: dict[object, tuple[Person, list[Row]]] = {}
     for row in rows:
         person = columns.person_in(row)

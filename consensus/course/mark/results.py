@@ -6,7 +6,7 @@ from consensus.files.downloads import csv_text
 
 
 class Mark(msgspec.Struct):
-    """An answer has ``reached`` so many ``of`` the conditions, with so many ``moves`` by hand."""
+    """One answer's result: it has met ``reached`` out of ``of`` conditions, in ``moves`` moves by hand."""
 
     row: int
     name: str
@@ -36,7 +36,7 @@ class Unmatched(msgspec.Struct):
 
 
 class Entered(msgspec.Struct):
-    """So many students were ``matched`` in a gradebook, and have their points in its ``column``."""
+    """The result of filling a gradebook: ``matched`` students were found, and have points in ``column``."""
 
     column: str
     matched: int

@@ -31,7 +31,7 @@ type Purpose = Literal["names", "identifiers", "links", "students", "points"]
 
 
 class ColumnError(RefusedError):
-    """The teacher can settle it by choosing the column for this ``purpose``."""
+    """A refusal that the teacher can settle by choosing the column for this ``purpose``."""
 
     def __init__(self, cause: str, purpose: Purpose, listed: str) -> None:
         self.purpose, self._cause, self._listed = purpose, cause, listed
@@ -44,7 +44,7 @@ class ColumnError(RefusedError):
 
 
 class Row(NamedTuple):
-    """``number`` counts as a spreadsheet does. It begins on ``line``, and has a cell for each heading."""
+    """A row, with a cell for each heading. ``number`` is as in a spreadsheet; ``line`` is its first line."""
 
     number: int
     cells: list[str]
@@ -77,20 +77,20 @@ class Table(NamedTuple):
         raise self.refusal(f"has no column “{wanted}”", purpose, closest)
 
     def refusal(self, cause: str, purpose: Purpose, columns: Sequence[int] = ()) -> ColumnError:
-        """It lists these ``columns``, or else all, for the teacher to choose from."""
+        """An error that asks the teacher to choose among ``columns``, or else among all columns."""
         columns, width = (columns, 100) if columns else (range(len(self.headings)), 40)
         listed = (f"{column + 1} “{self.headings[column][:width]}”" for column in columns[:_LISTED_MAX])
         return ColumnError(cause, purpose, ", ".join(listed))
 
 
 def _words_of(heading: str) -> str:
-    """With a space on each side of each, so that "Week 3" is in neither "Week 30" nor "Week 3.1"."""
+    """The heading's words with spaces around each, so that "Week 3" is not in "Week 30" or "Week 3.1"."""
     words = re.findall(r"\d+(?:[.,]\d+)*\w*|[^\W\d_]+", heading[:_HEADING_CHARS_MAX].casefold())
     return f" {' '.join(words)} "
 
 
 def read_table(text: str) -> Table:
-    """Empty rows are left out. Raises ``RefusedError`` or ``NoTextError``."""
+    """Parse ``text`` as a table, without its empty rows. Raises ``RefusedError`` or ``NoTextError``."""
     check_size(len(text))
     separator, numbered_rows = split_table(text, lambda each: _header_in(text, each)[0])
     rank, header_line, headings = _header_in(text, separator)
@@ -119,9 +119,10 @@ def check_size(size: int) -> None:
 
 
 def one_line(text: str) -> str:
-    """Without the characters that steer a terminal or turn the direction of writing.
+    """``text`` on one line, without the characters that steer a terminal or turn the direction of writing.
 
-    Those from 0x80 on are spelled out, since they may be letters of a code page that tell two names apart.
+    Control characters from 0x80 on are spelled out instead, since they may be letters of a code page that
+    tell two names apart.
     """
     text = re.sub("[\x80-\x9f]", lambda control: ascii(control[0])[1:-1], text)
     return " ".join(re.sub("[\0-\x1f\x7f\u202a-\u202e\u2066-\u2069]", " ", text).split())
@@ -132,7 +133,10 @@ def _has_moves(cell: str) -> bool:
 
 
 def _fitted(cells: list[str], width: int, separator: str) -> list[str]:
-    """In a file that was written by hand, the commas of a link may lack their quotes."""
+    """Pad or cut a row to ``width`` cells. If it has too many, first rejoin a link that was split.
+
+    In a file that was written by hand, a link with commas may lack its quotes.
+    """
     if len(cells) > width:
         first = next((column for column in range(width) if _has_moves(cells[column])), None)
         if first is not None:
@@ -142,7 +146,10 @@ def _fitted(cells: list[str], width: int, separator: str) -> list[str]:
 
 
 def _header_in(text: str, separator: str) -> tuple[Rank, int, list[str]]:
-    """Its rank, its last line and its headings. Titles may stand above it."""
+    """Find the header row, which may be below titles. Returns its rank, its last line and its headings.
+
+    The rank says how much the row looks like a header. It is empty if there is no header.
+    """
     top = list(islice(read_rows(io.StringIO(text), separator), HEADER_LINES))
 
     def is_a_students(row: tuple[list[str], int]) -> bool:

@@ -32,7 +32,10 @@ _NAME_CHARS_MAX: Final = 255
 
 
 def table_in(data: bytes) -> tuple[Table, list[str]]:
-    """Also returns a sentence for each file that is unclear. Raises ``RefusedError`` or ``NoTextError``."""
+    """The table in a file, and a notice for each unclear file if it is an archive of submissions.
+
+    Raises ``RefusedError`` or ``NoTextError``.
+    """
     check_size(len(data))
     if not data.startswith(ZIP) or workbooks.is_workbook(io.BytesIO(data)):
         return _table_of(data), []
@@ -51,7 +54,7 @@ def table_in(data: bytes) -> tuple[Table, list[str]]:
 
 
 def _is_table(archive: zipfile.ZipFile, file: zipfile.ZipInfo) -> bool:
-    """For an archive's only file, which may also be the only submission."""
+    """Whether an archive's only file is a table, rather than the only submission."""
     if file.filename.lower().endswith(_TABLES) or not _is_text(file):
         return True
     try:
@@ -90,7 +93,7 @@ def _unpacked(archive: zipfile.ZipFile, file: zipfile.ZipInfo) -> bytes:
 
 
 def _submissions(archive: zipfile.ZipFile, files: list[zipfile.ZipInfo]) -> tuple[Table, list[str]]:
-    """A row for each file."""
+    """A table with a row for each submitted file, and notices on files of unclear owner or format."""
     texts = {each for each in files if _is_text(each)}
     if not texts or len(files) > ROWS_MAX:
         raise RefusedError(f"must hold one table, or 1 to {ROWS_MAX:,} submissions as HTML or text")

@@ -78,7 +78,9 @@ def _is_as_expected(result: CommandResult, expected_outcome: str) -> bool:
 
 
 def deviations(report: SetReport, test_set: TestSet, topology: Topology) -> list[str] | None:
-    """Where a set broke the course's rules. None if they do not cover its bank, whose clusters are uneven.
+    """A message for each place where a set's results broke the course's rules.
+
+    Returns None for a bank with uneven clusters, which the rules do not cover.
 
     Reads that may be stale are not judged, and the report's notes do not count.
     """
@@ -97,7 +99,7 @@ class Requirement(NamedTuple):
 
 
 def requirements(report: SetReport, test_set: TestSet, topology: Topology) -> list[Requirement | None]:
-    """One for each command; None for those that :func:`deviations` does not judge, and for faults."""
+    """What the rules require of each command; None for faults, and those that :func:`deviations` skips."""
     oracle = _oracle_of(topology)
     if oracle is None:
         return [None] * len(test_set.commands)

@@ -183,7 +183,7 @@ class Command(msgspec.Struct, frozen=True, gc=False):
 
 
 def read_commands(cell: Cell) -> Iterator[Command]:
-    """They are parsed one by one, so a caller with a limit pays for no more."""
+    """Yield the commands of a cell. They are parsed lazily, so a caller that stops early saves the rest."""
     text, line, column = cell
     if usual := _usual_command(cell):
         yield usual

@@ -83,7 +83,7 @@ def read(path: Path) -> list[TestSet]:
 
 
 def read_data(path: Path) -> bytes:
-    """Where ``testcases/NAME`` does not exist, it means the file of that name that comes with the bank."""
+    """Read a file of test sets. If ``testcases/NAME`` is missing, read the bank's own file of that name."""
     shipped = project.folder() / path
     if path.parent == Path("testcases") and not path.exists() and shipped.exists():
         path = shipped
@@ -150,7 +150,11 @@ def _on_their_lines(cells: Iterable[Cell]) -> Iterator[str]:
 
 
 def _plain_set(data: bytes, first_rows: list[Row], other_rows: Table, error_as_sets: FaultError) -> TestSet:
-    """The one set of a plain list. A file that is none raises the error of the form that it is meant in."""
+    """Read a file that is not divided into sets as one set: a list of commands, or a table of transfers.
+
+    If the file is neither, raise the error for the form that it seems meant to have, which may be
+    ``error_as_sets``.
+    """
     has_row_of_a_set = any(map(is_row_of_a_set, first_rows))
     if not has_row_of_a_set and (first := plain_list.first_command_row(first_rows)) is not None:
         listed = plain_list.listed_commands(chain(first_rows[first:], other_rows))
@@ -171,7 +175,10 @@ def _plain_set(data: bytes, first_rows: list[Row], other_rows: Table, error_as_s
 
 
 def _table_with_headings_like_sets(data: bytes, top_rows: list[Row], error_as_sets: FaultError) -> TestSet:
-    """A table of transfers may have further columns, such as ``id``, ``transaction`` and ``active``."""
+    """Read a file whose headings suggest sets as a table of transfers, or else raise ``error_as_sets``.
+
+    A table of transfers may have further columns, such as ``id``, ``transaction`` and ``active``.
+    """
     if any(transfer_table.is_header([cell.text for cell in row]) for row in top_rows):
         with suppress(TableError, FaultError):
             return _set_of_table(data)

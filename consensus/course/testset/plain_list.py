@@ -138,7 +138,7 @@ def first_command_row(rows: list[Row]) -> int | None:
 
 
 def _begins_list(line: Cell, *, is_above_header: bool) -> bool:
-    """Whether it has a command, perhaps mistyped. Three bare numbers are rather a row of a table."""
+    """Whether ``line`` has a command, perhaps mistyped. Three bare numbers count as a table's row instead."""
     try:
         return any("(" in each.text or each.kind != "transfer" for each in _first_commands(line))
     except FaultError:
@@ -173,7 +173,7 @@ def _refuse_live_nodes(line: Cell, pattern: re.Pattern[str]) -> None:
 
 
 def title_remarks(titles: list[Row], above: str) -> tuple[str, ...]:
-    """Names those that are neither empty nor comments."""
+    """A remark that names the title lines which were left out, apart from empty lines and comments."""
     lines = [line for line in map(_as_one_cell, titles) if _without_comment(line)]
     if not lines:
         return ()
@@ -181,7 +181,10 @@ def title_remarks(titles: list[Row], above: str) -> tuple[str, ...]:
 
 
 def listed_commands(rows: Iterable[Row]) -> Iterator[Command]:
-    """A comment among the commands may be the legend of bare rows below it."""
+    """Yield the commands of a plain list.
+
+    A comment above a transfer without parentheses may be a legend for its numbers, so it is checked as one.
+    """
     comments: deque[Cell] = deque(maxlen=HEADER_LINES)
     for line in map(_as_one_cell, rows):
         commands = read_commands(line)
@@ -200,7 +203,7 @@ def _without_comment(line: Cell) -> str:
 
 
 def _as_one_cell(row: Row) -> Cell:
-    """A spreadsheet splits ``(1,2,5)`` into three cells. ``1 2 5`` becomes ``1,2,5``."""
+    """Join a row's cells, since a spreadsheet splits ``(1,2,5)`` into three. ``1 2 5`` becomes ``1,2,5``."""
     filled = [cell for cell in row if cell.text.strip()] or row[:1]
     texts = (cell.text for cell in row[row.index(filled[0]) : row.index(filled[-1]) + 1])
     line = tidy(filled[0]._replace(text=_TAB_BETWEEN_NUMBERS.sub(",", ",".join(texts))))

@@ -195,7 +195,7 @@ class Kafka(Workload):
             log.polls.append((poll, offsets))
 
     def _place(self, key: str, entry: Entry) -> None:
-        """An offset holds one message, and a message has one offset."""
+        """Record an entry. Two messages at one offset, or one message at two offsets, are an anomaly."""
         log = self._logs[key]
         if (entry.offset, entry.message) in log.pairs:
             return
