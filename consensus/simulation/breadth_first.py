@@ -77,7 +77,7 @@ class BreadthFirstSearch[State: Hashable](ABC):
 
     @abstractmethod
     def _after(self, state: State, step: Step) -> State | None:
-        """None if the step changes nothing."""
+        """The state after ``step``; None if the step changes nothing."""
 
     @abstractmethod
     def _check(self, state: State, node: NodeId) -> None:

@@ -143,7 +143,7 @@ class Routes:
         return self.set_leader(place, leader)
 
     def set_leader(self, place: Place, leader: NodeId) -> bool:
-        """Always returns True, which tells the caller to resend the pending requests immediately."""
+        """Make ``leader`` the target of ``place``. Always returns True: the caller must resend at once."""
         place.target = leader
         place.urgent = self.urgent = True
         return True
@@ -457,7 +457,10 @@ class SimClient:
         return Transaction(item, now_us, now_us, self._routes.place_of(payer_of(item)))
 
     def _new_bulk(self, now_us: int) -> Transaction:
-        """The first transfer decides where it goes, so the others may name accounts that have moved."""
+        """Generate a bulk, for the cluster that is believed to own its first sender.
+
+        Its other transfers may therefore name accounts that have moved away.
+        """
         is_packed = bool(self.habits.packed) and self._rng.chance(self.habits.packed)
         transfers, self._left_out = self._left_out or self._generator.generate_transfers(is_packed), []
         if (born := self._routes.born_in) and self._rng.chance(0.5):
@@ -657,7 +660,10 @@ class SimClient:
         return bool(refused) and self._on_session_lost(now_us, place, reason, refused)
 
     def _on_open_refused(self, place: Place) -> None:
-        """The cluster may have evicted outcomes of the session, so those that it would have stay unknown."""
+        """Handle a refusal to open the session: give up the transactions of ``place``, and end the session.
+
+        The cluster may have evicted their outcomes, so these stay unknown.
+        """
         if not place.has_session:
             self._is_ending_session = True
             self._give_up([tx for tx in self._open_by_number.values() if tx.place is place])

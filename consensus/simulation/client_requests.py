@@ -88,7 +88,10 @@ class ClientRequests:
         return Item(number, (sender, -amount, receiver, amount))
 
     def generate_zero_transfer(self, number: int, now_us: int) -> Item:
-        """Some of the edge cases keep their amounts, which a session of zero transfers must not pay."""
+        """Generate a transaction whose amounts are all 0.
+
+        As an edge case, a few keep their amounts, which a session of zero transfers must not pay.
+        """
         item = self.generate_transaction(number, now_us)
         if self._rng.chance(self._habits.odd / 2):
             return item

@@ -351,13 +351,13 @@ class Disk:
         return True
 
     def lose_journal_file(self) -> bool:
-        """Newer files are more likely to go."""
+        """Delete a random file of the journal. Newer files are more likely to go."""
         paths = sorted(self._files.content, reverse=True)
         self._files.remove(self._rng.pick(paths[: self._rng.between(1, len(paths))]))
         return True
 
     def interrupt_recovery(self) -> bool:
-        """Start a process, and kill it before some change to a file. Returns whether it had one left."""
+        """Kill a recovery before a random one of its changes to files. Returns False if it ended first."""
         self._files.changes_left = self._rng.below(CHANGES_PER_RECOVERY)
         try:
             self.recover(bootstrap=False)

@@ -44,7 +44,10 @@ _EMPTY: Final = Standing(0, votes=False)
 
 
 class Scope(NamedTuple):
-    """The sizes of two clusters. The second is added by up to ``inits`` seals, or else is there at first."""
+    """The bounds of a search over two clusters, whose numbers of nodes are ``sizes``.
+
+    ``inits`` is how many seals may be drawn to add the second cluster. With 0, it is there from the start.
+    """
 
     sizes: tuple[int, int]
     inits: int
@@ -88,7 +91,10 @@ class State(Struct, frozen=True):
 
 
 class ListSearch(BreadthFirstSearch[State]):
-    """An action yields the states that it can lead to. A step's event is its name and the place of one."""
+    """The search of one scope. Each action is a method that yields the states that it can lead to.
+
+    A step's event consists of the action's name and the position of one of these states.
+    """
 
     _violation = ViolationError
 
@@ -132,7 +138,10 @@ class ListSearch(BreadthFirstSearch[State]):
     # --- commands and logs -------------------------------------------------------------------
 
     def _draws_a_seal_to_join(self, state: State) -> Iterator[State]:
-        """Its answers may be old, so it does not matter whether the cluster is listed by now."""
+        """A command makes a seal that adds the second cluster.
+
+        The command may act on old answers, so it does not matter whether the cluster is listed by now.
+        """
         if len(state.joins) < self._scope.inits:
             new = replace(self._both[1], enrolled_by=f"init {len(state.joins)}")
             seal = Seal(1, new.enrolled_by, joins=True, listed=(self._both[0], new))
@@ -216,7 +225,7 @@ class ListSearch(BreadthFirstSearch[State]):
                 yield _with(state, me, own=own, begun_by=heard.id, has_ticket=False, began=began)
 
     def _learns(self, state: State, me: NodeId) -> Iterator[State]:
-        """From its log, or from a Welcome."""
+        """The node learns a newer list of clusters, from its log or from a Welcome."""
         node, own = state.nodes[me], state.nodes[me].own
         if not own.incarnation or (own.seals and self._without != "sealed"):
             return
@@ -228,7 +237,10 @@ class ListSearch(BreadthFirstSearch[State]):
             yield _with(state, me, own=replace(own, listed=listed), has_ticket=has_ticket)
 
     def _loses_or_regains(self, state: State, me: NodeId) -> Iterator[State]:
-        """Its disk, or its vote. Only an added cluster loses its only node."""
+        """The node loses its disk, or regains its vote.
+
+        A cluster's only node loses its disk only if that cluster is the added one.
+        """
         node, own = state.nodes[me], state.nodes[me].own
         members = [each.own for each in state.nodes if each.cluster == node.cluster]
         if not state.is_wiped and (len(members) > 1 or (node.cluster == 2 and not self._scope.retires)):

@@ -148,7 +148,11 @@ class Bank(ModelState):
                     self.whole.paid_by.setdefault(payer_of(item.legs), []).append(tx)
 
     def _open(self, entry: OpenAccounts, changed_accounts: set[AccountId]) -> None:
-        """The ids come from the whole bank's count, so a replica that lacks births gives others."""
+        """Apply an opening of accounts.
+
+        The new ids come from the whole bank's count. So a replica that lacks births, and gives other ids,
+        differs from the model.
+        """
         whole, session = self.whole, self._touch_session(entry.session)
         whole.begun.add(self.cluster_id)
         if session is None:
@@ -498,7 +502,7 @@ class Bank(ModelState):
             self._record_outcome(row.session, session, row.number, Verdict(row.status, self.slot, states))
 
     def _may_end_zero(self, tx: TxId, payer: AccountId) -> bool:
-        """A zero transfer gets its outcome only where its payer is at rest, and only once."""
+        """Whether a zero transfer may end here: it has no outcome yet, and its payer is here, unfrozen."""
         session = self.sessions.get(tx.session)
         if session is None or tx.number in session.verdicts or not session.accepts(tx.number):
             return False
@@ -620,7 +624,11 @@ class Bank(ModelState):
             self._end_member(member, Status.COMMITTED, item, states)
 
     def _abort_members(self, members: dict[TxId, CrossItem], held: Held, row: DecideRow) -> None:
-        """A no vote fails the members whose accounts stayed locked, or that fail both in turn and alone."""
+        """Abort those members of a convoy that are to blame for a no vote.
+
+        These are the members whose accounts stayed locked or whose cluster did not answer, and those that
+        fail both after the earlier members and alone.
+        """
         legs = zip(held.all_legs[::2], held.homes, _pairs(tuple(row.states)), strict=False)
         voted = {account: state for account, home, state in legs if home in row.parts}
         own = {account: (self.versions[account], self.balances[account]) for account in held.legs[::2]}
@@ -662,7 +670,7 @@ def _run_on(states: dict[AccountId, tuple[int, int]], item: CrossItem) -> int:
 
 
 def _part_in(legs: tuple[int, ...], homes: tuple[ClusterId, ...], cluster: ClusterId) -> tuple[int, ...]:
-    """Unlike :func:`_legs_in`, it allows an account several legs."""
+    """The legs that lie in ``cluster``. Unlike :func:`_legs_in`, this allows an account several legs."""
     return tuple(
         [value for leg, home in zip(_pairs(legs), homes, strict=True) if home == cluster for value in leg]
     )

@@ -184,7 +184,7 @@ class ModelState:
 
     @property
     def last_possible(self) -> AccountId:
-        """This cluster calls every higher id unknown."""
+        """The highest account id that may exist, as far as this cluster knows. Higher ids are unknown."""
         if self.cluster_id not in self.whole.begun:
             return self.accounts_total
         return self.whole.last_account if self.is_opener else ACCOUNTS_MAX

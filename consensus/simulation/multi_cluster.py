@@ -107,7 +107,7 @@ def cross_config(seed: int, schedule: list[Fault] | None = None) -> Config:
 
 
 def _with_convoys(config: Config) -> Config:
-    """In most such runs, many transfers with enough money meet at a few accounts."""
+    """Enable convoys. In most runs, also make many transfers with enough money meet at a few accounts."""
     replace, habits = msgspec.structs.replace, config.habits
     config = replace(config, has_convoys=True)
     if SeededRandom(config.seed, "hubs").chance(0.3):

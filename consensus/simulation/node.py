@@ -158,7 +158,7 @@ class SimNode:
         self._waiting_sends = []
 
     def check_journal_alone(self) -> None:
-        """If its checkpoint were lost now, the node must take nothing for chosen that is not."""
+        """Check that, if its checkpoint were lost now, the node would take no unchosen value for chosen."""
         if self.disk.checkpoint_slot:
             try:
                 self.checker.check_log(self.id, self._rebuilt(has_checkpoint=False).log, checked_to=0)

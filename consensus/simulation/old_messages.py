@@ -27,7 +27,7 @@ type Push = Callable[[int, Callable[[Any], None], Any], None]
 
 
 class Copy(NamedTuple):
-    """``deliver(argument)`` is the event with which the message arrives."""
+    """A sent message that can be delivered again, by calling ``deliver(argument)``."""
 
     deliver: Callable[[Any], None]
     argument: Any
@@ -68,7 +68,10 @@ def _memory_of(state: BankState, cluster: ClusterId) -> list[dict[Hashable, None
 
 
 class OldMessages:
-    """``share`` is the chance that a message about a forgotten key comes again, although it has arrived."""
+    """Stores the sent messages, and repeats some of them.
+
+    ``share`` is the chance that a message which has arrived comes again once its receiver forgets its key.
+    """
 
     def __init__(self, rng: SeededRandom, push: Push, share: float) -> None:
         self.repeated = 0

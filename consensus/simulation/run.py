@@ -274,7 +274,7 @@ def run_seed(
 
 
 def _commits_over_time(world: World) -> dict[str, Any]:
-    """They go a little beyond the faults, to show the recovery."""
+    """The number of commits in equal spans of time, until a little after the faults, to show the recovery."""
     until_us = max(1, min(world.now_us, (world.injector.ended_us or world.now_us) * 5 // 4))
     counts = [0] * COMMIT_SPANS
     for client in world.clients.values():

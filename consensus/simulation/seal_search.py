@@ -65,7 +65,7 @@ class Phase(IntEnum):
 
 
 class News(IntEnum):
-    """The best Welcome with a command's id that may yet reach a node."""
+    """Whether a Welcome with a command's id may yet reach a node, and from whom. The highest value counts."""
 
     NONE = auto()
     FROM_ANY_PEER = auto()
@@ -82,7 +82,10 @@ class Command(Struct, frozen=True):
 
 
 class Node(Struct, frozen=True, order=True):
-    """It also holds what others know about the node, so that sorting the nodes removes their symmetry."""
+    """The state of a node, including what the commands and other nodes know about it.
+
+    Keeping that knowledge here means that sorting the nodes makes symmetric states equal.
+    """
 
     cluster: int
     own: Standing
@@ -275,7 +278,7 @@ class SealSearch(BreadthFirstSearch[State]):
         return self._with(state, me, own=replace(own, seals=others), ticket=_NOBODY, may_begin=may_begin)
 
     def _hears_of_beginning(self, state: State, me: NodeId, index: int) -> State | None:
-        """From the command, or from the Welcome of a node that has begun."""
+        """The node begins a command's incarnation, told by the command or by a peer's Welcome."""
         node, command = state.nodes[me], state.commands[index]
         if command.phase != Phase.BEGINNING or not (node.may_begin[index] or node.news[index] > News.NONE):
             return None
@@ -291,7 +294,7 @@ class SealSearch(BreadthFirstSearch[State]):
         return self._anew(state, me, Standing(seal.number, votes), index, is_latecomer=role == "latecomer")
 
     def _anew(self, state: State, me: NodeId, own: Standing, begun_by: int, **changes: object) -> State:
-        """The node has other data now, and sends Welcomes."""
+        """The state after the node's data were replaced. If a command did that, the node sends Welcomes."""
         no = (False,) * len(state.commands)
         state = self._with(state, me, own=own, begun_by=begun_by, ticket=_NOBODY, may_begin=no, **changes)
         if begun_by == _NOBODY:
@@ -324,7 +327,10 @@ class SealSearch(BreadthFirstSearch[State]):
         return self._with(state, me, told_wiped=node.own.incarnation)
 
     def _regains_its_vote(self, state: State, me: NodeId, _: int) -> State | None:
-        """Rule 10 of docs/protocol/paxos.md. The answers to the wiped node may be old by now."""
+        """A learner becomes a voter again, by rule 10 of docs/protocol/paxos.md.
+
+        If it has lost its disk, the answers on which it relies may be old by now.
+        """
         node = state.nodes[me]
         own = node.own
         if own.votes or own.seals or not own.incarnation:

@@ -67,7 +67,10 @@ class StormyWorld(FaultyWorld, Protocol):
 
 
 class Storms:
-    """``seen`` counts what has no name in a schedule. The other faults are counted by the injector."""
+    """Runs the storms of one simulated run.
+
+    ``seen`` counts the faults that a schedule has no name for. The injector counts the others.
+    """
 
     def __init__(self, world: StormyWorld, weather: Weather) -> None:
         seed, topology = world.config.seed, world.config.topology
@@ -126,7 +129,10 @@ class Storms:
     # --- storm, calm and rest ------------------------------------------------------------
 
     def _check_disks(self) -> None:
-        """Trying a loss on a copy of each disk finds what would otherwise need one more rare event."""
+        """Check that each node would be safe if it lost its checkpoint now.
+
+        Trying that loss on a copy of each disk finds bugs that would otherwise need one more rare event.
+        """
         for member in self._members:
             self._world.nodes[member].check_journal_alone()
 
@@ -189,7 +195,7 @@ class Storms:
     # --- what the world reports ------------------------------------------------------------
 
     def stepped(self, node: SimNode, outputs: Outputs, sends: list[Send]) -> None:
-        """Called before the messages of the step leave."""
+        """React to a step of ``node``, with old messages or a strike. Called before its messages leave."""
         world, replica = self._world, node.replica
         assert replica is not None
         if world.injector.ended:
@@ -245,7 +251,11 @@ class Storms:
         return source in self._members and self._is_cut_off(target, message)
 
     def _lag_us(self, target: NodeId, message: Any) -> int:
-        """Followers forward what other clusters send, so that is hindered for all who are awake at once."""
+        """The extra delay that the storm gives to a message for ``target``.
+
+        Followers forward what other clusters send. So such a message is delayed alike for all nodes of the
+        cluster that are awake.
+        """
         rng, now_us, cluster = self._rng, self._world.now_us, self._cluster_of[target]
         if isinstance(message, TxnMessage | MigrationMessage | BirthsMessage):
             key, share = (type(message), cluster, target in self._sleeps), self._weather.hinders_far
@@ -278,7 +288,7 @@ class Storms:
         return Fault(self._world.now_us, kind, node.id, for_us=self._rng.pick(spans_us))
 
     def _sleep(self, node: SimNode) -> bool:
-        """If too few would stay awake, another sleeper wakes."""
+        """Make an established leader a sleeper. If too few nodes would be awake, another sleeper wakes."""
         if node.replica is None or not node.replica.established or node.sleeps:
             return False
         others = list(self._sleeps)
@@ -303,7 +313,7 @@ class Storms:
             self._after(DREAM_GAP_US, lambda: self._dream(node, sleep))
 
     def _wake(self, node_id: NodeId) -> None:
-        """Its links come back a little before its timers, and bring old messages."""
+        """End a sleep. The node's links come back a little before its timers, and bring old messages."""
         world, node, sleep = self._world, self._world.nodes[node_id], self._sleeps.pop(node_id)
         self._mute.discard(node_id)
         self._dozing.discard(node_id)
@@ -332,7 +342,7 @@ class Storms:
                 self._after(turn * RUSH_GAP_US, begin_some)
 
     def _isolate(self, node: SimNode) -> bool:
-        """The link to the node that has crashed last may stay."""
+        """Cut the node's links to its peers. The link to the node that has crashed last may stay."""
         cut = self._fault("cut", node, HINDRANCE_SPANS_US)
         spared = self._last_struck if self._rng.chance(0.7) else node.id
         for peer in self._members:
@@ -361,7 +371,7 @@ class Storms:
         return True
 
     def _damage(self, node: SimNode) -> bool:
-        """Half of the time, the damage is to the node that was damaged or has crashed last."""
+        """Damage the disk of ``node`` or, half of the time, of the node that was damaged or crashed last."""
         victim = self._world.nodes[self._last_struck] if self._rng.chance(0.5) else node
         kind = self._weather.damage
 

@@ -94,7 +94,11 @@ def _draw_deposals(rng: SeededRandom) -> Weather:
 
 
 def _draw_recoveries(rng: SeededRandom) -> Weather:
-    """A replacement's life is in the topology, which the simulator lacks. So its files stay whole."""
+    """Draw the storms of a run that damages disks, and may replace nodes.
+
+    A real replacement can read its life from the topology, but a simulated one cannot. So in a run with
+    replacements, a disk is lost whole, and single files are never damaged.
+    """
     has_replacements = rng.chance(0.15)
     others = rng.subset(("sleep", "sleep", "stall", "stall", "crash", "isolate"), 0.6)
     damage = rng.pick((*DAMAGE, "lose_journal_file", "lose_checkpoint", "lose_checkpoint"))

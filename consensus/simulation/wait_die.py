@@ -78,7 +78,7 @@ class WaitDie(Scheduler):
         self._changed += filter(self._queues.__contains__, self._queues if accounts is None else accounts)
 
     def _on_locked(self, accounts: Sequence[AccountId]) -> None:
-        """The waiters were judged when these accounts were claimed."""
+        """Do nothing: who must wait or give way was decided when these accounts were claimed."""
 
     def dispatch(self) -> None:
         while self._changed:
@@ -94,7 +94,7 @@ class WaitDie(Scheduler):
         return [waiter for waiter in self.waiters.values() if type(waiter.request) is Prepare]
 
     def _older_rivals(self, waiter: Waiter, only_holders: bool = False) -> list[Holder]:
-        """Those before it that may yet wait for a lock in another cluster."""
+        """The older transactions ahead of ``waiter`` that may yet wait for a lock in another cluster."""
         ahead = [*self._holders_before(waiter), *(() if only_holders else self._places_before(waiter))]
         older = [each for each in ahead if each.coordinator and age_of(each) < waiter.age]
         return [each for each in older if not self.participant.is_decided(each)]

@@ -40,7 +40,10 @@ class AccountContents(NamedTuple):
 
 
 class WholeBank:
-    """With ``is_strict``, a commit that is forgotten too early fails at once, before it costs money."""
+    """Collects what the models of all clusters report, and checks that they agree.
+
+    With ``is_strict``, a commit that is forgotten too early fails at once, before it costs money.
+    """
 
     def __init__(self, topology: Topology, is_strict: bool = False) -> None:
         self.is_strict = is_strict

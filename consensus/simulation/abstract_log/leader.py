@@ -76,7 +76,7 @@ class Applied:
 
 @dataclass(eq=False, slots=True)
 class LeaderState:
-    """Equal states are one object."""
+    """A leader's applied state, open proposals and volatile fields. Equal states share one object."""
 
     cluster: ClusterId
     applied: Applied
@@ -114,14 +114,14 @@ class _Log:
         return self.next_slot - 1
 
     def tick(self, **_: bool) -> None:
-        """Elections are steps of the search."""
+        """Do nothing: the search makes elections happen as steps of its own."""
 
 
 class _StoppedAges(Ages):
     now_us = 0
 
     def hear_of(self, began_us: int) -> None:
-        """The ages are the scope's."""
+        """Do nothing: the scope's requests fix the ages of the transactions."""
 
 
 class _ClientsAges(WoundWait):
@@ -136,7 +136,10 @@ class _ClientsAges(WoundWait):
 
 
 class AbstractLeader(Replica):
-    """Call :meth:`enter`, then one of the steps, and then read ``ctx.out``, and :meth:`state` if needed."""
+    """A replica that the search can put into any state of its cluster.
+
+    Call :meth:`enter`, then one of the steps, and then read ``ctx.out``, and :meth:`state` if needed.
+    """
 
     def __init__(self, topology: Topology, cluster: ClusterId, forgets: bool = False) -> None:
         node = topology.cluster_by_id[cluster].first_leader

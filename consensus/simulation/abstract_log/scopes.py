@@ -41,7 +41,10 @@ class Relocation(NamedTuple):
 
 
 class Retirement(NamedTuple):
-    """An operator asks for this at any time. Each leader and the client hear of it at any later time."""
+    """The retirement of ``cluster`` into ``heir``.
+
+    An operator asks for it at any time. Each leader and the client hear of it at any later time.
+    """
 
     cluster: ClusterId
     heir: ClusterId

@@ -18,7 +18,11 @@ from consensus.simulation.small_world import ViolationError
 
 
 class Reach(NamedTuple):
-    """What decides the future of a state, besides its leaders. More of any of it only adds futures."""
+    """What decides the future of a state, besides its leaders.
+
+    These are the sent messages, the deposed leaders' rules, and the elections and timeouts that are left.
+    Having more of any of them only makes more futures possible.
+    """
 
     network: int
     rules: int
@@ -35,7 +39,7 @@ class Reach(NamedTuple):
 
 
 class _Round:
-    """Numbers the rules about the ``known`` messages."""
+    """One round of the search. It numbers the deposed leaders' rules about the ``known`` messages."""
 
     def __init__(self, world: World, known: int) -> None:
         self._world, self._known = world, known
@@ -44,7 +48,7 @@ class _Round:
         remember(self, self._of_deposed, self._of_past, self._spent)
 
     def reach(self, state: State) -> Reach:
-        """A rule whose answer is in the network already adds nothing, so every such rule counts as held."""
+        """The state's :class:`Reach`. Rules whose answers were sent add nothing, so all are included."""
         rules = union(map(self._of_past, state.pasts)) | self._spent(state.network)
         return Reach(state.network, rules, state.elections, state.timeouts)
 

@@ -21,7 +21,10 @@ _MOVE_STEPS = {value: name.lower() for name, value in vars(migration.Step).items
 
 
 class _Origin(NamedTuple):
-    """Who has sent a message without a step, in answer to which, and after how many steps of the path."""
+    """The origin of a message that was sent without a step of the search.
+
+    ``cause`` is the message that it answers, and ``steps_before`` the number of steps of the path before it.
+    """
 
     sender: str
     cause: int | None
@@ -55,7 +58,10 @@ def tell(world: World, path: list[Step]) -> list[str]:
 
 
 def _origins(world: World, states: list[State], path: list[Step]) -> dict[int, _Origin | None]:
-    """Every message, in the order of sending. None stands for one of a step, the client or the operator."""
+    """The origin of every message on the path, in the order of sending.
+
+    The origin is None for a message that a step, the client or the operator has sent.
+    """
     origins: dict[int, _Origin | None] = {}
     for index, state in enumerate(states):
         if index:
@@ -73,7 +79,10 @@ def _origins(world: World, states: list[State], path: list[Step]) -> dict[int, _
 
 
 def _answers(world: World, state: State, letters: list[int]) -> Iterator[tuple[str, int | None, int]]:
-    """Sender, cause and messages of all that needs no step. The present leader comes before deposed ones."""
+    """Yield (sender, cause, messages) for all that leaders can send in ``state`` without a step.
+
+    A cluster's present leader comes before its deposed ones.
+    """
     for leader, past in zip(state.leaders, state.pasts, strict=True):
         inbox = [letter for letter in letters if world.letters[letter].target == leader.cluster]
         for letter in () if world.is_full(leader) else inbox:

@@ -40,7 +40,7 @@ SCOPES: Final[dict[str, tuple[tuple[AccountId, ...], ...]]] = {
 
 
 class Letter(NamedTuple):
-    """``source`` is 0 for the client. ``message`` is a number that stands for it."""
+    """A message under way. ``source`` is 0 for the client, and ``message`` is the number of its content."""
 
     source: ClusterId
     target: ClusterId
@@ -48,7 +48,7 @@ class Letter(NamedTuple):
 
 
 class State(NamedTuple):
-    """``letters`` is sorted by link, and otherwise in the order of sending."""
+    """The leaders and the messages under way. ``letters`` is sorted by link, and then by time of sending."""
 
     leaders: tuple[LeaderState, ...]
     letters: tuple[Letter, ...]
@@ -149,7 +149,10 @@ class WaitingSearch:
 
 
 def _steps(state: State) -> list[Step]:
-    """The client's requests arrive in any order."""
+    """The possible steps: a link delivers its oldest message, or a cluster chooses its oldest proposal.
+
+    The client's requests are an exception, and arrive in any order.
+    """
     letters = state.letters
     heads = [
         each for i, each in enumerate(letters) if not i or not each.source or letters[i - 1][:2] != each[:2]
@@ -160,7 +163,10 @@ def _steps(state: State) -> list[Step]:
 def _check_not_passed(
     oldest: Request, claims_before: dict[AccountId, Request], replica: AbstractLeader
 ) -> None:
-    """What can pass the oldest waiter once can do so for ever."""
+    """Raise :class:`ViolationError` if a younger transaction has claimed an account of the oldest waiter.
+
+    That counts as starvation, because what can overtake the oldest waiter once can do so for ever.
+    """
     waiters = replica.scheduler.waiters
     if oldest.tx in waiters and waiters[oldest.tx].age == min(each.age for each in waiters.values()):
         for account in oldest.accounts:

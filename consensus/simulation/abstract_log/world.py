@@ -1,4 +1,4 @@
-"""The states of the whole bank, and the steps between them.
+"""The states of the whole bank, and the steps between them. A *letter* is a numbered message.
 
 The network is a set that only grows. So whatever merely adds messages can happen at once, and is no step: the
 answers of deposed leaders, the answers that leave a leader as it was, and the requests of the client. A step
@@ -77,7 +77,10 @@ class Letter(NamedTuple):
 
 
 class Step(NamedTuple):
-    """``letter`` arrives or is revived. ``kept`` says which open proposals survive an election."""
+    """A step of one cluster's leader. ``letter`` is the message that arrives, or a revived proposal.
+
+    ``kept`` says which open proposals survive an election.
+    """
 
     cluster: ClusterId
     kind: Literal["receive", "time out", "choose", "elect"]
@@ -91,7 +94,10 @@ class Effect(NamedTuple):
 
 
 class State(NamedTuple):
-    """``leaders`` and ``pasts`` have an element for each cluster. The last two fields count what is left."""
+    """A state of the bank. ``leaders`` has each cluster's leader, and ``pasts`` its deposed leaders.
+
+    ``elections`` and ``timeouts`` count how many of each may still happen.
+    """
 
     leaders: tuple[LeaderState, ...]
     pasts: tuple[int, ...]
@@ -145,7 +151,11 @@ class World:
         return State(leaders, pasts, network, self.scope.elections, self.scope.timeouts)
 
     def steps(self, state: State) -> list[Step]:
-        """A leader with a full window goes first. That loses nothing, since no message matters to it."""
+        """The steps that are possible in ``state``.
+
+        If a leader has the most open proposals that the scope allows, only its steps are taken. That loses
+        nothing, since such a leader takes no message.
+        """
         return [
             step
             for leader in list(filter(self.is_full, state.leaders))[:1] or state.leaders
@@ -213,7 +223,11 @@ class World:
         )
 
     def _runs_again_too_late(self, leader: LeaderState) -> bool:
-        """An applied abort queues the members of a convoy again, which can give way without end."""
+        """Whether the leader has proposed a convoy beyond the scope's last slot.
+
+        This needs a bound: an applied abort queues a convoy's members again, and they can give way without
+        end.
+        """
         last_slot = self.scope.slots + self.scope.elections
         return any(
             slot > last_slot and any(isinstance(entry, Convoy) for entry in entries)
@@ -249,7 +263,10 @@ class World:
     # --- deposed leaders -----------------------------------------------------------------------
 
     def depose(self, leader: LeaderState) -> tuple[int, int]:
-        """The number of a leader that takes over in this state and gets no further, and what it sends."""
+        """Make a deposed leader: one that takes over in the state ``leader``, and gets no slot chosen.
+
+        Returns its number, and the messages that it sends as it takes over.
+        """
         replica = self.replicas[leader.cluster]
         replica.enter(leader)
         try:
@@ -311,7 +328,10 @@ class World:
         return sent | union(self._news(Retirement(id, each.heir)) for id, each in leader.bank.retired.items())
 
     def _news(self, retirement: Retirement) -> int:
-        """The leaders hear of a retirement, and the client sends the heir its resolves without a payer."""
+        """The messages that follow a retirement, as a bit mask.
+
+        The other leaders hear of the retirement, and the client sends the heir its resolves without a payer.
+        """
         sent = union(
             self._post(OUTSIDE, each, retirement) for each in self.replicas if each != retirement.cluster
         )
