@@ -431,7 +431,10 @@ def _check_balance(account: AccountId, actual: int, expected: int) -> None:
 
 
 def trade_pairs(args: steps.Trade, accounts: int) -> list[tuple[AccountId, AccountId]]:
-    """Payer and payee of each transfer of a ``trade`` step. The map draws them again from the same seed."""
+    """The payer and payee of each transfer of a ``trade`` step.
+
+    They depend only on the arguments, so the map on the Shards page can compute the same pairs.
+    """
     rng = Random(args.seed)
     stride = accounts // TRADE_GROUP_SIZE  # spreads each group over the clusters
     pairs = []

@@ -157,7 +157,10 @@ class BankRecording(Watcher):
             self.add_event("agg", n=0, inc=incarnation, window=interval_ms, nodes={str(node): traced_status})
 
     def _backdate_statuses(self, node: NodeId, changed_us: int) -> None:
-        """A status is dated on arrival. One that was sent before a fault must not be sorted after it."""
+        """Move the node's statuses that arrived after ``changed_us`` back to that time.
+
+        A status is dated on arrival, so one that was sent before a fault could otherwise be sorted after it.
+        """
         for event in self._events:
             if event["ts"] > changed_us and event["k"] == "agg" and str(node) in event.get("nodes", ()):
                 event["ts"] = changed_us

@@ -191,7 +191,7 @@ class _Run:
         self._run_started_s = time.monotonic()
 
     async def run_round(self, step_indexes: list[int], guide: Guide | None) -> bool:
-        """Run the steps of one round. Returns whether all of them had the expected result."""
+        """Run a step and the ``at_once`` steps after it. Returns whether all had the expected result."""
         first_step = self._scenario.steps[step_indexes[0]]
         try:
             shown_question = None if first_step.ask is None else await self._questions.ask(first_step.ask)
