@@ -23,7 +23,7 @@ FOLLOWERS_MIN: Final = 12
 
 
 class Cast(TypedDict):
-    """What all frames share."""
+    """The data that is the same in every frame: the dots, the hubs, and when each dot first appears."""
 
     accounts: int
     transfers: int
@@ -45,7 +45,10 @@ class Frame(TypedDict):
 
 
 class EpochFrames:
-    """The rows are in order of time, and ``starts`` has the first row of each epoch and the end."""
+    """Builds the map's frames from the transfers of a replay, which are in order of time.
+
+    ``starts`` has the index of each epoch's first transfer, followed by the number of transfers.
+    """
 
     def __init__(self, names: Sequence[str], payers: Ids, payees: Ids, starts: Ints) -> None:
         self._names, self._starts = names, starts
@@ -84,7 +87,10 @@ class EpochFrames:
         }
 
     def frame(self, epoch: int, owners: Ints, clusters: int) -> Frame:
-        """``epoch`` counts from 1, and ``owners`` has the cluster of each name during it, or 0."""
+        """What the map draws of one epoch.
+
+        ``epoch`` counts from 1, and ``owners`` has the cluster of each name during it, or 0.
+        """
         so_far = self._rows[: self._starts[epoch]]
         accesses = so_far[self._starts[epoch - 1] :].ravel()
         return {
@@ -105,7 +111,10 @@ class EpochFrames:
 
 
 def _hubs_and_followers(rows: Ints, loads: Ints) -> tuple[Ints, Ints]:
-    """The hubs, busiest first, and for each name the hub that it follows, or -1."""
+    """The hubs, busiest first, and for each name the hub that it follows, or -1.
+
+    A name *follows* its most frequent partner, if that partner is a hub and is busier than the name.
+    """
     size = len(loads)
     keys, counts = np.unique(np.r_[rows @ [size, 1], rows @ [1, size]], return_counts=True)
     name, partner = np.divmod(keys, size)

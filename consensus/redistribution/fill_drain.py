@@ -40,7 +40,10 @@ def _sums(index: Ints | Ids, weights: Ints, size: int) -> Ints:
 
 
 def _pieces(groups: Ints, current: Ids, size_max: float) -> Ints:
-    """The piece of each account. A piece above ``size_max`` fits nowhere, so its accounts go singly."""
+    """The number of the piece that each account belongs to.
+
+    A piece of more than ``size_max`` accounts fits nowhere, so each of its accounts becomes a piece.
+    """
     alone = -1 - np.arange(len(groups))
     keys = np.where(groups < 0, alone, groups * (int(current.max()) + 1) + current)
     _, pieces, sizes = np.unique(keys, return_inverse=True, return_counts=True)
@@ -86,7 +89,10 @@ def drained(sample: Sample, groups: Ints, current: Ids, source: int, is_open: Ma
 
 
 def _best_block(blocks: _Blocks, has_room: Mask, partners: Ints) -> int:
-    """Of the blocks with room, the one with most ``partners``. Without any, the least loaded one."""
+    """Choose the block for a piece: of the blocks with room, the one with the most ``partners``.
+
+    If no block has room, choose the least loaded one.
+    """
     accounts, load = blocks.used.T
     fits = has_room.all(axis=1)
     if fits.any():
@@ -95,7 +101,10 @@ def _best_block(blocks: _Blocks, has_room: Mask, partners: Ints) -> int:
 
 
 def _even_out(blocks: _Blocks, accounts: Ints) -> None:
-    """Give each account to the block that has the fewest, so that each block gets a run of them."""
+    """Deal ``accounts`` out to the open blocks so as to even out their sizes.
+
+    Each block gets a consecutive slice of ``accounts``.
+    """
     targets = np.flatnonzero(blocks.is_open)
     sizes_in_turn = blocks.used[targets, :1] + np.arange(len(accounts))
     smallest = np.argsort(sizes_in_turn, axis=None, kind="stable")[: len(accounts)]
@@ -169,7 +178,7 @@ class _Filling:
             self._move(piece)
 
     def take_accounts(self) -> None:
-        """Even out the counts with the least busy pieces, and of those the largest."""
+        """Move pieces to even out the blocks' sizes: the least busy first, and of equals the largest."""
         sizes, loads = self._weights.T
         order = np.lexsort((-sizes, loads / sizes))
         for piece in order[self._may_move[order]].tolist():

@@ -40,7 +40,10 @@ class IdlePace:
         return int(min(room, self._size_max))
 
     def adjust(self, rolled_back_sizes: list[int]) -> None:
-        """After a round of batches. One with too many outcomes to copy in time would fail again as it is."""
+        """Adjust the limit on the batch size after a round: halve it after a rollback, else raise it.
+
+        A batch with too many outcomes to copy in time would fail again at the same size.
+        """
         if rolled_back_sizes:
             self._size_max = max(1, max(rolled_back_sizes) // 2)
         else:

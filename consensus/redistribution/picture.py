@@ -94,7 +94,10 @@ def grouping_of(window: Sample, *, is_few: bool = False) -> Grouping:
 
 
 def verdict_of(sample: Sample, blocks: Ids, grouping: Grouping) -> Verdict:
-    """``sample`` is the window that has ``grouping``, or a part of it."""
+    """Classify the traffic for the map, such as by whether its groups are scattered over the clusters.
+
+    ``sample`` is the window from which ``grouping`` was computed, or a part of that window.
+    """
     if not grouping.is_enough:
         return TOO_LITTLE
     if not grouping.has_groups and sample.cross_shard_pct(blocks) >= SETTLED_PCT:
@@ -137,7 +140,10 @@ class Picture:
         self._dots, self._per_dot, self._per_idle_dot = _choose_dots(self._uses, self.groups)
 
     def document(self, moves: Sequence[Sequence[int]] | None = None) -> PictureMembers:
-        """Each of the ``moves`` begins with its account, source and target."""
+        """The picture as plain values, with the planned ``moves`` if any are given.
+
+        Each move begins with its account, source and target.
+        """
         sample, dots, has_groups = self._sample, self._dots, self.groups.max() >= 0
         owners = self._clusters[self._blocks]
         targets = owners.copy()
@@ -216,7 +222,10 @@ def _order(dots: Ints, moves: Sequence[Sequence[int]]) -> list[int]:
 def taken_back(
     picture: dict[str, Any], blocks: Ids, moves: Sequence[Sequence[int]], before: dict[str, Any] | None
 ) -> dict[str, Any]:
-    """The dots, groups and ties of ``picture``, placed as in ``blocks`` and about to make ``moves``."""
+    """The picture for rolling a redistribution back, made from that redistribution's ``picture``.
+
+    The dots, groups and ties stay. The owners are taken from ``blocks``, and the targets from ``moves``.
+    """
     dots, owners = np.array(picture["dots"]), np.array(picture["clusters"])[blocks]
     targets = owners.copy()
     targets[[move[0] - 1 for move in moves]] = [move[2] for move in moves]

@@ -127,7 +127,7 @@ class Placement(ShardMap):
         self.blocks = np.array(list(map(self._block, former)), dtype=np.int32)[self.blocks]
 
     def _block(self, cluster: ClusterId) -> int:
-        """A cluster that is no longer listed has no accounts, so any block will do."""
+        """The block of ``cluster``, or of its heir. An unlisted cluster has no accounts, and gets 0."""
         return self.block_of.get(self._topology.heir_of(cluster), 0)
 
     def update(self, account: AccountId, cluster: ClusterId, epoch: int) -> bool:
@@ -146,7 +146,7 @@ class Placement(ShardMap):
         return [int((self.blocks == block).sum()) for block in range(len(self.clusters))]
 
     def after(self, moves: Sequence[Sequence[int]]) -> npt.NDArray[np.int32]:
-        """``blocks`` as they will be. Each move begins with its account, source and target."""
+        """A copy of ``blocks`` after ``moves``. Each move begins with its account, source and target."""
         blocks = self.blocks.copy()
         blocks[[move[0] - 1 for move in moves]] = [self.block_of[move[2]] for move in moves]
         return blocks
@@ -238,7 +238,10 @@ async def make_plan(
     options: dict[str, Any],
     on_event: Callable[[dict[str, Any]], None] = lambda event: None,
 ) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-    """Make a plan. The option ``period`` or ``quick`` chooses the method; else the one that is sooner done.
+    """Make a plan.
+
+    The option ``period`` or ``quick`` chooses the method. Without either, the method that will finish sooner
+    is used, or the quick one if a cluster is empty.
 
     Args:
         sample: the transactions that the plan is based on.

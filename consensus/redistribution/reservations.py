@@ -38,7 +38,10 @@ def is_steady(sample: Sample, blocks: Ids) -> bool:
 
 
 def reservations(sample: Sample, target: Ids, plan: dict[str, Any], price: float) -> dict[str, Any]:
-    """Further fields for ``plan["predicted"]``. ``target`` is the placement after its moves."""
+    """Further fields for ``plan["predicted"]``, such as its range of error and when its moves pay off.
+
+    ``target`` is the placement after the plan's moves.
+    """
     older, newest = _older_and_newest(sample)
     share_pct, points = plan["predicted"]["cross_shard_pct"], margin(newest.crosses(target), ())
     saved_share = (plan["before"]["cross_shard_pct"] - share_pct) / 100

@@ -43,7 +43,10 @@ async def drain(admin: AdminClient, cluster: ClusterId, into: ClusterId, report:
 
 
 async def _accounts_of(admin: AdminClient, cluster: ClusterId) -> list[AccountId]:
-    """Without those that an interrupted drain is still moving. It is empty while nobody leads."""
+    """The accounts that ``cluster`` owns, except those that an interrupted drain is still moving.
+
+    The list is empty while the cluster has no leader.
+    """
     leader = leaders_in(await admin.statuses(admin.topology.listed_by_id[cluster].members)).get(cluster)
     if leader is None or (batches := await admin.ask_one(leader, "batches")) is None:
         return []

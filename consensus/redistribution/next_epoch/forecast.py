@@ -71,7 +71,11 @@ def forecast(epochs: Sequence[Sample], fade: float, length: int, *, newcomers: b
 
 
 def _heirs(firsts: Ints, others: Ints, rate: Floats, is_passing: np.ndarray) -> Ints:
-    """For a passing account its first partner, if that is likelier to return; for any other, itself."""
+    """For each account, the account that takes over its load and its ties in the forecast.
+
+    That is its first partner, if the account ``is_passing`` (it has few transactions) and the partner is
+    likelier to return. Otherwise it is the account itself.
+    """
     itself = np.arange(len(rate))
     partner = itself.copy()
     # Of several values for one index the last stays, so they are written from the newest to the oldest.

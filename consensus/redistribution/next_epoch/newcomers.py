@@ -20,7 +20,8 @@ def open_newcomers(
 ) -> tuple[Ids, int]:
     """Put each ``UNPLACED`` account of ``sample`` into the block of its first partner.
 
-    Partners that are all new go to the block with the least load: ``load``, plus the sample up to there.
+    If all its partners are new too, it goes to the block with the least load, counting ``load`` and the
+    sample's earlier transactions.
 
     Args:
         spare: how many more accounts each block can open. Together they must suffice.

@@ -143,7 +143,7 @@ def predict(
     moves: int,
     misses: Sequence[float] = (),
 ) -> Prediction:
-    """The prediction for another planner's plan of so many ``moves``."""
+    """Predict the next epoch under another planner, ``place``, whose plan moves ``moves`` accounts."""
     return _Trial.of(epochs[-EPOCHS_KEPT:], owners, options, place).prediction(moves, options.price, misses)
 
 
@@ -209,7 +209,10 @@ class _Placer:
         return Problem(traffic.ties, pull, np.column_stack(weights), np.column_stack(rooms))
 
     def _shortened(self, problem: Problem, accounts: Ints, owners: Ids, target: Ids, max_moves: int) -> Ids:
-        """Take back the moves of least worth, a few at a time, since each changes its neighbours' worth."""
+        """Cut ``target`` down to ``max_moves`` moves, by undoing the moves that gain least.
+
+        They are undone a few at a time, since each changes the gains of its neighbours.
+        """
         room, current, target = self.room, owners[accounts], target.copy()
         while (too_many := (room.moves(target) if room else int((target != owners).sum())) - max_moves) > 0:
             part = target[accounts].astype(np.int64)
@@ -221,7 +224,10 @@ class _Placer:
 
 
 def _restricted(problem: Problem, part: Ints, is_free: np.ndarray) -> Problem:
-    """The problem of the free vertices. The others take up room, and pull their partners."""
+    """Reduce ``problem`` to the vertices that may move, which ``is_free`` flags.
+
+    The other vertices stay as in ``part``. They take up room, and attract their partners to their blocks.
+    """
     tails, heads, weights, inner = problem.ties
     index, is_kept = np.cumsum(is_free) - 1, is_free[tails] & is_free[heads]
     fixed = problem._replace(
@@ -236,9 +242,10 @@ def _restricted(problem: Problem, part: Ints, is_free: np.ndarray) -> Problem:
 
 
 class _Trial(NamedTuple):
-    """For each held-out transaction, whether it crosses after the trial's moves, and without them.
+    """The result of a trial on the held-out transactions, with its moves and (``_unmoved``) without them.
 
-    The loads are the held-out accesses to each block. ``shifted`` of those go to another block than before.
+    ``crosses`` says for each transaction whether it spans several blocks. ``load`` counts the accesses to
+    each block, and ``shifted`` the accesses that the moves send to another block.
     """
 
     crosses: np.ndarray
@@ -271,13 +278,19 @@ class _Trial(NamedTuple):
         )
 
     def lowers_share(self) -> bool:
-        """A sign test: useless moves would make as many transactions cross as they save."""
+        """Whether the moves lower the share across by more than chance.
+
+        This is a sign test: useless moves would make as many transactions cross as they save.
+        """
         saved = int(self.crosses_unmoved.sum()) - int(self.crosses.sum())
         changed = np.count_nonzero(self.crosses != self.crosses_unmoved)
         return saved > STANDARD_ERRORS_MIN * math.sqrt(changed)
 
     def evens_load(self, slack: float) -> bool:
-        """The same test for an overloaded block, which 2 in k of the shifted accesses enter or leave."""
+        """Whether the busiest block is overloaded, and the moves relieve it by more than chance.
+
+        This is a sign test too. Of the shifted accesses, a share of 2 / k enters or leaves a given block.
+        """
         is_overloaded = self.load_unmoved.max() > (1 + slack) * self.load_unmoved.mean()
         relief = self.load_unmoved.max() - self.load.max()
         chance = math.sqrt(2 * self.shifted / len(self.load))
@@ -303,9 +316,10 @@ class _Trial(NamedTuple):
 
 
 def margin(crosses: np.ndarray, misses: Sequence[float]) -> float:
-    """Half the range: ``MARGIN_POINTS``, plus twice the largest of three errors.
+    """The margin of error of a predicted share across, in percentage points to either side.
 
-    They are the sampling error, the swings within the held-out traffic, and the median of earlier misses.
+    It is ``MARGIN_POINTS`` plus twice the largest of three errors: the sampling error, the variation between
+    slices of the held-out traffic, and the median error of earlier predictions (``misses``).
     """
     share = (crosses.sum() + 1) / (len(crosses) + 2)
     chance = 100 * math.sqrt(share * (1 - share) / len(crosses))

@@ -27,7 +27,11 @@ WORK: Final = 300_000
 
 
 class Effort(NamedTuple):
-    """The most searches from scratch, the random starts of each, and its sweeps for each coarser level."""
+    """How hard to search.
+
+    ``restarts`` is the most searches from scratch. Each tries ``coarse_starts`` random partitions of the
+    coarsest level, and builds each level with ``sweeps`` sweeps of label propagation.
+    """
 
     restarts: int
     coarse_starts: int
@@ -69,7 +73,11 @@ class Problem(NamedTuple):
 
 
 def search(problem: Problem, current: Ints, rng: np.random.Generator, effort: Effort = THOROUGH) -> Ints:
-    """The best of ``current`` refined, and of groups that are placed whole and then refined."""
+    """Find the partition with the lowest cost.
+
+    One candidate is ``current``, refined. The others come from multilevel searches, which place whole groups
+    of vertices and then refine the result.
+    """
     results = [refine(problem, current)]
     for _ in range(min(max(WORK // max(len(problem.ties.tails), 1), 1), effort.restarts)):
         levels = coarsen(problem.ties, rng, effort.sweeps)

@@ -1,4 +1,7 @@
-"""What all three planners do around their search: they compare its result with a placement of whole groups.
+"""Chooses between a search's result and a placement of whole groups, for all three planners.
+
+The search covers the *busy* accounts, which have traffic in the window. A *group* is a set of accounts that
+trade among themselves, and a *tie* joins two accounts of one transaction.
 
 A search fits the accidents of its window. It tears a group to even out loads that differ by chance, and moves
 a group away from most of its members for a few chance ties. So whole groups are preferred, and the search
@@ -35,7 +38,7 @@ The last argument, if given, says for each block how many more moves an account 
 
 
 class Placed(NamedTuple):
-    """A partition of the busy accounts, and the slack of the load that it got.
+    """A partition of the busy accounts. ``slack`` is the imbalance of load that it was allowed.
 
     Attributes:
         is_grouped: whether whole groups were chosen, and not the result of the search.
@@ -68,7 +71,7 @@ class Busy:
 
     @classmethod
     def of(cls, window: Sample, room: Room, slack: LoadSlack, price: float) -> Busy:
-        """Locked accounts take part even if they are idle, since they take room."""
+        """Select the accounts for the search: the busy ones, and even idle locked ones, which take room."""
         is_searched = room.is_busy | room.is_locked
         if is_searched.sum() < room.k:  # a partitioner needs a vertex for each block
             is_searched[: room.k] = True
@@ -116,7 +119,10 @@ class Busy:
         flat_only: bool = False,
         tried: Placed | None = None,
     ) -> Placed:
-        """The result of ``search``, or whole groups. If these won in the trial, ``search`` is skipped."""
+        """Choose between the result of ``search`` and a placement of whole groups.
+
+        ``tried`` is the trial's choice. If whole groups won in the trial, ``search`` is usually skipped.
+        """
         if flat_only or self.groups is None:
             return self._priced(Placed(search(), self.slack.aimed, is_grouped=False), refine)
         found = None if tried and tried.is_grouped else search()
@@ -131,9 +137,10 @@ class Busy:
         return self._priced(whole._replace(forgone_points=max(shares[0] - shares[1], 0.0)), refine)
 
     def within_budget(self, target: Ids, shortened: Ids) -> Ids:
-        """``shortened`` is a planner's own way to fit ``target`` into the budget, and may tear many groups.
+        """Choose the cheaper of two ways to cut the placement ``target`` down to the budget of moves.
 
-        Returns it, or as many whole groups as the budget allows, if that is cheaper.
+        One is ``shortened``, the planner's own way, which may split many groups. The other moves as many
+        whole groups as the budget allows.
         """
         room = self.room
         if np.array_equal(target, shortened) or self.groups is None:
@@ -156,7 +163,7 @@ class Busy:
         return shortened if self._cost(parts[0]) + relief <= self._cost(parts[1]) else whole
 
     def _priced(self, placed: Placed, refine: Refine) -> Placed:
-        """Take back the moves that do not also earn the price of the idle account that they displace."""
+        """Undo the moves into full blocks that do not also pay for moving an idle account out."""
         is_full = self.room.displaced(self.target(placed.part)) > 0
         if not is_full.any():
             return placed
@@ -164,7 +171,10 @@ class Busy:
         return placed._replace(part=part) if self._cost(part) < self._cost(placed.part) else placed
 
     def _whole_groups(self, groups: Ints, refine: Refine) -> Placed:
-        """Pack the groups, and refine the result. Only a limit on load that is set may tear one."""
+        """Pack whole groups into the blocks, and refine the result.
+
+        The limit on load may split a group only if the user has set that limit.
+        """
         k, count = self.room.k, int(groups.max()) + 1
         # A fixed account that is left behind by its group loses its ties.
         staying = np.where(self.is_fixed, self._degrees / max(self.price, 0.1), 1)
@@ -202,12 +212,15 @@ class Busy:
         return bool(saved + relief - by_chance > self.price * more_moves)
 
     def _transactions(self, weight: npt.ArrayLike) -> Floats:
-        """A weight of ties in transactions of the window."""
+        """Convert a weight of ties to a number of transactions of the window."""
         pairs = len(self.window.accounts) - self.window.count
         return np.asarray(weight, np.float64) * (2 * pairs / max(int(self.ties.weights.sum()), 1))
 
     def _cost(self, part: Ints) -> float:
-        """In transactions across blocks: those that cross, the price of the moves, and the uneven load."""
+        """The cost of ``part``, in units of one transaction across blocks.
+
+        It is the sum of the transactions that cross, the price of the moves, and a penalty for uneven load.
+        """
         crossing = float(self._transactions(self.ties.cut(part)))
         return crossing + self.price * self._moves(part) + self._load_cost(part)
 
@@ -228,7 +241,7 @@ class Busy:
         return np.column_stack((self.room.at_most(self.accounts), np.full(self.room.k, load_max)))
 
     def _excess(self, part: Ints, slack: float) -> tuple[float, ...]:
-        """The accounts, and the load, beyond the limits."""
+        """By how many accounts, and by how much load, the blocks exceed their limits in total."""
         used = sums(part, np.column_stack((np.ones(len(part)), self.load)), self.room.k)
         excess = np.maximum(used - np.ceil(self.limits(slack)), 0)
         return tuple(excess.sum(axis=0).round().tolist())

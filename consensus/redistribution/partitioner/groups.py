@@ -112,7 +112,10 @@ def _propagate(graph: Ties, labels: Ints, rng: np.random.Generator, sweeps: int 
 
 
 def coarsen(graph: Ties, rng: np.random.Generator, sweeps: int = SWEEPS) -> list[tuple[Ints, Ties]]:
-    """The levels above ``graph``, finest first: where each vertex of the level below goes, and the graph."""
+    """Merge the vertices of ``graph`` repeatedly, and return the coarser levels, finest first.
+
+    Each level is a pair: the new vertex of each vertex of the previous level, and the new graph.
+    """
     levels: list[tuple[Ints, Ties]] = []
     while len(graph.tails):
         onto = _propagate(graph, np.arange(graph.vertices), rng, sweeps)
@@ -166,7 +169,9 @@ def _chained(labels: Ints, firsts: Ints, others: Ints) -> Ints:
 
 
 def joined_pieces(graph: Ties, labels: Ints) -> Ints:
-    """Thin traffic leaves some groups in pieces. Join each to its closest partner, if that is no chance.
+    """Join each group to the group that it trades with most, if they trade more than chance explains.
+
+    Thin traffic leaves some groups in pieces, and this puts them together again.
 
     ``labels``, and the result, number the groups of all vertices from 0 without gaps.
     """
@@ -184,7 +189,10 @@ def joined_pieces(graph: Ties, labels: Ints) -> Ints:
 
 
 def newer_groups(groups: Ints | Ids, earlier: Ints | Ids | None) -> Ids:
-    """The group of each account in ``groups``, or else in ``earlier``. No number has two meanings."""
+    """The group of each account: from ``groups`` if it has one there, and else from ``earlier``.
+
+    The numbers from ``groups`` are shifted, so that they do not collide with those of ``earlier``.
+    """
     if earlier is None:
         return groups.astype(np.int32)
     return np.where(groups >= 0, groups + earlier.max() + 1, earlier).astype(np.int32)

@@ -141,7 +141,7 @@ def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> ParsedHype
 
 
 def _resembles_graph(rows: _Rows) -> bool:
-    """Whether, to within a tenth, it lists two neighbours for each edge, as a graph without weights does."""
+    """Whether the file lists two neighbours per edge, to within a tenth, as an unweighted graph does."""
     if len(rows.line) < 2 or rows.start[1] < 2:
         return False
     vertices, edges = rows.numbers[:2].tolist()
@@ -151,7 +151,10 @@ def _resembles_graph(rows: _Rows) -> bool:
 
 
 def _format_with_words(start: str) -> str | None:
-    """What a file is that has more than numbers. None if it may just have a slip of the pen."""
+    """Name the format of a file that has more than numbers, judging by its ``start``.
+
+    Returns None if the file may be a hypergraph or a graph with a typing error.
+    """
     if graph_format := graph_formats.format_of(start):
         return f"a graph in the format {graph_format}"
     try:
@@ -178,7 +181,11 @@ def _refuse_numbers(
     *,
     may_be_graph: bool,
 ) -> NoReturn:
-    """Give the error of the format that the numbers show. ``may_be_graph`` decides only if they do not."""
+    """Raise the error for a file that parses neither as a graph nor as a hypergraph.
+
+    The error is that of the format which the numbers resemble. If they leave the format open,
+    ``may_be_graph`` decides.
+    """
     shows_graph = _shows_graph(rows, text)
     is_graph = may_be_graph if shows_graph is None else shows_graph
     if _is_list_of_edges(rows):
@@ -201,7 +208,10 @@ def _is_list_of_edges(rows: _Rows) -> bool:
 
 
 def _shows_graph(rows: _Rows, text: bytes) -> bool | None:
-    """True if it lists most edges from both ends, False if its numbers are no neighbours, else None."""
+    """Whether the file's numbers look like a METIS graph; None if that is unclear.
+
+    They do if most edges are listed from both ends. They do not if they cannot be lists of neighbours.
+    """
     header = rows.numbers[: rows.start[1]].tolist() if len(rows.line) > 1 else []
     if len(header) < 2:
         return None
@@ -233,7 +243,10 @@ def _refuse_as_graph(error: HmetisError, name: str) -> NoReturn:
 
 
 def _refuse_possible_edges(error: HmetisError, name: str) -> NoReturn:
-    """A file with one slip can look like a list of edges, so its error stays beside that guess."""
+    """Raise ``error`` again, with advice in case the file is a list of edges.
+
+    The original cause stays in the message, since a file with one typing error can look like such a list.
+    """
     _fail(name, error.line, f"{error.cause}; if it is {_LIST_OF_EDGES}, {_ADVICE}")
 
 
@@ -308,7 +321,7 @@ def _plain_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
 
 
 def _unpacked_text(data: bytes, name: str, bytes_max: int | None) -> bytes:
-    """In UTF-8, with LF as line ends."""
+    """The text of the file, unpacked if necessary, in UTF-8 and with LF as line ends."""
     try:
         return read_text(io.BytesIO(data), TEXT_BYTES_MAX if bytes_max is None else bytes_max).text.encode()
     except NoTextError as error:
@@ -472,7 +485,11 @@ def _parse_graph(rows: _Rows, text: bytes, name: str) -> ParsedHypergraph:
 
 
 def _graph_header(rows: _Rows, name: str) -> tuple[int, int, int, bool, bool]:
-    """Return (vertices, edges, numbers before a line's neighbours, vertices have weights, edges have)."""
+    """Parse the header line of a METIS graph.
+
+    Returns the numbers of vertices and of edges, how many numbers precede the neighbours on each line,
+    whether vertices have weights, and whether edges have weights.
+    """
     fields = rows.numbers[: rows.start[1]].tolist() if len(rows.line) else []
     line = rows.line[0] if fields else 1
     if not 2 <= len(fields) <= 4:

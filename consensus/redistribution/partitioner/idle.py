@@ -70,11 +70,14 @@ class Room:
         return displaced
 
     def moves(self, target: Ids) -> int:
-        """The number of all moves that ``target`` takes."""
+        """The number of moves needed to reach ``target``, including those of displaced idle accounts."""
         return int(np.count_nonzero(target != self.current) + self.displaced(target).sum())
 
     def affordable(self, order: Ints, target: Ids) -> Ints:
-        """The first accounts of ``order``: as many as ``max_moves`` allows, with those that they displace."""
+        """The longest prefix of ``order``, a list of accounts to move, that stays within ``max_moves``.
+
+        The idle accounts that must leave to make room for them count as moves too.
+        """
         if self._max_moves is None or self.moves(target) <= self._max_moves:
             return order
         order, block = order[: self._max_moves], np.eye(self.k, dtype=np.int64)
@@ -84,7 +87,7 @@ class Room:
         return order[: counts[is_affordable].max(initial=0)]
 
     def made(self, target: Ids) -> Ids:
-        """``target``, after the displaced accounts have gone to the blocks with the most room."""
+        """The final placement: ``target``, with the displaced idle accounts moved to the emptiest blocks."""
         target = self._fitting(target)
         leaving = self._in_turn(np.flatnonzero(self._may_yield))
         displaced, homes = self.displaced(target), self.current[leaving]
@@ -96,7 +99,10 @@ class Room:
         return placement
 
     def _fitting(self, target: Ids) -> Ids:
-        """``target`` without the least busy arrivals that find no room. A budget can leave such ones."""
+        """A copy of ``target`` in which the least busy arrivals at an overfull block stay where they are.
+
+        A block can be overfull after a plan has been cut down to its budget of moves.
+        """
         target = target.copy()
         size_max = np.maximum(self._size_max + self._yielding, self._sizes(self.current))
         while (excess := self._sizes(target) - size_max).max() > 0:
@@ -106,7 +112,7 @@ class Room:
         return target
 
     def _in_turn(self, idle: Ints) -> Ints:
-        """Those without a group first, and then group after group.
+        """Sort ``idle`` accounts into the order in which they leave: ungrouped ones, then group by group.
 
         The highest numbers go first, since users fill a bank from the lowest.
         """

@@ -18,7 +18,10 @@ It holds only where the window shows groups. On uniform traffic, it would leave 
 
 
 class LoadSlack(NamedTuple):
-    """Fractions of the mean load: the limit, and the limit plus what may be chance in the window."""
+    """How far the busiest block may exceed the mean load, as a fraction of that mean.
+
+    ``aimed`` is the limit itself. ``tolerated`` adds the imbalance that chance may cause in the window.
+    """
 
     aimed: float
     tolerated: float
@@ -26,7 +29,10 @@ class LoadSlack(NamedTuple):
 
     @classmethod
     def of(cls, limit: Limit | None, window: Sample, k: int) -> LoadSlack:
-        """A limit that is set tolerates nothing more. None ignores the load."""
+        """The slack for ``limit``; with None, the load is ignored.
+
+        If the user has set the limit, nothing beyond it is tolerated.
+        """
         if limit is None:
             return cls(k, k, is_set=True)  # as a set limit of more than the whole load
         if limit.is_set:

@@ -53,6 +53,6 @@ def explained(sample: Sample, current: Ids, target: Ids, order: Ints) -> Ints:
 
 
 def km1(sample: Sample, part: Ids) -> int:
-    """The blocks that the transactions touch beyond their first."""
+    """The sum, over all transactions, of the number of blocks that each touches beyond its first."""
     transaction = np.repeat(np.arange(sample.count), np.diff(sample.start))
     return len(np.unique(transaction * (int(part.max()) + 1) + part[sample.accounts])) - sample.count

@@ -40,10 +40,10 @@ class Packing(NamedTuple):
         return part
 
     def _largest_first(self) -> Ints:
-        """Each group goes where most of it is, if it fits there.
+        """A first packing: each group goes to the block that has most of its accounts, if it fits there.
 
-        The order is by accounts. By load, a crowded block would keep the groups that were busy by chance, and
-        get less than its share later.
+        The groups with the most accounts go first. If they were ordered by load, a crowded block would keep
+        the groups that were busy by chance, and get less than its share later.
         """
         second, best = np.sort(self.staying, axis=1)[:, -2:].T
         part, blocks = np.zeros(len(best), dtype=np.int64), range(len(self.room))
@@ -86,7 +86,10 @@ class Packing(NamedTuple):
         return True
 
     def _cost(self, used: Floats, blocks: Ints) -> Floats:
-        """Of each of ``blocks``, with these weights in it. The square makes blocks share an excess."""
+        """The cost of each of ``blocks`` if it holds the accounts and the load in ``used``.
+
+        An excess over the room also counts squared, so that it is cheaper to spread it over several blocks.
+        """
         excess = np.maximum(used - self.room[blocks], 0) / np.maximum(self.room.mean(axis=0), 1)
         cost: Floats = EXCESS_PRICE * (excess + excess**2).sum(axis=1)
         return cost + np.maximum(used[:, 0] - self.beside_idle[blocks], 0)

@@ -186,7 +186,10 @@ class Plan:
 
 
 class Trial(NamedTuple):
-    """How a placement did that was made without the fraction ``held_out_share`` of the window."""
+    """The result of a trial: a placement that was made without the newest transactions of the window.
+
+    ``held_out_share`` is the fraction of the window that was left out.
+    """
 
     held_out_share: float
     training_pct: float
@@ -311,7 +314,8 @@ def choose_plan(planner: Planner, window: Sample, room: Room, options: Options) 
 class _Attempt:
     """Makes a trial, under the same limits and budget as the final plan, and judges it.
 
-    ``tried`` is what its search found, ``trial`` how that did, and ``refusal`` None if it did well enough.
+    ``tried`` is the trial's placement, and ``trial`` its result. ``refusal`` is the refused plan, or None if
+    the result is good enough.
     """
 
     def __init__(self, planner: Planner, window: Sample, room: Room, options: Options) -> None:
@@ -369,7 +373,10 @@ def plan(
 
 
 def trial_observer(observer: Observer, weight: int) -> Observer:
-    """Mark each event as the trial's. ``weight`` is that of all its transactions, in the unit of its cuts."""
+    """Wrap ``observer`` so that each event is marked as belonging to the trial.
+
+    ``weight`` is the total weight of the trial's transactions, in the same unit as the cuts in its events.
+    """
     return lambda event: observer({**event, "trial": True, "weight": weight})
 
 
@@ -414,7 +421,10 @@ class _Search:
         self._method = MULTILEVEL
 
     def run(self, tried: Found | None = None, after_search: Callable[[], object] = lambda: None) -> Found:
-        """``after_search`` is called when the main search has released its memory and one CPU core."""
+        """Search for a placement. ``tried`` is the result of the trial's search, if there was one.
+
+        ``after_search`` is called when the main search has released its memory and one CPU core.
+        """
         busy = self._busy
         # The trial used at least half of the window, so its placement is a good start for the final search.
         # The exception is a result of the *flat* method, which only improves the current placement.
@@ -524,7 +534,7 @@ def _among(graph: Hypergraph, accounts: Ints) -> Hypergraph:
 
 
 def _naming_accounts(observer: Observer, accounts: Ints, price: int) -> Observer:
-    """Pass on the events of a search among ``accounts``, with these as the vertices of the finest level."""
+    """Wrap ``observer`` so that moves on the finest level name accounts, not indexes into ``accounts``."""
     account_of = accounts.tolist()
 
     def observe(event: dict[str, Any]) -> None:

@@ -29,7 +29,10 @@ DEFAULT_LIMIT: Final = 0.03
 
 
 class Limit(NamedTuple):
-    """How far a block may exceed the mean. One that the user has set binds, and the default may yield."""
+    """The fraction by which a block may exceed the mean.
+
+    A limit that the user has set is binding, whereas a plan may exceed the default.
+    """
 
     fraction: float
     is_set: bool

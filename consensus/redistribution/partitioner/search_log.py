@@ -9,7 +9,7 @@ from consensus.redistribution.partitioner.planner import SCALE
 
 
 class SearchLog:
-    """``current`` is the block of each vertex before the plan."""
+    """Collects a search's events into ``runs``. ``current`` is the block of each vertex before the plan."""
 
     def __init__(self, vertices: int, transactions: int, current: Ids, price: int) -> None:
         self.runs: list[dict[str, Any]] = []
@@ -30,7 +30,10 @@ class SearchLog:
         return {name: value for name, value in event.items() if name not in ("weight", "cut", "price")}
 
     def _gain(self, event: dict[str, Any]) -> int:
-        """By how much the moves lower the cut. A refinement with a price has taken it off their gains."""
+        """By how much the moves of ``event`` lower the cut.
+
+        If moves have a price, the refinement has subtracted it from their gains, so it is added back.
+        """
         vertex, source, target, gain = np.array(event["moves"], dtype=np.int64).reshape(-1, 4).T
         if event["method"] != "flat" and "price" not in event:
             return int(gain.sum())

@@ -1,4 +1,7 @@
-"""Hypergraphs that are small enough to partition by hand: how one is cut out of a large one, and stepped."""
+"""Hypergraphs that are small enough to partition by hand.
+
+This module cuts such a graph out of a large one, and gets the partitioner's steps on it, move by move.
+"""
 
 import os
 import subprocess
@@ -37,14 +40,17 @@ class Position(msgspec.Struct):
 
 
 class Pass(msgspec.Struct):
-    """``kept`` is the length of the best prefix, so the pass ends at ``positions[kept]``."""
+    """One FM pass. ``kept`` is the length of its best prefix, so the pass ends at ``positions[kept]``."""
 
     positions: list[Position]
     kept: int
 
 
 class Level(msgspec.Struct):
-    """``members`` has, for each vertex of the level, the vertices of the input that are fused in it."""
+    """One level of a run, with the FM passes that were made on it.
+
+    ``members`` has, for each vertex of the level, the vertices of the input that are fused in it.
+    """
 
     members: list[list[int]]
     nets: list[Net]
@@ -94,10 +100,13 @@ class Large:
         return int(np.bincount(self.pins, self.weight[self.net_of_pin], self.vertices).argmax())
 
     def piece(self, around: int, blocks: Ids | None = None) -> tuple[list[int], list[int]]:
-        """The closest partners of ``around``, and those of a stranger who trades with one of them.
+        """Cut out a small set of vertices that consists of two neighbourhoods.
 
-        With the ``blocks`` of a partition, they come in equal numbers from the block of ``around`` and from
-        the block that it trades with most. Returns the vertices, and those two blocks.
+        One is the vertex ``around`` with its closest partners. The other is a vertex that trades only a
+        little with those, with its own closest partners.
+
+        If the ``blocks`` of a partition are given, the vertices come in about equal numbers from the block of
+        ``around`` and from the block that it trades with most. Returns the vertices, and those two blocks.
         """
         pair: list[int] = []
         if blocks is not None:
@@ -132,7 +141,10 @@ class Large:
         return lambda vertex: int(self.ties([vertex]) @ ties)
 
     def nets_among(self, chosen: Sequence[int]) -> list[Net]:
-        """The nets, the heaviest first, with only their pins in ``chosen`` and those numbered as there."""
+        """The nets that join two or more of the vertices ``chosen``, the heaviest first.
+
+        Other pins are dropped, and each remaining pin is given as its index in ``chosen``.
+        """
         number = {vertex: index for index, vertex in enumerate(chosen)}
         inside = np.isin(self.pins, chosen)
         pins_of: dict[int, set[int]] = {}

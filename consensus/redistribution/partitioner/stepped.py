@@ -80,7 +80,10 @@ def steps_of(small: SmallGraph) -> Steps:
 
 
 def steps_json(request: str) -> bytes:
-    """For the playground. The request has the fields of a link."""
+    """The partitioner's steps on a small graph, as JSON, for the playground.
+
+    ``request`` is JSON with the fields ``nets``, ``sides`` and ``limit`` of a link to that graph.
+    """
     fields = msgspec.json.decode(request)
     return msgspec.json.encode(
         steps_of(graph_of(*(fields.get(key, "") for key in ("nets", "sides", "limit"))))

@@ -85,7 +85,7 @@ class Sample:
         return np.bincount(self.accounts, minlength=self.vertices)
 
     def select(self, is_selected: npt.NDArray[np.bool_]) -> Sample:
-        """Only these transactions, and the same share of the reads."""
+        """A sample with only the selected transactions, and a random share of the reads of the same size."""
         lengths = np.diff(self.start)
         start = np.concatenate(([0], np.cumsum(lengths[is_selected])))
         reads = self.reads
@@ -233,7 +233,10 @@ class _RecentEntries:
             self._entry_count -= len(self._chunks.popleft())
 
     def chunks(self, vertices: int, since_ms: float = -np.inf) -> list[_Chunk]:
-        """Those with an entry since then, oldest first. Another thread may add chunks meanwhile."""
+        """The chunks that have an entry from ``since_ms`` or later, oldest first.
+
+        Another thread may add chunks meanwhile.
+        """
         return [chunk.among(vertices) for chunk in list(self._chunks) if chunk.newest_ms >= since_ms]
 
 
@@ -397,7 +400,10 @@ class Traffic:
         return times
 
     def _add_entries(self, store: _RecentEntries, at_ms: Times, start: Ints, ids: npt.NDArray[Any]) -> None:
-        """The account ``ids`` become vertices. An id that no bank has becomes one that is always left out."""
+        """Add entries to ``store``, converting their account ``ids`` to vertices.
+
+        An id that no bank can have becomes ``_NO_VERTEX``, so that its entry is always left out.
+        """
         if len(at_ms):
             vertices = ids.astype(np.int64) - 1
             vertices[(vertices < 0) | (vertices > _NO_VERTEX)] = _NO_VERTEX
@@ -407,6 +413,7 @@ class Traffic:
 def _entry_times(marks: list[list[int]], column: int, first_position: int, count: int, now_ms: int) -> Times:
     """The times of ``count`` consecutive entries. Each gets the time of the last mark before it.
 
+    A *mark* is a node's periodic record of the time and of the positions in its lists.
     ``column`` says which list the entries come from, for example ``_MARK_PAIRS``.
     """
     if not count:
@@ -421,7 +428,10 @@ def _entry_times(marks: list[list[int]], column: int, first_position: int, count
 
 
 def _spread(at_ms: Times) -> Times:
-    """Spread the entries of each mark over its interval, so that those of different nodes interleave."""
+    """Spread entries with the same time evenly over the next ``MARK_INTERVAL_MS``.
+
+    A node dates its entries only to that precision. Once spread, the entries of different nodes interleave.
+    """
     firsts = np.flatnonzero(np.diff(at_ms, prepend=-1.0))
     counts = np.diff(firsts, append=len(at_ms))
     place = np.arange(len(at_ms)) - np.repeat(firsts, counts)
