@@ -24,7 +24,10 @@ type Columns = tuple[Column, Column, Column]
 
 
 def drawn(topology: Topology, options: BenchOptions, seed: int) -> Callable[[], Columns]:
-    """A source of calls whose transfers are distributed as the single ones of the same options are."""
+    """Return a function that draws the transfers of one bulk call.
+
+    They have the same distribution as the single transfers of a load with the same ``options``.
+    """
     rng, size = np.random.default_rng(seed % 2**64), options.bulk
     if options.population == ANYBODY:
         pairs = _any_pairs(topology, options, rng)
@@ -88,7 +91,7 @@ def replayed(blocks: Iterable[NDArray[Any]], speed: float) -> tuple[Iterator[Due
 
 
 class BulkClient(Client):
-    """Every transfer is counted, with the latency of its whole call.
+    """A client that sends bulk calls. Every transfer is counted, with the latency of its whole call.
 
     Args:
         on_error: called with what a call has raised; the client then stops.

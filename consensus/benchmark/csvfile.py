@@ -58,7 +58,7 @@ def rows(result: dict[str, Any]) -> list[tuple[str, str, Any]]:
 
 
 def text(result: dict[str, Any]) -> str:
-    """A replay in epochs has a row for each epoch instead."""
+    """The result as CSV. For a replay in epochs, it has one row per epoch instead of the usual rows."""
     if "epochs" in result:
         return table_text(report.tidy_rows(result))
     return csv_text([("section", "name", "value"), *rows(result)])

@@ -90,7 +90,7 @@ def _zipf_picker(count: int, skewness: float, seed: str) -> Picker:
 
 
 class _Kind(NamedTuple):
-    """The ``weights`` are those of the most popular account, of the next, and so on."""
+    """A kind of distribution. ``weights`` gives the weight of each account, the most popular first."""
 
     picker: Callable[[int, float, str], Picker]
     weights: Callable[[int, float], list[float]]

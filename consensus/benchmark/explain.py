@@ -83,7 +83,7 @@ class Figures:
 
     @property
     def abort_share(self) -> float:
-        """Of the transfers that were decided."""
+        """The share of aborts among the transfers that committed or aborted."""
         return self.aborted / max(1, self.aborted + self.committed)
 
     @property
@@ -97,18 +97,21 @@ class Figures:
 
     @property
     def failure_share(self) -> float:
-        """Of the transfers, or of all operations if reads have failed too."""
+        """The share of failures among the transfers, or among all operations if reads have failed too."""
         return self.failed / max(1, self.finished_count - (0 if self.has_refused_reads else self.reads))
 
     @property
     def failure_outcomes(self) -> str:
-        """Such as "aborted or refused"."""
+        """The kinds of failure that occurred, in words, such as "aborted or refused"."""
         counts = {"aborted": self.aborted, "refused": self.refused, "unknown": self.unknown}
         return " or ".join(outcome for outcome, count in counts.items() if count)
 
     @property
     def overdue(self) -> int:
-        """The operations that a fixed rate still owed at the end, unless they had only just become due."""
+        """The number of operations that were due but still unanswered or unsent when the run ended.
+
+        It is 0 if they had only just become due.
+        """
         usual_ms = max(OVERDUE_MS, self.latency_ms.get("p99") or 0.0)
         is_late = self.fell_behind or (self.result.get("longest_unanswered_ms") or 0.0) > usual_ms
         return self.unanswered + self.unsent if is_late else 0
@@ -126,7 +129,10 @@ class Figures:
 
     @property
     def left_out_of_sweep(self) -> int:
-        """What the steps of a sweep still owed at their ends, if that is enough to change their p99."""
+        """The number of operations that were unanswered or unsent when the steps of a sweep ended.
+
+        A step counts only if it had enough of them to change its p99.
+        """
         owed = (
             (row["unanswered"] + row["unsent"], row["due"])
             for row in self.result.get("sweep") or ()
@@ -136,7 +142,10 @@ class Figures:
 
     @property
     def _across_share(self) -> float:
-        """The first releases stored only the rate of each kind."""
+        """The share of transfers across clusters, from 0 to 1.
+
+        The first releases did not store it, so for their results it is derived from the rate of each kind.
+        """
         if "cross_shard_pct" in self.result:
             return float(self.result["cross_shard_pct"] or 0) / 100
         by_kind = self.result.get("by_kind") or {}
@@ -144,7 +153,10 @@ class Figures:
         return cross / (intra + cross) if cross else 0.0
 
     def calls(self, kind: str = "all") -> int:
-        """The answered calls of a key of ``by_kind`` or ``by_operation``. A bulk has one latency."""
+        """The number of answered calls of ``kind``, which is a key of ``by_kind`` or ``by_operation``.
+
+        A bulk counts as one call, since it has one latency.
+        """
         transfers = self.committed + self.aborted
         across = round(transfers * self._across_share)
         counts = {"all": self.answered, "intra": transfers - across, "cross": across, "read": self.reads}
@@ -333,7 +345,7 @@ class Figures:
 
 
 def epochs_for_display(epochs: Sequence[Mapping[str, Any]], bulk: int) -> list[Mapping[str, Any]]:
-    """Without the p99 of an epoch that had too few calls. A dry run has none."""
+    """The epochs, with the p99 set to None in each that had too few calls. A dry run has no calls."""
     needed = CALLS_FOR_PERCENTILE["p99"] * (bulk or 1)
     return [
         epoch if (epoch.get("committed") or 0) >= needed else {**epoch, "p99_ms": None} for epoch in epochs

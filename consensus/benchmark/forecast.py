@@ -39,7 +39,7 @@ class Forecast(NamedTuple):
         return 100 * self.across / max(1, self.transfers)
 
     def warning(self, load: BenchOptions) -> str:
-        """That many transfers will abort, and which options help; or ""."""
+        """A warning that many transfers will abort, with the options that help; "" if few will."""
         if self.unpaid < MANY_ABORTS_SHARE * max(1, self.transfers):
             return ""
         which = f"{'these' if self.is_whole else 'the first'} {self.transfers:,} transfers"
@@ -50,7 +50,10 @@ class Forecast(NamedTuple):
         return f"{subject} will abort, because their senders have too little money. {_remedies(load)}"
 
     def notice(self, load: BenchOptions) -> str:
-        """That moved accounts will give another share across clusters than was asked for; or ""."""
+        """A notice that the share across will not be the requested one, because accounts have moved.
+
+        It is "" if the share is about as requested.
+        """
         if (
             load.replay
             or load.mix != TRANSFERS
@@ -92,7 +95,10 @@ def replayed_operations(path: str) -> list[Operation]:
 
 
 async def forecast(topology: Topology, ask: Ask, operations: Sequence[Operation]) -> Forecast:
-    """The accounts of a cluster that does not answer are taken to be as the bank began with them."""
+    """Read the accounts that ``operations`` use, and work out how many transfers will cross or abort.
+
+    The accounts of a cluster that does not answer are assumed to be in their initial state.
+    """
     accounts = await asyncio.to_thread(_accounts_of, operations)
     first_owners = ShardMap(topology).owners(accounts)
     owners = dict(zip(accounts, first_owners, strict=True))
@@ -106,7 +112,10 @@ async def forecast(topology: Topology, ask: Ask, operations: Sequence[Operation]
 
 
 async def owners_now(topology: Topology, ask: Ask, accounts: list[AccountId]) -> list[ClusterId]:
-    """The cluster of each of these ascending accounts. What no cluster says it holds has not moved."""
+    """The cluster that owns each of ``accounts``, which are in ascending order.
+
+    An account that no cluster reports is assumed not to have moved.
+    """
     owners = dict(zip(accounts, ShardMap(topology).owners(accounts), strict=True))
     held = await asyncio.gather(*(_held_by(cluster, sorted(owners), ask) for cluster in topology.clusters))
     for cluster, its_states in zip(topology.clusters, held, strict=True):

@@ -34,7 +34,10 @@ def describe_phase(progress: Mapping[str, Any]) -> str:
 
 
 def without_phases(marks: Sequence[Mapping[str, Any]], redistributes: bool) -> list[Mapping[str, Any]]:
-    """The marks of what has happened to a run, as opposed to what it has done itself."""
+    """The marks (events on a run's timeline) without those that announce the run's own phases.
+
+    What remains has happened to the run from outside, such as a fault.
+    """
     return [mark for mark in marks if not (redistributes and mark["text"] in PHASES)]
 
 
@@ -50,10 +53,11 @@ class Phase(msgspec.Struct, frozen=True):
 
 
 class Gain(msgspec.Struct, kw_only=True):
-    """The member ``redistribute`` of a result. It has a ``ratio``, or else the ``reason`` why not.
+    """The gain of a redistribution, as stored under ``redistribute`` in a benchmark's result.
 
-    ``plan`` is the id of the redistribution, and ``during`` the time of planning and moving. ``moved``
-    counts the accounts, once every phase is over.
+    ``ratio`` is the throughput after the redistribution divided by that before. If there is none, ``reason``
+    says why. ``plan`` is the id of the redistribution, and ``during`` the phase of planning and moving.
+    ``moved`` counts the moved accounts, once every phase is over.
     """
 
     plan: str | None = None

@@ -120,7 +120,10 @@ class GeneratorPool:
         return await self._all_windows()
 
     async def end_windows(self) -> list[Window]:
-        """After :meth:`measure` was cancelled, end the measurements. One still in its warm-up has none."""
+        """End every process's measurement after :meth:`measure` was cancelled, and return their windows.
+
+        A process that was still warming up has no window.
+        """
         for process_index, process in enumerate(self._processes):
             if process_index not in self._windows:
                 await _send_message(process, End())

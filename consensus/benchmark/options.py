@@ -130,7 +130,10 @@ class BenchOptions(msgspec.Struct, frozen=True):
 
 
 def build_options(given: Mapping[str, Any]) -> BenchOptions:
-    """The values in ``given`` that are not None override the preset, and the preset the defaults."""
+    """Build the options of a load. Values in ``given`` override the preset, which overrides the defaults.
+
+    A value of None counts as not given.
+    """
     preset = PRESETS.get(given.get("preset") or "", {})
     values = {"replay": given.get("replay") or "", **preset}
     values |= {

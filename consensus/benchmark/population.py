@@ -50,7 +50,7 @@ class Population:
         return lambda stream: Client(stream, generator)
 
     def operations(self) -> Iterator[Operation]:
-        """What the load sends if its connections take turns, without a bank."""
+        """Yield the operations that the load would send if its connections took turns. It needs no bank."""
         options = self._options
         if options.bulk:
             yield from self._bulk_operations()

@@ -242,7 +242,10 @@ class Client:
         stream.on_operation_done(self, now_s)
 
     def _note_uncounted(self, committed: int) -> None:
-        """Transfers that commit outside the window belong to the warm-up, or were under way at its end."""
+        """Add ``committed`` transfers, which were not measured, to the warm-up's count.
+
+        Transfers that were under way when the measured window ended are not added.
+        """
         if not (self._stream.run.stopping and self.is_counted):
             self._stream.warmup_committed += committed
 

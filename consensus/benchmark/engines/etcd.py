@@ -161,7 +161,10 @@ async def _create_accounts(bank: EtcdBank) -> None:
 
 
 async def audit(bank: EtcdBank) -> dict[str, Any]:
-    """The result has the form of :func:`consensus.supervisor.audit.audit`."""
+    """Check that money is conserved and that etcd's members agree.
+
+    The result has the form of :func:`consensus.supervisor.audit.audit`.
+    """
     states = await settled_states(_total_and_digest, bank.ports, SETTLE_S, POLL_S)
     total, _digest = states[0]
     expected_total = bank.topology.accounts * bank.topology.initial_balance

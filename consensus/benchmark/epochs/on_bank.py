@@ -31,7 +31,11 @@ STALL_S: Final = 60.0
 
 
 class OnBank:
-    """``accounts`` has the account of each name, or 0. ``tally`` covers ``sent_s``, without the moves."""
+    """The running bank on which the epochs of a replay are carried out.
+
+    ``accounts`` has the account of each name, or 0. ``sent_s`` is the time spent on sending transfers,
+    without the moves, and ``tally`` counts the outcomes of that time.
+    """
 
     def __init__(
         self, admin: AdminClient, client: BankClient, book: NameBook, rows: Rows, load: BenchOptions
@@ -52,7 +56,7 @@ class OnBank:
         return self._placement.clusters
 
     async def owners(self) -> Ids:
-        """The block of each name as the nodes have it. The client learns it too, as from a directory."""
+        """Ask the nodes for the block of each name, and update the client's shard map with their answers."""
         placement, admin = self._placement, self._admin
         await asyncio.gather(*(placement.read(node, admin.ask_one) for node in admin.topology.nodes))
         for account, epoch in placement.epochs.items():

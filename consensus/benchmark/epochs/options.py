@@ -37,7 +37,7 @@ class EpochOptions(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, given: Mapping[str, Any]) -> EpochOptions:
-        """Raises LoadError, which begins with the option that is wrong."""
+        """Check the ``given`` options and add the defaults. Raises LoadError, naming the wrong option."""
         values = {
             name: BY_NAME[name].default if given.get(name) is None else given[name]
             for name in (*NAMES, "seed")

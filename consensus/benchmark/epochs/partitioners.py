@@ -52,7 +52,10 @@ type Partitioner = Callable[[Traffic], Iterable[Any]]
 
 
 def load(placement: str) -> Partitioner:
-    """Raises LoadError if the user's function cannot be loaded, or the command cannot be split."""
+    """Return the partitioner that ``placement`` names.
+
+    Raises LoadError if the user's function cannot be loaded, or the command cannot be split.
+    """
     if placement.startswith(PYTHON):
         return _function(placement.removeprefix(PYTHON))
     if placement.startswith(COMMAND):

@@ -70,7 +70,7 @@ class Curve(msgspec.Struct, frozen=True):
 
 
 class Comparison(msgspec.Struct, frozen=True):
-    """``verdict`` judges the first of the ``curves`` against the last."""
+    """One load under several placements. ``verdict`` judges the first of ``curves`` against the last."""
 
     conditions: str
     curves: list[Curve]
@@ -84,7 +84,7 @@ def name_of(placement: str, newcomers: str) -> str:
 
 
 def comparisons(results: Iterable[Result]) -> list[Comparison]:
-    """One for each load that ran under several placements. Each run must have had a new bank."""
+    """A comparison for each load that ran under several placements. Each run must have had a new bank."""
     loads: dict[frozenset[tuple[str, Any]], dict[str, list[Result]]] = {}
     for result in results:
         parameters = result["parameters"]

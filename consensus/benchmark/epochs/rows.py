@@ -40,7 +40,10 @@ class Rows(NamedTuple):
 def read(
     path: str, reading: ParseOptions, epochs: int, on_progress: Progress | None = None
 ) -> tuple[Trace, Rows]:
-    """Raises LoadError if the file cannot be replayed, or has fewer transfers than ``epochs``."""
+    """Read the file of transfers ``path`` into memory, and cut it into epochs.
+
+    Raises LoadError if the file cannot be replayed, or has fewer transfers than ``epochs``.
+    """
     names: list[str] = []
 
     def numbering(found: list[str]) -> range:

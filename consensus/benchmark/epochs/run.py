@@ -42,7 +42,7 @@ MEASURED: Final = ("committed", "duration_s", "throughput_tps", "p50_ms", "p99_m
 
 
 class Progress(NamedTuple):
-    """``figures`` has the result's ``epochs`` so far, and its ``baselines``."""
+    """The state of a replay after an epoch. ``figures`` has the result's ``epochs`` and ``baselines``."""
 
     figures: dict[str, Any]
     record: Record
@@ -106,7 +106,10 @@ async def run_on_bank(
     *,
     with_baselines: bool = True,
 ) -> dict[str, Any]:
-    """``folder`` is the data folder of a bank that keeps its names; None for a private bank."""
+    """Replay the epochs on a running bank, audit the bank, and return the result.
+
+    ``folder`` is the data folder in which the bank remembers each name's account; None for a private bank.
+    """
     async with AdminClient(topology, secret) as admin, BankClient(topology, secret, name="epochs") as client:
         if not await client.ready():
             raise OperatorError("not every cluster has a leader")
@@ -206,7 +209,10 @@ def _baselines(rows: Rows, options: EpochOptions, spare: list[int]) -> tuple[lis
 
 
 def _summary(epochs: Sequence[dict[str, Any]]) -> dict[str, Any]:
-    """The epochs after the first, which no plan precedes. A single epoch stands for itself."""
+    """Sum up the figures of the epochs.
+
+    The first epoch is left out, since no plan precedes it, unless it is the only one.
+    """
     later = epochs[1:] or epochs
     predicted = [epoch for epoch in later if epoch["predicted_pct"] is not None]
     summary: dict[str, Any] = {

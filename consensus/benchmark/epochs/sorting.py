@@ -57,7 +57,7 @@ class Sorting:
         self._partitioner = partitioners.load(options.placement) if is_other else None
 
     def open(self) -> dict[str, Any]:
-        """Place the newcomers of the next epoch, and count what its transfers will meet."""
+        """Place the newcomers of the next epoch, and return its figures, such as its share across."""
         sample, k = self._samples[self._opened], self._terms.k
         is_new = self.owners == UNPLACED
         load = [0.0] * k
@@ -89,7 +89,10 @@ class Sorting:
         }
 
     def plan(self, *, predicts: bool = True) -> Ids:
-        """The owners to move to after the epochs so far. The caller sets :attr:`owners` once they have."""
+        """Plan from the epochs so far, and return the new block of each name.
+
+        The caller sets :attr:`owners` once the accounts have moved.
+        """
         past = self._samples[: self._opened][-EPOCHS_KEPT:]
         if self._options.placement == "ours":
             plan = planner.plan_epoch(past, self.owners, self._terms, misses=self._misses)
@@ -106,7 +109,7 @@ class Sorting:
 
     @cached_property
     def _homes(self) -> Ids:
-        """The block of each name without the rule for newcomers."""
+        """The block in which each name starts if newcomers do not open beside their partners."""
         k, seed, names = self._terms.k, self._terms.seed, self._names
         if self._options.newcomers == BY_NUMBER:  # in a new bank, the spare accounts are the initial ranges
             return self._range_ends.searchsorted(list(map(int, names))).astype(np.int32)
@@ -149,6 +152,6 @@ class Sorting:
 
 
 def shares(cross_share: float, accesses: Sequence[int]) -> dict[str, float]:
-    """An epoch's two figures of placement, from the ``accesses`` to each cluster."""
+    """An epoch's share across and its load imbalance, in percent. ``accesses`` has a count per cluster."""
     imbalance = max(accesses) * len(accesses) / max(sum(accesses), 1) - 1
     return {"cross_shard_pct": round(100 * cross_share, 2), "load_imbalance_pct": round(100 * imbalance, 2)}

@@ -66,10 +66,10 @@ class Cells(NamedTuple):
 
 
 class Block:
-    """Complete rows of a table, which follow ``before`` lines of the file.
+    """A run of complete rows from a table. ``before`` is the number of lines that precede it in the file.
 
-    ``rows`` does not count empty ones, and ``lines`` does. If the file ``has_code_page``, the characters
-    beyond ASCII are only a guess.
+    ``rows`` is the number of non-empty rows, and ``lines`` that of all lines. If the file ``has_code_page``
+    (it is not Unicode), the characters beyond ASCII are only a guess.
     """
 
     def __init__(self, text: str, separator: str, before: int = 0, has_code_page: bool = False) -> None:
@@ -98,7 +98,7 @@ class Block:
         self.rows = len(self._first_boundaries)
 
     def keep(self, is_kept: Flags) -> None:
-        """From now on, the other rows count as empty."""
+        """Keep only the rows that ``is_kept`` flags. From now on, the other rows count as empty."""
         self._row_has_text[np.flatnonzero(self._row_has_text)[~is_kept]] = False
         self._first_boundaries, self._cell_counts = (
             self._first_boundaries[is_kept],
@@ -149,7 +149,10 @@ class Block:
         return [self._decode(start + 1, end).strip() for start, end in pairwise(boundaries)]
 
     def row_hashes(self, rows: IntArray) -> IntArray:
-        """Equal for rows with the same cells, in all blocks of a file, and within one process."""
+        """A hash for each of ``rows``.
+
+        Rows with the same cells get the same hash in all blocks of a file, but only within one process.
+        """
         first = self._first_boundaries[rows]
         starts, ends = self._boundaries[first] + 1, self._boundaries[first + self._cell_counts[rows]]
         data = self._bytes.replace(bytes([self._separator]), DIVIDER.encode())

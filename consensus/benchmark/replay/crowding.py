@@ -14,7 +14,10 @@ EXCESS_MIN: Final = 0.15
 
 
 def remark(trace: Trace, owners: Sequence[ClusterId], cluster_count: int) -> str:
-    """``owners`` has the cluster of each of ``trace.sampled_accounts``. "" if no cluster is crowded."""
+    """A warning that one cluster gets far more than its share of the trace's load; "" if none does.
+
+    ``owners`` has the cluster of each of ``trace.sampled_accounts``.
+    """
     if not trace.numbered:
         return ""
     [(cluster, count)] = Counter(owners).most_common(1)

@@ -81,7 +81,7 @@ class SkippedRows:
 
 
 class OwnFormatParser:
-    """``taken_rows`` are the rows of the last block that became transfers."""
+    """Parses the project's own format. ``taken_rows`` are the last block's rows that became transfers."""
 
     def __init__(self, table: Table, numbers: Numbers) -> None:
         self._table = table

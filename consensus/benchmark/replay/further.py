@@ -61,7 +61,7 @@ class Tally:
         self._lines: list[IntArray] = []
 
     def add(self, block: Block, rows: IntArray) -> None:
-        """``rows`` are those of the block that are replayed."""
+        """Count the values in ``rows``, which are the rows of ``block`` that are replayed."""
         if not len(rows):
             return
         for index, counts in self._counts.items():
@@ -100,7 +100,7 @@ class Tally:
 
 
 def _copies_remark(title: str, lines: Sequence[int]) -> str:
-    """``lines`` repeat earlier rows that have a reference in the column ``title``."""
+    """The remark that ``lines`` copy earlier rows, including the reference in the column ``title``."""
     are = "is an exact copy of an earlier row" if len(lines) == 1 else "are exact copies of earlier rows"
     again = f"{'is' if len(lines) == 1 else 'are'} {_VERB} again"
     return f"{listed('Line', lines)} {are}, with the same {quote_cell(title)}, and {again}."

@@ -32,7 +32,7 @@ class _Stored(msgspec.Struct):
 
 
 async def incarnation_of(admin: AdminClient) -> int:
-    """Raises OperatorError if no node answers."""
+    """The bank's incarnation: the highest that any node reports. Raises OperatorError if none answers."""
     statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)
     incarnation = max((int(status.get("incarnation") or 0) for status in statuses.values()), default=0)
     if not incarnation:

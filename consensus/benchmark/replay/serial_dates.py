@@ -25,9 +25,10 @@ def seconds_of_fraction(cell: str) -> int | None:
 
 
 def likelihood(column: str, cells: Sequence[str]) -> Literal["sure", "possible"] | None:
-    """Whether a column's first ``cells`` are such dates. The same numbers could be seconds since midnight.
+    """How likely it is that a column's first ``cells`` are a spreadsheet's dates; None if they are not.
 
-    It is sure if they have many decimals, and these are whole seconds of a day.
+    The same numbers could be seconds since midnight. So the answer is "sure" only if they have many decimals,
+    and each fraction of a day is a whole number of seconds.
     """
     numbers = [text for text in map(str.strip, cells) if text[:1].isdecimal()]
     if "sec" in column or not numbers or not all(map(is_serial_date, numbers)):

@@ -37,7 +37,10 @@ class Spaced(NamedTuple):
     is_bipartite: bool
 
     def rewritten(self, text: str) -> str:
-        """``text`` is whole lines. Comments become empty lines, so that each line keeps its number."""
+        """Rewrite ``text``, which is whole lines, with one space between the cells.
+
+        The comments of an edge list become empty lines, so that each line keeps its number.
+        """
         text = text.translate(_ASCII_SPACES) if text.isascii() else _OTHER_SPACE.sub(" ", text)
         while "  " in text:
             text = text.replace("  ", " ")
@@ -47,7 +50,10 @@ class Spaced(NamedTuple):
         return _TWO_NAMES.sub(r"left-\1 right-\2", text) if self.is_bipartite else text
 
     def rewritten_sample(self, lines: Sequence[str], user_mapping: Mapping[str, str]) -> list[str]:
-        """Of the comments at the top, only one that names the columns is kept, as the header."""
+        """Rewrite the file's first ``lines``.
+
+        A comment at the top that names the columns becomes the header. The other comments there are emptied.
+        """
         first = next(index for index, line in enumerate(lines) if _is_row(line))
         width = len(lines[first].split())
         top = [line.strip().lstrip("%#").split() for line in lines[:first]]
@@ -66,7 +72,10 @@ class Spaced(NamedTuple):
 
 
 def detect(lines: Sequence[str]) -> Spaced | None:
-    """None if the file that begins with ``lines`` has another separator, or cells with spaces in them."""
+    """Work out how to rewrite the file that begins with ``lines``.
+
+    Returns None if the file has another separator than white space, or has cells with spaces in them.
+    """
     rows = [line.strip() for line in lines if _is_row(line)]
     if not rows or any(map(_OTHER_SYNTAX.search, rows)):
         return None

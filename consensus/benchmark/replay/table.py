@@ -102,7 +102,7 @@ class Table(NamedTuple):
         return self.names != _column_numbers(self.names)
 
     def error(self, text: str) -> ColumnsError:
-        """An error that another choice among these columns may mend."""
+        """Build an error that lists the table's columns, for a fault that choosing other columns may mend."""
         found = {field: self.names[index] for field, index in self.columns.items()}
         return ColumnsError(text, [name for name in self.names if name], found)
 
@@ -121,7 +121,10 @@ def read_sample(file: TextSource) -> list[str]:
 def find_table(
     path: str, lines: Sequence[str], user_mapping: Mapping[str, str], *, has_weights: bool = False
 ) -> Table:
-    """``has_weights`` says that a file without a header has the columns of KONECT's edge lists."""
+    """Detect the layout of the file ``path`` from its first ``lines``.
+
+    ``has_weights`` says that a file without a header has the columns of KONECT's edge lists.
+    """
 
     @cache
     def best_with(separator: str) -> tuple[Rank, Table]:
@@ -152,7 +155,7 @@ def find_table(
 
 
 def _ranked(top: _TopRow, lines: Sequence[str], user_mapping: Mapping[str, str]) -> tuple[Rank, Table]:
-    """The table that begins with this row, and how likely it is."""
+    """Assume that the table begins at the row ``top``. Returns how likely that is, and the table."""
     separator, lines_before, line_number, row = top
     names = unique_names(row[: COLUMNS_MAX + 1])
     kind = next((index for index, name in enumerate(names) if normalise(name) == "type"), None)
@@ -194,7 +197,7 @@ def _top_rows(lines: Sequence[str], separator: str) -> Iterator[_TopRow]:
 
 
 def _has_other_separator(line: str) -> bool:
-    """Whether it has a separator other than a space, outside quotes and numbers."""
+    """Whether ``line`` has a separator other than a space, outside quotes and numbers."""
     words = re.sub(r'"[^"]*"', "", line).strip().split(" ", COLUMNS_MAX)[:COLUMNS_MAX]
     return any(
         mark in word and (mark != "," or not _is_number(word))
@@ -254,7 +257,10 @@ def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
 
 
 def without_times(table: Table) -> Table:
-    """What ``time=none`` asks for, unless the file has a column of that name."""
+    """Apply ``time=none``: return ``table`` without a time column.
+
+    If the file has a column that is called "none", that column becomes the time column instead.
+    """
     columns = {field: index for field, index in table.columns.items() if field != "time"}
     index = find_column(table.names, NO_COLUMN)
     return table._replace(columns=columns if index is None else columns | {"time": index})
@@ -352,7 +358,7 @@ def looks_like_comment(row: Sequence[str]) -> bool:
 
 
 def _is_comment(row: Sequence[str], lines: Sequence[str]) -> bool:
-    """Whether it begins as one. A row may also begin with a name such as ``#1001``."""
+    """Whether ``row`` is a comment, and not data that begins with a name such as ``#1001``."""
     if not looks_like_comment(row):
         return False
     starts = [line.lstrip()[0] for line in lines[:HEADER_LINES] if not looks_like_comment([line])]
@@ -360,7 +366,7 @@ def _is_comment(row: Sequence[str], lines: Sequence[str]) -> bool:
 
 
 def _is_mere_comment(table: Table, row: Sequence[str], lines: Sequence[str]) -> bool:
-    """Whether it is a comment that is not divided like the rows below it, whatever words it has."""
+    """Whether ``row`` is a comment that does not split into as many cells as the rows below it."""
     widths = set(map(len, _data_rows(table, lines))) if _is_comment(row, lines) else set()
     return bool(widths) and len(row) not in widths - {1}
 

@@ -26,7 +26,11 @@ UNPACKED_RATIO_MAX: Final = 100
 
 @contextmanager
 def open_trace(path: str) -> Iterator[TextIO]:
-    """A later byte that does not fit the encoding becomes a lone surrogate, and does no harm in a memo."""
+    """Open the trace ``path`` as text. Raises LoadError if it is no text.
+
+    The encoding is detected from the file's beginning. A later byte that does not fit it becomes a lone
+    surrogate, so that a stray byte in a memo does no harm.
+    """
     size = os.path.getsize(path) if os.path.isfile(path) else math.inf
     bytes_max = max(UNPACKED_BYTES_MIN, UNPACKED_RATIO_MAX * size)
     try:

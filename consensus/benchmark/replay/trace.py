@@ -239,13 +239,16 @@ def _no_transfers_error(path: str, plan: _Plan) -> LoadError:
 
 
 def _refuse_brackets(path: str, lines: list[str], start: int) -> None:
-    """Read as a table, ``(1, 2, 5)`` would have a payer called "(1"."""
+    """Refuse a file of transfers like ``(1, 2, 5)``. Read as a table, that would have the payer "(1"."""
     if line := first_in_brackets(enumerate(lines[start : start + HEADER_LINES], start + 1)):
         raise LoadError(f"replay: {path}: line {line} {IN_BRACKETS}")
 
 
 def _blank_size_of_matrix(lines: list[str]) -> None:
-    """In Matrix Market, the first numbers count rows, columns and entries, so they are no transfer."""
+    """Empty the first line of numbers of a Matrix Market file, in place.
+
+    That line counts the rows, columns and entries, so it is no transfer.
+    """
     for index, line in enumerate(lines):
         if line.lstrip()[:1].isdecimal():
             lines[index] = "\n"
@@ -474,7 +477,10 @@ def _finish_trace(
 
 
 def _renumbering(names: Iterable[str], bank_account_count: int) -> str:
-    """Quote the first name that is no account number, if at least half of the first names are."""
+    """A warning that all accounts are renumbered, which quotes the first name that is no account number.
+
+    It is "" unless at least half of the first ``names`` are account numbers.
+    """
 
     def is_account(name: str) -> bool:
         is_number = name.isascii() and name.isdecimal() and name[0] != "0" and len(name) < DIGITS_MAX

@@ -88,7 +88,11 @@ class SortedRuns:
 
 
 class Summary(NamedTuple):
-    """``rounded`` counts amounts. ``balance`` is what the account that pays the most needs at first."""
+    """What :meth:`Writer.sort` has found out about the transfers.
+
+    ``rounded`` is the number of amounts that were rounded. ``balance`` is the initial balance that the
+    account which pays the most needs.
+    """
 
     length_s: float
     rounded: int
@@ -217,7 +221,7 @@ class Transfers:
                 yield Due(at_s / speed, (payer, -amount, payee, amount))
 
     def blocks(self, size: int, number: int = 0, of: int = 1) -> Iterator[NDArray[Any]]:
-        """The same share, in blocks of ``size`` transfers."""
+        """Yield every ``of``-th transfer from ``number`` on, in blocks of ``size`` transfers."""
         with self._file as file:
             while len(block := np.frombuffer(file.read(size * of * RECORD.itemsize), RECORD)[number::of]):
                 yield block

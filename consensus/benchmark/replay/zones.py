@@ -56,11 +56,14 @@ class Zones:
 
     @property
     def ignored(self) -> str:
-        """The file's only zone, if its clocks may have changed and we do not know when."""
+        """The file's only zone, if its offset is unknown and may have changed within the file; else ""."""
         return "" if _FIXED_ZONE.fullmatch(self._unknown) else self._unknown
 
     def offset_s(self, zone: str, local_s: float | None = None) -> int:
-        """``local_s`` is what the zone's clocks show, in seconds since 1970, if the date is known."""
+        """The offset of ``zone`` from UTC, in seconds; 0 if it is the file's only zone and is unknown.
+
+        ``local_s`` is what the zone's clocks show, in seconds since 1970, if the date is known.
+        """
         offset_s = self._known_offset_s(zone, local_s)
         if self._first is None:
             self._first = zone
