@@ -36,7 +36,10 @@ def parse(text: str) -> list[tuple[int, int]]:
 
 
 def merged(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
-    """The same accounts in the fewest ranges. A request has room to name the whole bank 300,000 times."""
+    """Merge overlapping and adjacent ranges, and sort them.
+
+    Without this, one request would have room to name every account of the bank 300,000 times.
+    """
     result: list[tuple[int, int]] = []
     for first, last in sorted(ranges):
         if result and first <= result[-1][1] + 1:

@@ -20,7 +20,10 @@ SMALL_BYTES: Final = 1 << 20
 
 
 def is_due(workbook: IO[bytes]) -> bool:
-    """A caller on the main thread is a command, or this module's process, and has nothing else to do."""
+    """Whether to read ``workbook`` in another process: it is large, and this is not the main thread.
+
+    A caller on the main thread is a command, or is that other process, and has nothing else to do.
+    """
     if threading.current_thread() is threading.main_thread():
         return False
     with zipfile.ZipFile(workbook) as archive:

@@ -28,7 +28,9 @@ def csv_text(
     *,
     has_numbers_as_text: bool = False,
 ) -> str:
-    """Text that a spreadsheet would compute gets an apostrophe in front. Numbers are written as they are.
+    """Format ``rows`` as CSV. Text that a spreadsheet would compute gets an apostrophe in front.
+
+    Numbers are written as they are.
 
     With ``has_numbers_as_text``, as for the cells of an uploaded table, a text such as "-40.50" is a number.
     """
@@ -50,7 +52,7 @@ def csv_text(
 
 
 def _looks_like_formula(cell: str) -> bool:
-    """A spreadsheet may trim a cell when it imports it."""
+    """Whether a spreadsheet may take ``cell`` for a formula, even after trimming it on import."""
     return cell.startswith(FORMULA_PREFIXES) or cell.lstrip().startswith(
         FORMULA_PREFIXES + _FULL_WIDTH_PREFIXES
     )

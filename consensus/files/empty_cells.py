@@ -23,7 +23,7 @@ _UP_TO_LAST_NUMBER: Final = {
 
 
 def count_stored(xml: bytes) -> int:
-    """The rows and cells, empty or not."""
+    """The number of rows and cells in a sheet's XML, empty or not."""
     return sum(map(xml.count, (b"<row", b"<c ", b"<c/", b"<c>")))
 
 
@@ -36,7 +36,11 @@ def shortened(xml: bytes) -> bytes:
 
 
 def _stand_in(tag: bytes, run: re.Match[bytes]) -> bytes:
-    """The last of a run that has a number, and one for all that follow it."""
+    """The XML that replaces a ``run`` of empty rows or cells.
+
+    It has up to two elements: the run's last one that has its own number, and one that stands for all after
+    it.
+    """
     numbered = _UP_TO_LAST_NUMBER[tag].match(run[0])
     following = run[0].count(tag, numbered.end() if numbered else 0)
     last = b"%s %s/>" % (tag, numbered[1]) if numbered else b""

@@ -39,7 +39,7 @@ def is_reference(title: str) -> bool:
 
 
 def may_be_the_amount(title: str, cells: Iterable[str], amounts: Iterable[str]) -> bool:
-    """Whether a column such as "Net pay" has sums of money, and others than the ``amounts`` that are read."""
+    """Whether a column such as "Net pay" holds sums of money that differ from the ``amounts`` in use."""
     name = words(title)
     if not _MONEY_TITLE.search(name) or _NO_MONEY_TITLE.search(name) or is_reference(title):
         return False
@@ -49,7 +49,11 @@ def may_be_the_amount(title: str, cells: Iterable[str], amounts: Iterable[str]) 
 
 
 def values_remark(title: str, counts: Counter[str], verb: str) -> str:
-    """For a column that has each value so often; "" if it says nothing. ``verb`` is "paid" or "replayed"."""
+    """A remark that rows are paid or replayed despite the statuses or currencies in the column ``title``.
+
+    ``counts`` says how often each value occurs in the column, and ``verb`` is "paid" or "replayed". Returns
+    "" if there is nothing to remark on.
+    """
     if has_currencies(title, counts):
         remark = f"Amounts in several currencies are {verb} without conversion: {_counted(counts)}."
         return remark if len({value.upper() for value in counts if value}) > 1 else ""
@@ -63,6 +67,9 @@ def values_remark(title: str, counts: Counter[str], verb: str) -> str:
 
 
 def _counted(counts: Counter[str]) -> str:
-    """Statuses such as "failed" come first, so that many other values cannot crowd them out."""
+    """List the values with their counts, for a message.
+
+    Statuses such as "failed" come first, so that many other values cannot crowd them out.
+    """
     values = sorted(counts, key=lambda value: (not is_status(value), -counts[value]))
     return joined([f"{counts[value]:,} {shown(value)}" for value in values])

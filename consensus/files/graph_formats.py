@@ -1,4 +1,4 @@
-"""Knows formats of graphs that the bank does not read by their beginning, so that a refusal can name them."""
+"""Recognises graph formats that the bank cannot read, so that a refusal can name the format."""
 
 import re
 from typing import Final

@@ -49,7 +49,11 @@ _ANY_NUMBER: Final = "(?:id|no|nr|num|number)?"
 
 
 def _headings_of_party(nouns: str, adjectives: str) -> re.Pattern[str]:
-    """An adjective needs the word for an account: a column "Debit" has amounts."""
+    """A pattern for the titles of the sender's or the receiver's column.
+
+    One of the ``nouns`` may stand alone. One of the ``adjectives`` needs a word for "account" after it, since
+    a column that is just called "Debit" holds amounts.
+    """
     return re.compile(
         f"(?:{nouns})(?:s?{_ACCOUNT})?{_ANY_NUMBER}|(?:{adjectives}){_ACCOUNT}{_ANY_NUMBER}"
         f"|{_ACCOUNT}{_ANY_NUMBER}(?:of)?(?:{nouns})"

@@ -91,13 +91,20 @@ def contradicts_plain_order(line: str) -> bool:
 
 
 def _without_brackets(aside: re.Match[str]) -> str:
-    """``(EUR)`` says nothing, ``[to]`` is a heading, and ``(to from amount)`` is a phrase of its own."""
+    """The replacement for a bracketed part of a legend, which depends on how many fields it names.
+
+    ``(EUR)`` names none and is dropped, ``[to]`` is a heading, and ``(to from amount)`` is a phrase of its
+    own.
+    """
     count = _fields(_roles_of_words(aside[1]))
     return " " if not count else f" {aside[1]} " if count == 1 else f": {aside[1]}: "
 
 
 def _has_receiver_first(text: str) -> bool:
-    """Also in a sentence. In ``Payee: staff, Payer: ACME``, the nouns have values, and are no headings."""
+    """Whether ``text`` names the receiver before the sender, even within a sentence.
+
+    A noun with a value, as in ``Payee: staff, Payer: ACME``, is no heading and does not count.
+    """
     has_value = r"\s*[:=]\s+(?!who\b)"
     sender, receiver = (re.search(rf"\b(?:{nouns})\b(?!{has_value})", text) for nouns in _PARTIES.values())
     return bool(sender and receiver and receiver.start() < sender.start())
@@ -153,7 +160,10 @@ def _contradicts(roles: list[Role]) -> bool:
 
 
 def _has_vague_amount(roles: list[Role], phrase: str) -> bool:
-    """In ``from to fee``, the last heading may well mean the amount. In ``from to created``, it cannot."""
+    """Whether sender and receiver are followed by one last heading that may mean the amount.
+
+    In ``from to fee``, the last heading may well mean the amount. In ``from to created``, it cannot.
+    """
     if roles[:-1] != ["sender", "receiver"]:
         return False
     parts = [part for part in _BETWEEN_HEADINGS.split(phrase) if _WORD.search(part)]
@@ -177,7 +187,10 @@ def _role_of_part(part: str, *, is_third: bool) -> Role:
 
 
 def _roles_of_words(text: str) -> list[Role]:
-    """One for each heading, if the text is a list of them: ``from sender account`` is one."""
+    """The role, such as "sender", of each heading in ``text``, which is read as a list of headings.
+
+    Several words may form one heading, as ``from sender account`` does.
+    """
     words = _WORD.findall(text)
     if sorted(words[:2]) == sorted(_INITIALS):
         words = [_INITIALS.get(word, word) for word in words]
@@ -215,5 +228,5 @@ def _role_in_header(heading: str) -> Role:
 
 
 def _fields(roles: list[Role]) -> int:
-    """How many of sender, receiver and amount are among them."""
+    """How many of the three fields sender, receiver and amount occur in ``roles``."""
     return len(set(roles) & set(PLAIN_ORDER))

@@ -1,4 +1,6 @@
-"""Which further columns may hold back a row, and what their values mean.
+"""Decides which columns beside sender, receiver and amount may stop a row from being paid.
+
+It also says what the values of such a column mean.
 
 No list of words is complete, so none decides alone that a row is paid. A value that is not understood stands
 for itself, and the user is asked as soon as rows differ. A missing word thus costs a question. It can cost
@@ -79,7 +81,10 @@ _BETWEEN_WORDS: Final = re.compile(r"(?<=[a-z])(?=[A-Z])|[\s!-/:->@\[-`{-~’–
 
 
 def words(text: str) -> str:
-    """``OnHold`` and ``ON_HOLD`` become ``on hold``. A lone ``*`` stays, but an accountant's ``$ -`` goes."""
+    """Reduce ``text`` to lower-case words: ``OnHold`` and ``ON_HOLD`` become ``on hold``.
+
+    A lone ``*`` stays, but an accountant's ``$ -`` becomes empty.
+    """
     return _BETWEEN_WORDS.sub(" ", text[:1_000]).strip().casefold() or text.strip("-–— $€£")
 
 
@@ -106,7 +111,7 @@ def has_currencies(title: str, values: Collection[str]) -> bool:
 def meanings(header: Sequence[str], place: int, cells: Sequence[str]) -> dict[str, str]:
     """What each value of a column means: ``PAY``, ``STOP``, or a text that equal values share.
 
-    Nothing, if the column can be neither a status nor a consent nor a currency.
+    The result is empty if the column can hold neither statuses, nor approvals, nor currencies.
     """
     name, values = words(header[place]), Counter(filter(None, cells))
     if not values or (is_only_own(name, values) and set(values) != {"invalid"}):  # which anybody may write
@@ -177,7 +182,7 @@ def _point_of(name: str) -> str:
 
 
 def is_own(title: str, values: Collection[str]) -> bool:
-    """Whether the column may come from the download of a bulk, even if it was renamed since."""
+    """Whether this may be the status column that the site adds to a bulk's download, even if renamed."""
     name, statuses = normalise(title), {value.lower() for value in values} - {""}
     is_renamed = "committed" in statuses and statuses <= _OWN_STATUSES and not _TEXT_TITLE.search(name)
     return is_renamed or name in map(normalise, OWN_TITLES)

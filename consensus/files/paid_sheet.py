@@ -15,9 +15,10 @@ _PLAIN_HEADER: Final = ["sender", "receiver", "amount"]
 
 
 class Sheet(msgspec.Struct):
-    """A file as far as it is paid: one of ``lines`` and ``rows`` for each transfer. It is stored.
+    """The stored form of an uploaded file. ``lines`` and ``rows`` have an item for each transfer to pay.
 
-    One with a ``question`` is never paid. It has the file as its ``source``, to be read with the answer.
+    A sheet that has a ``question`` for the user is never paid. It keeps the file in ``source``, so that the
+    file can be read again once the user has answered.
     """
 
     header: list[str]
@@ -30,7 +31,10 @@ class Sheet(msgspec.Struct):
     source: bytes = b""
 
     def shown_places(self) -> list[int]:
-        """The columns that are paid or asked about come first, so that no others push them out of sight."""
+        """The indexes of the columns, in the order in which they are shown.
+
+        The columns that are paid or asked about come first, so that no others push them out of sight.
+        """
         is_other = [not self.question or title.strip() != self.question.title for title in self.header]
         return sorted(range(len(self.header)), key=lambda place: (place not in self.places, is_other[place]))
 
@@ -45,7 +49,7 @@ class _Remarks(msgspec.Struct):
 
 
 def decode(stored: bytes | None, columns: Iterable[Sequence[int]]) -> Sheet:
-    """Transfers that came without a file get a sheet with three columns."""
+    """Decode a stored sheet. Transfers that came without a file get a sheet of their three ``columns``."""
     return of_columns(columns) if stored is None else msgspec.msgpack.decode(stored, type=Sheet)
 
 
@@ -54,7 +58,10 @@ def remarks_of(stored: bytes | None) -> list[str]:
 
 
 def of_table(table: TransferTable, decision: Decision, source: bytes) -> Sheet:
-    """A column of earlier statuses is left out, since the result has the new ones."""
+    """The sheet with the rows of ``table`` that ``decision`` selects.
+
+    A column of earlier statuses is left out, since the result has the new ones.
+    """
     titles = table.header or [""] * table.places[0] + _PLAIN_HEADER
     rows = [table.rows[index] for index in decision.rows]
     kept = [

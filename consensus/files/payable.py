@@ -31,7 +31,10 @@ class Choice(NamedTuple):
 
 
 class Offer(NamedTuple):
-    """An answer to a question. It leaves ``size`` rows, and ``is_risky`` if those are the doubtful ones."""
+    """A possible answer to a :class:`Question`.
+
+    It selects ``size`` rows for payment. ``is_risky`` says that these include the rows in doubt.
+    """
 
     label: str
     size: int
@@ -40,9 +43,10 @@ class Offer(NamedTuple):
 
 
 class Question(NamedTuple):
-    """Why a table is not paid as it is. ``line`` is the first that raises the doubt, under ``title``.
+    """A doubt that the user must settle before a table is paid.
 
-    The last offer is for all rows. Any others divide the rows among them.
+    ``line`` is the first line that raises the doubt, and ``title`` names the column. The last offer is to pay
+    all rows. Any other offers divide the rows among them.
     """
 
     cause: str
@@ -57,7 +61,10 @@ class Question(NamedTuple):
         return choices[0]._replace(where=tuple(where)) if choices else None
 
     def refusal(self, where_option: str, copies_option: str, all_option: str) -> TableError:
-        """For a caller that cannot ask. It says how its options are spelled; the first has a ``{}``."""
+        """The question as an error with advice, for a caller that cannot ask the user.
+
+        The arguments spell the caller's options. ``where_option`` has a ``{}`` in place of its value.
+        """
         parts, whole = self.offers[:-1], self.offers[-1].choice
         safe = (offer.choice for offer in parts if not offer.is_risky)
         added = [text for choice in safe for text in choice.where[len(whole.where) :]]
@@ -71,7 +78,11 @@ class Question(NamedTuple):
 
 
 class Decision(NamedTuple):
-    """The indexes of the rows to pay, unless there is a ``question``. ``paid_before`` are left out."""
+    """Which rows of a table to pay.
+
+    ``rows`` has their indexes, and holds only if there is no ``question``. The rows in ``paid_before`` are
+    left out of it.
+    """
 
     rows: list[int]
     paid_before: list[int]
@@ -147,7 +158,10 @@ def _columns_of(table: TransferTable) -> tuple[list[str], list[list[str]]]:
 def _chosen_rows(
     titles: list[str], columns: list[list[str]], choice: Choice
 ) -> tuple[list[int], dict[int, list[str]]]:
-    """Also the values wanted in each column. One that no row has is refused, as it is probably misspelled."""
+    """The indexes of the rows that ``choice`` selects, and the values that it asks for in each column.
+
+    A value that no row has is refused, as it is probably misspelled.
+    """
     wanted = defaultdict(list)
     try:
         for where in (Where.of(text, titles, "the file") for text in choice.where):
@@ -169,7 +183,10 @@ def _chosen_rows(
 def _question_on(
     titles: list[str], place: int, column: list[str], cells: dict[int, str], choice: Choice
 ) -> Question | None:
-    """``cells`` are those of the chosen rows, by line."""
+    """The question that the column at ``place`` raises, or None if it casts doubt on no chosen row.
+
+    ``column`` has all its cells, and ``cells`` those of the chosen rows, by line number.
+    """
     has_causes = titles[place] in (_LOOKS, _COPY)
     meanings = (
         {**dict.fromkeys(column, STOP), "": PAY} if has_causes else marks.meanings(titles, place, column)

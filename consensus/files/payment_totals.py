@@ -18,12 +18,15 @@ class Payer(NamedTuple):
 
     @property
     def covered(self) -> int:
-        """The part of the amount that it has."""
+        """The part of ``amount`` that the payer's balance covers."""
         return min(self.amount, self.balance or 0)
 
 
 class Totals:
-    """``strays`` are the indexes of the rows that name an account which the bank does not have."""
+    """What each account would pay (``owed``) and receive (``due``) in a list of transfers.
+
+    ``strays`` are the indexes of the rows that name an account which the bank does not have.
+    """
 
     def __init__(self, columns: Iterable[Sequence[int]], accounts: int) -> None:
         self._rows: dict[int, tuple[int, int, int]] = {}
@@ -39,7 +42,10 @@ class Totals:
                 self.strays.append(index)
 
     def figures(self, balances: Mapping[int, int | None]) -> dict[str, Any]:
-        """For a preview, from the balances of the largest payers. Those that lack the money come first."""
+        """The figures for a preview of the payment, given the ``balances`` of the largest payers.
+
+        Payers that lack the money are listed first.
+        """
         payers = [Payer(account, self.owed[account], balance) for account, balance in balances.items()]
         shown = sorted(payers, key=lambda payer: not payer.is_short)[:PAYERS_SHOWN]
         uncovered = {

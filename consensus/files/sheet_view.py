@@ -26,7 +26,7 @@ PLAIN: Final = Look()
 
 
 class Area(NamedTuple):
-    """Rows count from 1, as in the sheet. Places are columns, from 0."""
+    """A rectangle of cells. ``rows`` count from 1, as in the sheet, and ``places`` are columns, from 0."""
 
     rows: range
     places: range
@@ -52,7 +52,10 @@ class View:
         return any(stated) if stated else self._are_other_columns_hidden
 
     def covered_among(self, numbers: list[int], place: int) -> set[int]:
-        """The indexes of those of these ascending rows whose cell in this column is covered."""
+        """Find the rows whose cell in the column ``place`` lies in one of the ``covered`` areas.
+
+        ``numbers`` are the row numbers to check, in ascending order. Returns indexes into that list.
+        """
         indexes: set[int] = set()
         done = 0  # areas may overlap, and no row is visited twice
         for first, stop in sorted((rows.start, rows.stop) for rows, at in self.covered if place in at):

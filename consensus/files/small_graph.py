@@ -60,7 +60,11 @@ class SmallGraph(msgspec.Struct):
 
 
 def _net_of(word: str, count: int) -> Net:
-    """Only a graph of more than 26 vertices has small letters as names of their own. 0 is an open count."""
+    """Parse one net, such as ``A-B-Cx5``. ``count`` is the number of vertices, or 0 if it is not known.
+
+    Small letters mean the same as capitals, unless the graph has more than 26 vertices and needs them as
+    names.
+    """
     match = _NET.fullmatch(_DASH.sub("-", " ".join(word.split())))
     if not match:
         raise ValueError(f"“{word[:20]}” is no net. A net looks like A-B, or A-B-Cx5 with a weight.")
@@ -83,7 +87,10 @@ def _net_of(word: str, count: int) -> Net:
 
 
 def graph_of(nets: str, sides: str, limit: str = "") -> SmallGraph:
-    """From the fields of a link. Equal nets become one. Raises ValueError with a sentence for a visitor."""
+    """Build a graph from the fields of a link. Equal nets are merged.
+
+    Raises ValueError, with a sentence that can be shown to a visitor.
+    """
     weights: Counter[tuple[int, ...]] = Counter()
     for word in filter(None, map(str.strip, re.split("[,;]", nets))):
         net = _net_of(word, len(sides))

@@ -56,7 +56,10 @@ def find_header[Row](
     is_data: Callable[[Row], bool] = lambda row: False,
     rows_max: int = HEADER_LINES,
 ) -> tuple[Rank, int]:
-    """The rank and the index of the best row above the data; of equals, the first. Without one, ``(), 0``."""
+    """Find the header: the row above the data with the highest ``rank``, and of equals the first.
+
+    Returns its rank and its index, or ``(), 0`` if there is no such row.
+    """
     ranks = [*map(rank, takewhile(lambda row: not is_data(row), islice(rows, rows_max)))] or [()]
     return max(ranks), ranks.index(max(ranks))
 

@@ -37,7 +37,10 @@ class Decoded(NamedTuple):
 
 
 def decode(data: bytes) -> Decoded:
-    """Encoding the text again gives the same bytes, but for a byte-order mark. Raises ``NoTextError``."""
+    """Detect the encoding of ``data``, and decode it. Raises ``NoTextError``.
+
+    Encoding the text again gives the same bytes, except for a byte-order mark.
+    """
     kinds.refuse_binary(data)
     if data.isascii():  # every command and node reads a topology, and importing the library takes 80 ms
         text, encoding = data.decode(), "utf-8"
@@ -52,7 +55,10 @@ def decode(data: bytes) -> Decoded:
 
 
 def is_guess(encoding: str) -> bool:
-    """Nothing in a file says which code page it has, so its characters beyond ASCII may be others."""
+    """Whether ``encoding`` is a code page, and therefore only a guess.
+
+    Nothing in a file says which code page it has, so its characters beyond ASCII may have been misread.
+    """
     return not encoding.startswith("utf")
 
 
@@ -126,7 +132,10 @@ def whole_lines(file: Any, chars_max: int) -> Iterator[str]:
 
 
 def json_lines(source: Path | IO[bytes], chars_max: int, bytes_max: float = math.inf) -> Iterator[str]:
-    """The lines of a file that a program has written, so that a code page can only be damage."""
+    """Yield the lines of a file in JSON Lines. Raises ``NoTextError`` if the file is not Unicode text.
+
+    A program has written the file, so bytes that look like a code page can only be damage.
+    """
     with open_text(source, bytes_max) as file:
         if is_guess(file.encoding):
             raise NoTextError(f"is not UTF-8 text; {SAVE_AS_UTF8}")

@@ -32,7 +32,10 @@ type _Kind = Literal["empty", "words", "code", "number", "date"]
 def row_of_totals(
     rows: Sequence[Sequence[str]], columns: Sequence[Sequence[int]], places: Collection[int]
 ) -> int | None:
-    """Its index. The ``columns`` are senders, receivers and amounts, from these ``places`` of the rows."""
+    """The index of the row of totals among ``rows``, or None if there is none.
+
+    ``columns`` are the parsed senders, receivers and amounts, and ``places`` their indexes in a row.
+    """
     *accounts, amounts = columns
     for index, others in islice(_sums_among(amounts), SUMS_MAX):
         table = zip_longest(rows[index], *rows[others], fillvalue="")
@@ -44,7 +47,10 @@ def row_of_totals(
 
 
 def _sums_among(amounts: Sequence[int]) -> Iterator[tuple[int, slice]]:
-    """Each amount that is the sum of all above it, and the first if it is the sum of all below it."""
+    """Find the amounts that are sums of others. Yields the index of each, and the slice that it sums.
+
+    An amount may be the sum of all above it. The first may be the sum of all below it.
+    """
     for index, (total, amount) in enumerate(zip(accumulate(amounts), amounts[1:], strict=False), 1):
         if amount == total > 0:
             yield index, slice(index)
@@ -53,7 +59,10 @@ def _sums_among(amounts: Sequence[int]) -> Iterator[tuple[int, slice]]:
 
 
 def _odds_against(amounts: Sequence[int], accounts: list[tuple[int, Sequence[int]]]) -> int:
-    """Estimate the odds against a transfer having the sum of these amounts, and the sums of accounts it has.
+    """Estimate the odds against a real transfer having a row's sums by chance.
+
+    The row's amount is the sum of ``amounts``. For the sender and the receiver, ``accounts`` has the row's
+    own account and those of the summed rows.
 
     A random number up to n is the sum of k others about once in n · k! tries. Round amounts have fewer values
     to take, so n counts steps of their common divisor. An amount that merely repeats one other has odds of 1.
@@ -68,9 +77,10 @@ def _odds_against(amounts: Sequence[int], accounts: list[tuple[int, Sequence[int
 
 
 def _is_total(cells: list[list[str]], accounts: list[tuple[int, Sequence[int]]], *, is_rare: bool) -> bool:
-    """For a row whose amount is a sum. Each list of ``cells`` is a column, with that row's cell first.
+    """Whether a row whose amount is the sum of other rows is a row of totals.
 
-    The more of its numbers come from the other rows, the smaller the difference that gives the row away.
+    Each list of ``cells`` is a further column, with that row's cell first. The more of the row's numbers can
+    be derived from the other rows, the less it must differ from them to count as a total.
     """
     sums_accounts = all(own == sum(others) and len(others) > 1 for own, others in accounts)
     has_no_new_account = all(own in (sum(others), len(others), *others) for own, others in accounts)
@@ -91,7 +101,10 @@ def _is_total(cells: list[list[str]], accounts: list[tuple[int, Sequence[int]]],
 
 
 def _stands_out(finds: Callable[[str], object], own: str, others: list[str]) -> bool:
-    """Some other names or memos may have such a word too, as "drinks for all" does."""
+    """Whether ``finds`` sees a word such as "total" in the cell ``own``, but not in all ``others``.
+
+    Some other names or memos may have such a word too, as "drinks for all" does.
+    """
     return bool(finds(_plain(own))) and not all(finds(_plain(other)) for other in others)
 
 

@@ -338,7 +338,10 @@ def _filled_count(row: Row) -> int:
 
 
 def _may_be_transfer(cells: list[str]) -> bool:
-    """Such a row is never left out as a title, not even if one of its three numbers is mistyped."""
+    """Whether a row may be a transfer, even one in which one of the three numbers is mistyped.
+
+    Such a row is never left out as a title.
+    """
     filled = [cell for cell in map(str.strip, cells) if cell]
     is_number = list(map(_is_number, filled))
     if len(filled) == len(_FIELDS) and all(map(letter_account, filled[:2])) and is_number[2]:
@@ -378,7 +381,7 @@ def title_remark(lines: list[int], first_title: str, above: str) -> str:
 
 
 def _refuse_hidden_rival(header: Row, places: tuple[int, int, int], view: View) -> None:
-    """A hidden column must not win over one that a reader of the sheet takes for the same field."""
+    """Refuse a sheet if a field would be read from a hidden column, while a visible one fits it too."""
     shown = ["" if view.hides_column(place) else title for place, title in enumerate(header.cells)]
     for field, place in zip(_OWN_NAMES, places, strict=True):
         if view.hides_column(place) and (rivals := _columns_for(field, shown)):
@@ -425,7 +428,10 @@ def _column_name(place: int) -> str:
 def _parse_columns(
     body: list[Row], places: tuple[int, int, int], allows_letters: bool, encoding: str
 ) -> tuple[tuple[list[int], ...], dict[int, str]]:
-    """Also the faults of the amounts. That of an account refuses the file."""
+    """Parse the senders, receivers and amounts. Also returns why any amount is unreadable, by row index.
+
+    An unreadable account refuses the whole file.
+    """
     texts = [
         [cells[place].strip() if place < len(cells) else "" for place in places] for _, cells, *_ in body
     ]
@@ -462,7 +468,7 @@ def _replace_letters(body: list[Row], texts: list[list[str]], places: tuple[int,
 
 
 def make_numbers_readable(rows: list[list[str]], places: tuple[int, int, int]) -> None:
-    """Prepare some rows of a file that was read to be a file of their own.
+    """Rewrite the numbers in ``rows``, a part of a file, so that they can be read without its other rows.
 
     1,200 becomes 1200 if only the other rows showed that the comma is no decimal mark.
     """

@@ -11,7 +11,7 @@ NAMES_LISTED_MAX: Final = 40
 
 
 class Where(NamedTuple):
-    """Case and outer spaces do not count."""
+    """The condition that a row has ``value`` in ``column``. Case and outer spaces do not count."""
 
     column: int
     value: str
@@ -28,7 +28,10 @@ class Where(NamedTuple):
         return cls(index, value)
 
     def text(self, names: Sequence[str]) -> str:
-        """What :meth:`of` reads. A column that its name does not single out goes by its number."""
+        """The condition as ``COLUMN=VALUE``, which :meth:`of` can read.
+
+        The column is given by its number if its name does not identify it.
+        """
         name = names[self.column].strip()
         is_clear = name and "=" not in name and find_column(names, name) == self.column
         return f"{name if is_clear else self.column + 1}={self.value}"

@@ -180,7 +180,11 @@ def _explaining_errors() -> Iterator[None]:
 
 
 def _copy_for_openpyxl(archive: zipfile.ZipFile, *, is_strict: bool) -> IO[bytes]:
-    """Without runs of empty cells, and without the namespaces of Strict Open XML, which it cannot read."""
+    """Copy a workbook into a form that openpyxl can read quickly.
+
+    The copy has no long runs of empty cells. The namespaces of Strict Open XML, which openpyxl cannot read,
+    are replaced by the usual ones.
+    """
     file, left_out = io.BytesIO(), 0
     with zipfile.ZipFile(file, "w") as copy:
         for name in dict.fromkeys(archive.namelist()):
@@ -199,7 +203,7 @@ def _copy_for_openpyxl(archive: zipfile.ZipFile, *, is_strict: bool) -> IO[bytes
 def _stored_rows(
     sheet: Any, view: View, counter: Iterator[int]
 ) -> Iterator[tuple[int, list[dict[str, Any]], bool]]:
-    """Each row with a value or a formula: its number, those of its cells, and whether it is hidden.
+    """Yield each row with a value or a formula, as (number, its filled cells, whether it is hidden).
 
     This uses openpyxl's private parser. Its public rows do not say whether they are hidden, give either a
     formula or its value, and are padded up to the last cell that has a colour.
