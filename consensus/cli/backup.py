@@ -66,7 +66,10 @@ async def _save(options: dict[str, Any]) -> int:
 
 
 async def _add_books(draft: Draft, options: dict[str, Any]) -> list[str]:
-    """Returns what the backup lacks. The balances are worth saving without it."""
+    """Add the site's keys, references and paid files, and the shell's record of paid files, to a backup.
+
+    Returns a message for each part that is missing, since the balances are worth saving without it.
+    """
     site, folder, gaps = target_bank.site(options), target_bank.folder_of(options), []
     try:
         if site.exists:

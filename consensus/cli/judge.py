@@ -213,7 +213,10 @@ class _Results:
 
 
 class Saver:
-    """``--save``. ``programs`` is the folder of a class, or None for a single program."""
+    """Writes the recordings and pages that ``--save`` asks for.
+
+    ``programs`` is the folder with the programs of a class of students, or None for a single program.
+    """
 
     def __init__(self, folder: Path, programs: Path | None, write_page: WritePage | None) -> None:
         try:
@@ -319,7 +322,10 @@ def _requirements(options: dict[str, Any]) -> list[str]:
 
 
 def _can_isolate(is_demanded: bool, is_class: bool) -> bool:
-    """A class is isolated if that is possible. Only ``--isolate`` makes it mandatory."""
+    """Whether to run the programs in a sandbox.
+
+    The programs of a class of students are isolated if that is possible. ``--isolate`` makes it mandatory.
+    """
     if not (is_demanded or is_class):
         return False
     error = why_unavailable()

@@ -136,7 +136,7 @@ def _sandbox_of(playground: str) -> str:
 
 
 def _exercises(wanted: str) -> tuple[list[Exercise], str]:
-    """Also returns the file, if they come from one."""
+    """The exercises that ``--exercise`` names, and the file that they come from; "" for built-in ones."""
     built_in = files.built_in()
     if (names := set(wanted.split(","))) <= built_in.keys():
         return [each for each in built_in.values() if each.name in names], ""

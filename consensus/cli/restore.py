@@ -98,7 +98,10 @@ async def _add_only_keys(admin: AdminClient, archive: Archive, books: _Books) ->
 
 
 class _Books:
-    """What a backup holds beside the nodes' data. A site that is down must not prevent a restore."""
+    """Restores what a backup holds beside the nodes' data: the site's records, and the shell's paid files.
+
+    Errors are collected in ``failures``, since a site that is down must not prevent a restore.
+    """
 
     def __init__(self, archive: Archive, options: dict[str, Any]) -> None:
         self._archive, self._options = archive, options
@@ -110,7 +113,7 @@ class _Books:
         self.are_keys_lost = False
 
     async def add(self) -> None:
-        """Before the nodes change."""
+        """Add the backup's records to the site's and the shell's. Call this before the nodes are restored."""
         await self._at_site(self._restoration.add)
         with suppress(BackendError):  # a running load ends at the restore, and ``conclude`` tries again
             await self._add_loads(wait_s=0)

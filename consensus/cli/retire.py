@@ -43,7 +43,10 @@ async def _run(options: dict[str, Any]) -> int:
 
 
 def _record(path: Path, bank: Topology) -> None:
-    """The file only helps programs to find the bank, so the retirement stands without it."""
+    """Record the retirement in the topology file ``path``. If that cannot be written, only warn.
+
+    The file only helps programs to find the bank, so the retirement stands without it.
+    """
     try:
         listed = [each for each in bank.listed if each.nodes]
         topology_edit.edit(path, lambda file: file.with_list(merged(file.listed, listed)))

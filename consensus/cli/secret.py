@@ -173,7 +173,11 @@ def _read_values(paths: Sequence[Path]) -> Values:
 
 
 def _deployed_topology(namespace: str, folder: Path) -> Topology | None:
-    """The topology in the Secret, if there is one. Another authority would cut new pods off from the bank."""
+    """The topology in the deployed Secret, or None if there is no Secret.
+
+    Raises UsageError unless the Secret was made with the certificate authority in ``folder``. Certificates
+    from another authority would cut new pods off from the bank.
+    """
     answer = _kubectl(f"get secret {SECRET} --ignore-not-found -o json", namespace)
     if not answer:
         return None
@@ -239,7 +243,7 @@ def _fitted(topology: Topology, values: Values) -> Topology:
 
 
 def _archive(folders: Sequence[Path]) -> bytes:
-    """Leaves out hidden files, such as the half-written ones of a run that was killed."""
+    """Pack ``folders`` as a .tar.gz, without hidden files such as the half-written ones of a killed run."""
 
     def unless_hidden(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
         return None if "/." in member.name else member

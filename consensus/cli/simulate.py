@@ -227,7 +227,11 @@ def _search_exhaustively(scope_name: str, as_json: bool, disabled_rule: str, lin
 
 
 def _search(scope: str, disabled_rule: str) -> tuple[Found, StepBefore | None]:
-    """The site's board has no abstract log and no seals, so a violation there gets no link."""
+    """Run the exhaustive search of ``scope``. Returns its result, and the step before a violation, if any.
+
+    That step is for a link to the site's board. It is None for the scopes that the board cannot show, such as
+    those of the abstract log and of seals.
+    """
     if scope in seal_search.SCOPES:
         return seal_search.SealSearch(scope, _print_search_progress).run(), None
     if scope in list_search.SCOPES:

@@ -54,7 +54,7 @@ def groups(on_new_bank: OnNewBank, base: BenchOptions) -> Iterator[Group]:
 
 
 def rest_group(topology_of_round: Callable[[], Topology], duration_s: float) -> Group:
-    """Bulks against batches over REST, on a new bank in each round."""
+    """The measurements that compare bulk and batch requests over REST, on a new bank in each round."""
 
     async def measure(seed: int) -> dict[str, Any]:
         topology = topology_of_round()

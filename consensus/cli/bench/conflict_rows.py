@@ -46,7 +46,7 @@ def _three_hubs(clusters: Sequence[Cluster], random: Random) -> Legs:
 
 
 def _six_hubs(clusters: Sequence[Cluster], random: Random) -> Legs:
-    """The first cluster has three of them, the second two, and the third one."""
+    """Draw a transaction among six hubs: three in the first cluster, two in the second, one in the third."""
     hubs = [cluster.first_account + i for index, cluster in enumerate(clusters[:3]) for i in range(3 - index)]
     payer, *receivers = random.sample(hubs, random.randint(2, 4))
     return [(payer, -len(receivers)), *[(receiver, 1) for receiver in receivers]]
@@ -80,7 +80,10 @@ def group(on_new_bank: OnNewBank, options: BenchOptions) -> Group:
 
 
 async def _fund_the_hubs(client: BankClient) -> None:
-    """Customers only receive, so they can spare what a hub pays in a long run."""
+    """Move the money of each cluster's last accounts to its hub, so that the hub can pay in a long run.
+
+    Those accounts only receive during the run, so they can spare it.
+    """
     for cluster in client.topology.clusters:
         for donor in range(cluster.last_account - DONORS, cluster.last_account):
             await client.transfer(donor + 1, cluster.first_account, client.topology.initial_balance)

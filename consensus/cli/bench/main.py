@@ -349,7 +349,10 @@ async def _measure_until_ended(
     on_progress: Progress,
     engine: Engine | None = None,
 ) -> dict[str, Any]:
-    """After Ctrl-C, the result has the figures so far. A series keeps only its whole runs."""
+    """Measure a load. After Ctrl-C, return the figures so far.
+
+    In a series (``--vary``), an interrupted run has no result, since a series keeps only whole runs.
+    """
     ending = Ending()
     if options.get("until_input_ends"):
         await asyncio.get_running_loop().connect_read_pipe(lambda: _EndOfInput(ending), sys.stdin)
@@ -486,7 +489,10 @@ async def measure_load(
     engine: Engine | None = None,
     ending: Ending | None = None,
 ) -> dict[str, Any]:
-    """With ``sweep``, more runs follow at rising shares of the first run's throughput."""
+    """Run the load ``bench``, and return its result.
+
+    With ``sweep``, more runs follow, at fixed rates that are rising shares of the first run's throughput.
+    """
     if sweep and (bench.rate or bench.replay):
         raise UsageError("--sweep: derives its rates from the first run; leave out --rate and --replay")
     step_count = 1 + len(SWEEP_SHARES)

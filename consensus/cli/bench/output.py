@@ -190,5 +190,5 @@ def _show_checks(console: Console, result: dict[str, Any]) -> None:
 
 
 def has_passed_checks(result: dict[str, Any]) -> bool:
-    """A check that was skipped is None, and does not fail the run."""
+    """Whether none of the run's final checks failed. A skipped check is None, and does not count."""
     return False not in (result["conserved"], result["replicas_agree"], result.get("balances_right"))

@@ -62,7 +62,11 @@ def check(options: dict[str, Any]) -> None:
 def prepare_trace(
     options: dict[str, Any], accounts: int, book: NameBook | None = None, *, is_for_site: bool = False
 ) -> Iterator[Trace | None]:
-    """``book`` has the names of a running bank with so many ``accounts``, and gets the new ones."""
+    """Prepare the file of ``--replay`` in a temporary folder. Yields the trace, or None without a file.
+
+    ``accounts`` is the size of the bank. For a running bank, ``book`` has the account of each known name, and
+    assigns accounts to new names.
+    """
     if not options["replay"]:
         yield None
         return
@@ -177,7 +181,10 @@ def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any
 
 
 async def warn_of_crowding(trace: Trace | None, topology: Topology, secret: str | None) -> str:
-    """Print and return the remark. A running bank, which has a ``secret``, may have moved accounts."""
+    """Warn if the trace's accounts crowd one cluster. Returns the warning, or "".
+
+    ``secret`` is given for a running bank. Its nodes are asked for the owners, since accounts may have moved.
+    """
     if trace is None or not trace.numbered:
         return ""
     if secret is None:

@@ -77,7 +77,7 @@ async def closed_loop(
 
 
 def bulk_group(site: Site, topology: Topology, duration_s: float, seed: int = 1) -> Group:
-    """Bulks against batches. Both send the same transfers, encoded beforehand."""
+    """The measurements that compare bulk and batch requests. Both send the same, pre-encoded transfers."""
     generator = TransferGenerator(topology, seed)
     transfers = [generator.next() for _ in range(2 * max(size for _, _, size in KEYED_LOADS))]
 

@@ -10,7 +10,10 @@ from consensus.benchmark.ycsb import CONFIGURABLE_WORKLOAD
 
 
 class StoreAndNote(argparse.Action):
-    """Also lists the option in ``given``, since its value may be the default."""
+    """Stores an option's value, and adds the option's name to ``given``.
+
+    The value alone does not show that the user gave the option, since it may equal the default.
+    """
 
     def __call__(
         self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, _: Any = None
@@ -20,7 +23,10 @@ class StoreAndNote(argparse.Action):
 
 
 def unused_options(options: Mapping[str, Any], load: BenchOptions | None) -> Iterator[str]:
-    """A line for each reason. A series has no single ``load``."""
+    """Yield a message for each reason why options that the user gave have no effect.
+
+    ``load`` is None for a series, which has no single load.
+    """
     given = {*options.get("given", ()), *(name for name, value in options.items() if value is True)}
     for names, reason in (*_by_target(options), *(_by_load(options, load) if load else ())):
         if flags := [f"--{name.replace('_', '-')}" for name in names if name in given]:

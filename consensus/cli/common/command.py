@@ -44,7 +44,11 @@ class UsageError(Exception):
 
 
 def bank_option(options: dict[str, Any]) -> str:
-    """The option that chose the bank, for a hinted command. The folder of a site's bank is not known."""
+    """The option that selects the same bank, such as ``--bank var``, for a command that a hint suggests.
+
+    If the options name neither folder nor topology, as for a site's bank, it is the placeholder ``--bank
+    DIR``.
+    """
     for name in ("topology", "bank"):
         if options.get(name):
             return f"--{name} {project.shell_path(options[name])}"
@@ -52,12 +56,15 @@ def bank_option(options: dict[str, Any]) -> str:
 
 
 def naming_bank(notice: str, options: dict[str, Any]) -> str:
-    """One of the notices about the history, for the bank that the options name."""
+    """Replace the placeholder ``--bank DIR`` in ``notice`` by the option that selects the user's bank."""
     return notice.replace(_SOME_BANK, bank_option(options))
 
 
 def add_parameter(parser: argparse._ActionsContainer, parameter: Parameter, default: Any = None) -> None:
-    """Without a ``default``, the help shows the parameter's own, which the benchmark fills in later."""
+    """Add the command-line option for a benchmark's ``parameter``.
+
+    Without a ``default``, the help shows the parameter's own default, which the benchmark fills in later.
+    """
     effective_default = parameter.default if default is None else default
     default_text: str | None
     if effective_default in (0, ""):

@@ -44,9 +44,11 @@ def resolve_command(text: str) -> list[str]:
 
 
 def own_files(command: list[str]) -> Path:
-    """What a sandbox shows of a lone program: the current folder, or else the folder of its only word.
+    """The folder or file that an isolated program may see, if it is not one of a class's submissions.
 
-    A folder that holds much else, such as the home folder, is narrowed to the program's file.
+    That is the current folder. If ``command`` is just a path outside the current folder, it is the folder of
+    that path. A folder that holds much else, such as the home folder, is never shown: the result is narrowed
+    to the program's own folder or file, or SandboxError is raised if ``command`` has arguments.
     """
     program, folder = Path(command[0]), Path.cwd()
 

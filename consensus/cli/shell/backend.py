@@ -104,12 +104,13 @@ class FileRecord(Protocol):
     """A bank's record of the files that it has paid (:mod:`consensus.client.loaded_files`)."""
 
     async def open(self, file: str, size: int) -> list[str]:
-        """The status of each row of the file with this digest, which the other methods are then about."""
+        """Select the file with the digest ``file`` for the other methods, and return each row's status."""
 
     async def overlaps(self, columns: Columns, rows: list[int]) -> list[Overlap]:
-        """The requests that share some of these rows, but for the payments that :meth:`open` told.
+        """Find other requests that have transfers equal to some of these rows.
 
-        If the newest renewal has all these rows, the requests before it are left out too.
+        The payments that :meth:`open` has reported are left out. If the newest :meth:`renew` covers all these
+        rows, the requests before it are left out too.
         """
 
     async def renew(self, rows: list[int]) -> None:
@@ -167,7 +168,10 @@ class Backend(Protocol):
     async def clusters(self) -> list[ClusterState]: ...
 
     async def move(self, accounts: Sequence[range], to: ClusterId) -> Redistribution:
-        """Like :meth:`fill` and :meth:`drain`, it returns when the moves have ended or are paused."""
+        """Move ``accounts`` to the cluster ``to``.
+
+        Like :meth:`fill` and :meth:`drain`, it returns when the moves have ended or are paused.
+        """
 
     async def add_cluster(self) -> ClusterState: ...
 

@@ -131,7 +131,10 @@ def _writing() -> Iterator[None]:
 
 @contextmanager
 def locked(folder: Path) -> Iterator[sqlite3.Connection]:
-    """One load at a time has the record, since a running one's progress does not tell what it will pay."""
+    """Open the record's database under an exclusive lock. Raises BackendError if it is in use.
+
+    Only one load at a time may have it, since a running load's progress does not tell what it will pay.
+    """
     path = folder / FILE_NAME
     try:
         with closing(sqlite3.connect(path, timeout=0, isolation_level=None)) as database:

@@ -36,7 +36,7 @@ _INSERT: Final = f"INSERT INTO part ({_COLUMNS}) VALUES ({', '.join('?' * len(_L
 
 
 async def save(folder: Path, draft: Draft, report: Callable[[str], None]) -> None:
-    """Raises BackendError if the record cannot be read."""
+    """Copy the record in ``folder`` into the backup ``draft``. Raises BackendError if it cannot be read."""
 
     def copy() -> None:
         with locked(folder) as database, draft.member(MEMBER) as append:
@@ -76,7 +76,7 @@ class _File:
         """Such a part begins a ``load --again``. Only its place among the others identifies it."""
 
     def lacking(self, line: _Line) -> _Line | None:
-        """What to add for the backup's next part of the file."""
+        """The line to add to the record for ``line``, a part from the backup; None if the record has it."""
         sent = _transactions_of(line.progress)
         if not sent:
             self._empty_parts -= 1

@@ -15,7 +15,10 @@ type Tell = Callable[[str], None]
 async def load(
     backend: Backend, listed: Payments, name: str, tell: Tell, *, is_again: bool, allows_repeats: bool
 ) -> None:
-    """Raises BackendError unless each row has committed or aborted."""
+    """Pay the transfers of ``listed`` that the bank has not paid yet, or with ``is_again`` all of them.
+
+    Raises BackendError unless each row has committed or aborted.
+    """
     async with backend.file_record(name) as record:
         before = await record.open(listed.file, listed.file_size)
         before = [NOT_RUN if is_again else before[row] for row in listed.rows]
@@ -41,7 +44,7 @@ async def load(
 
 
 async def _overlaps(record: FileRecord, listed: Payments) -> list[Overlap]:
-    """With lines in place of indexes."""
+    """Find other requests with transfers equal to the ``listed`` ones, and name those by line number."""
     found = []
     for start in range(0, len(listed.lines), PART_ROWS_MAX):
         some = listed.only(range(len(listed.lines))[start : start + PART_ROWS_MAX])
@@ -62,7 +65,10 @@ def _on_waiting(overlaps: list[Overlap]) -> str:
 
 
 def _refuse_repeats(overlaps: list[Overlap]) -> None:
-    """Nothing tells whether a row is the payment that another request has made, or a further one."""
+    """Raise BackendError if another request has paid, or may still pay, transfers equal to some rows.
+
+    Nothing tells whether such a row is the payment that the other request has made, or a further one.
+    """
     causes = []
     if lines := [line for each in overlaps for line in each.paid]:
         names = (quote_cell(each.name) if each.name else "a REST request" for each in overlaps if each.paid)
@@ -78,7 +84,11 @@ def _refuse_repeats(overlaps: list[Overlap]) -> None:
 
 
 async def _renew(record: FileRecord, listed: Payments) -> None:
-    """This is a step of its own, so that the right advice is known whichever answer gets lost."""
+    """Record that the ``listed`` rows are due again, as ``--again`` asks.
+
+    This is a request of its own, before any payment, so that the right advice is known whichever answer gets
+    lost.
+    """
     try:
         await record.renew(listed.rows)
     except OvertakenError as error:
@@ -113,7 +123,7 @@ async def _pay(backend: Backend, record: FileRecord, rest: Payments, tell: Tell,
 
 
 async def _is_renewal_undone(record: FileRecord, listed: Payments, statuses: list[str]) -> bool:
-    """It is if rows that this load has not paid count as paid again."""
+    """Whether a restore has undone :func:`_renew`: rows that this load has not paid count as paid again."""
     try:
         now = await record.open(listed.file, listed.file_size)
     except BackendError:

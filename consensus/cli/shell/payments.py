@@ -229,7 +229,10 @@ async def pay(
 
 
 def outcomes(payments: Payments, statuses: list[str]) -> Iterator[str]:
-    """A line for each status. All lines that may still have to be paid are named, however many they are."""
+    """Yield a line of text for each status, with the number of rows that have it.
+
+    The file's lines that may still have to be paid are all named, however many they are.
+    """
     lines_by_status = defaultdict(list)
     for line, status in zip(payments.lines, statuses, strict=True):
         lines_by_status[status].append(line)

@@ -209,7 +209,10 @@ class SiteBackend:
         return await _in_thread(self._clusters.rejoin, cluster)
 
     async def _follow_moves(self, run: Redistribution) -> Redistribution:
-        """A thread that waited until the end would keep the shell from ending at Ctrl-C."""
+        """Poll the redistribution ``run`` while it is under way, and print its progress.
+
+        It polls because a thread that waited until the end would keep the shell from ending at Ctrl-C.
+        """
         told_at = time.monotonic()
         while run.is_under_way:
             if time.monotonic() - told_at > PROGRESS_EVERY_S:

@@ -47,7 +47,10 @@ class SiteRecord:
         return [Overlap(**each) for each in answer["results"]]
 
     async def _read(self, file: str, size: int) -> dict[str, Any]:
-        """Waits for a part that is running, as that of a killed shell is."""
+        """Fetch the site's record of ``file``. If a part is still being paid, wait for it first.
+
+        A part may still be running because the shell that sent it was killed.
+        """
         until_s = time.monotonic() + BULK_TIMEOUT_S
         while True:
             body = await self._request("GET", f"transactions/loaded/{file}/?size={size}")
