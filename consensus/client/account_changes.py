@@ -22,7 +22,10 @@ TIMES_HEDGE_S: Final = 0.2
 
 
 class AccountChanges:
-    """Every commit raises an account's version by one, so it is known what is missing."""
+    """Looks up the changes of one account in the histories of ``clusters``.
+
+    Every commit raises an account's version by one, so a version that is not found is a missing change.
+    """
 
     def __init__(self, account: AccountId, clusters: Sequence[Replicas]) -> None:
         self._account, self._clusters = account, clusters
@@ -47,7 +50,10 @@ class AccountChanges:
         return self._found.get(version)
 
     def explain(self) -> tuple[Cause, str]:
-        """Why a version was not found. Nobody knows which cluster decided it."""
+        """The cause, and a sentence, for why a version was not found in any cluster's history.
+
+        Nobody knows which cluster decided that version, so the causes of all clusters are considered.
+        """
         causes = {each.source.cluster: why for each in self._clusters if (why := each.cause())}
         # If all claim to have everything, one has lost its leader a moment ago.
         cause: Cause = max(causes.values(), key=list(CAUSES).index, default="unreachable")
@@ -56,7 +62,10 @@ class AccountChanges:
         return cause, f"{CAUSES[cause].capitalize()}{where}."
 
     def windows(self, earlier: Change | None, later: Change | None) -> list[Window]:
-        """When the versions that were not found between two changes may have been decided. Never empty."""
+        """The periods in which the versions missing between two changes may have been decided.
+
+        There is always at least one period.
+        """
         ends_ms = (None if change is None else change.time_ms for change in (earlier, later))
         first_ms, last_ms = sorted(Window.of(*ends_ms))  # clocks differ
         of_gaps = (window for cluster in self._clusters for window in cluster.windows())
@@ -78,7 +87,10 @@ class AccountChanges:
         return any(each.began_with_bank for each in self._clusters)
 
     async def _ask_for_times(self) -> None:
-        """The search stops once it has all versions, and so may not have heard from every cluster."""
+        """Ask the clusters since when they have kept their history, unless they have said so already.
+
+        The search for changes stops once it has all versions, and so may not have heard from every cluster.
+        """
         unasked = {
             each: [node for node in each.candidates if node not in each.holdings] for each in self._clusters
         }
@@ -157,7 +169,7 @@ def _may_elect(cluster: Replicas) -> bool:
 
 
 def _can_spare(cluster: Replicas, slow_node: NodeId) -> bool:
-    """Whether the leader has answered, and has lost nothing."""
+    """Whether ``slow_node`` need not be awaited: the leader has answered, and has lost no history."""
     return any(
         each.leads and not without(Span(max([0, *each.excuses.values()]) + 1, each.applied), each.spans)
         for node, each in cluster.holdings.items()

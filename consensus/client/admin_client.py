@@ -111,7 +111,10 @@ class AdminClient:
         return self.topology
 
     async def _wait_for_slow(self, nodes: Iterable[NodeId]) -> None:
-        """If no node has ever answered, and some have not refused either, the machine may only be busy."""
+        """If no node has ever answered, wait longer for one of ``nodes`` that has not failed to connect.
+
+        The machine may only be busy.
+        """
         slow = [] if self._welcomes else [node for node in nodes if not self._operators[node].failure]
         calls = [asyncio.create_task(self.ask_one(node, "clock", timeout_s=SLOW_TIMEOUT_S)) for node in slow]
         try:
@@ -317,7 +320,11 @@ class AdminClient:
         has_upload: bool = False,
         hold_s: float = 0.0,
     ) -> int:
-        """The rest of :meth:`reset` or of a restore, with the nodes that have answered ``sealing``."""
+        """Begin a new incarnation on the nodes that have answered ``sealing``, and return its number.
+
+        This is the second half of :meth:`reset` and of a restore. It removes all faults first. At the end, it
+        waits until these nodes vote and each cluster has a leader.
+        """
         # ``heal`` clears a node's link faults, and the others end its simulated outages.
         for command in ("heal", *(action.name for action in ENDING.values() if not action.is_on_process)):
             await self.ask(sealing.nodes, command)

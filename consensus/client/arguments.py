@@ -43,7 +43,7 @@ def plain(value: Any) -> Any:
 
 
 def _is_time(value: object) -> bool:
-    """NumPy would turn such dates and durations into their numbers of nanoseconds."""
+    """Whether ``value`` has NumPy dates or durations, which NumPy would convert to nanoseconds."""
     return getattr(getattr(value, "dtype", None), "kind", None) in ("M", "m")
 
 
@@ -114,7 +114,10 @@ def check_columns(
 
 
 def _lists_of_one_length(columns: dict[str, Any]) -> list[list[Any]]:
-    """An iterator may be endless, so it is read no further than the other columns reach."""
+    """Copy the columns into lists, or raise ValueError if their lengths differ.
+
+    An iterator may be endless, so it is read no further than the other columns reach.
+    """
     iterables = [_column(values, name) for name, values in columns.items()]
     limit = min((len(each) for each in iterables if isinstance(each, Sized)), default=UNSIZED_ROWS_MAX)
     lists = [list(itertools.islice(each, limit + 1)) for each in iterables]
@@ -140,7 +143,10 @@ def _column(values: Any, name: str) -> Iterable[Any]:
 
 
 def _refuse_table(values: object, name: str) -> None:
-    """Iterating over a data frame gives the labels of its columns, which may well be numbers."""
+    """Raise ValueError if ``values`` is a whole data frame instead of one column.
+
+    Iterating over a data frame gives the labels of its columns, which may well be numbers.
+    """
     if hasattr(values, "columns") and hasattr(values, "shape"):
         raise ValueError(f"{name}: must be a list or an array, not a table; pass table[label], one column")
 
@@ -177,7 +183,10 @@ def check_seconds(seconds: object, name: str = "deadline_s") -> float:
 
 
 def check_save(save: Callable[[bytes], object] | None) -> Callable[[bytes], Awaitable[None]] | None:
-    """Return ``save``, which may be a plain function, as one to await."""
+    """Wrap the callback ``save``, which may be a plain function, in a coroutine function.
+
+    Returns None for None, and raises ValueError if ``save`` is not callable.
+    """
     if save is None:
         return None
     if not callable(save):

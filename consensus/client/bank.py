@@ -288,9 +288,11 @@ class BankClient:
     async def resolve_many(
         self, progress: bytes, *, deadline_s: float | None = None, save: Save | None = None
     ) -> BulkResult:
-        """What the bank now holds of a :meth:`transfer_many` of any client. Runs nothing new.
+        """Find out what became of the transfers of a :meth:`transfer_many`, from its saved ``progress``.
 
-        ``save`` gets the progress if it has gained outcomes. The nodes may then delete those of this client.
+        The call may be that of any client. No transfer is run now. If outcomes were found that the progress
+        lacks, ``save`` gets the new progress. After that, the nodes may delete the outcomes that belong to
+        this client.
         """
         from consensus.client.bulk_call import Call
 
@@ -486,10 +488,11 @@ class BankClient:
         session.settle(number)
 
     def guard_outcomes(self) -> None:
-        """Internal: the program will say when it has stored outcomes, and the nodes may delete them then.
+        """Internal: make the nodes keep outcomes until the program says that it has stored them.
 
-        It reserves an id below those that it submits, and drops that id once it has stored their outcomes.
-        An outcome that was ``unknown`` stays open even after :meth:`resolve`, until :meth:`release_resolved`.
+        The program reserves an id below the ids that it submits, and drops that id once it has stored their
+        outcomes. An outcome that was ``unknown`` stays open even after :meth:`resolve`, until
+        :meth:`release_resolved`.
         """
         self._sessions.are_guarded = True
 
@@ -664,7 +667,10 @@ class BankClient:
         return await read_statement(self, request, read)
 
     async def keyed_sessions(self, cluster: ClusterId) -> KeyedSessions | None:
-        """Internal: None if the cluster's leader does not answer. The client need not be started."""
+        """Internal: ask a cluster's leader how far it has seen the site's sessions for idempotency keys.
+
+        Returns None if the leader does not answer. The client need not be started.
+        """
         if (channel := self._channels.get(cluster)) is None:
             return None
         leadership = channel.leadership

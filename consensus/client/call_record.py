@@ -37,7 +37,11 @@ class Transfers(msgspec.Struct, dict=True, eq=False):
 
 
 class Answer(msgspec.Struct, dict=True):
-    """A logged outcome. ``sent`` is the bulk, or the receiver's cluster; empty if an earlier call sent it."""
+    """The logged outcome of one bulk or single transfer of the call.
+
+    ``sent`` is the bulk, or for a single transfer the receiver's cluster. It is empty if an earlier call sent
+    the transaction.
+    """
 
     flight: Flight
     result: TxResult

@@ -1,5 +1,8 @@
 """Tells a session of bids that was never opened from one that was evicted (docs/protocol/bulks.md). Internal.
 
+Resumes of a ``transfer_many`` compete for the right to run by making *bids* in one session
+(``resuming.bid``).
+
 A *canary* is a session that is opened and never used. A cluster evicts its least recently used session
 first, so while it has a canary, it has evicted no session that was opened later.
 """
@@ -70,9 +73,10 @@ class Canaries:
                 await asyncio.wait_for(self._opening[cluster].wait(), timeout_s)
 
     def new_bids(self, home: ClusterId, owner: ClusterId | None = None) -> bytes:
-        """Name a session of bids after the latest canary. See :func:`place_of`.
+        """A new id for a session of bids, derived from the latest canary. See :func:`place_of`.
 
-        It is preferably in ``owner``, which has the call's first sender now, and so is needed anyway.
+        The session is preferably in the cluster ``owner``, which now owns the call's first sender, and so is
+        needed anyway.
         """
         clusters = (owner or home, *self._clusters)
         confirmed = {each: canary for each in clusters if (canary := self._canary_in(each))}
@@ -84,7 +88,10 @@ class Canaries:
 
 
 def place_of(bids: bytes, home: ClusterId) -> tuple[SessionId, ClusterId]:
-    """A cluster other than ``home`` follows the id, so a client that would bid in ``home`` is refused."""
+    """Split a result of ``new_bids`` into the session's id, and the cluster in which to bid.
+
+    A cluster other than ``home`` is appended to the id, so a client that would bid in ``home`` is refused.
+    """
     return bids[:SESSION_BYTES], int.from_bytes(bids[SESSION_BYTES:]) or home
 
 

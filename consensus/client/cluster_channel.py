@@ -79,7 +79,7 @@ class Host(Protocol):
         """Submit ``pending`` (again) to the cluster that owns its payer."""
 
     def stays(self, pending: Pending) -> bool:
-        """See :meth:`Pending.stays`."""
+        """Whether ``pending`` must not be sent on to another cluster; see :meth:`Pending.stays`."""
 
     def clusters_of(self, legs: tuple[int, ...]) -> tuple[ClusterId, ...]:
         """The clusters that ``legs`` (account, delta, account, delta, …) touch, the coordinator first."""
@@ -260,7 +260,10 @@ class ClusterChannel:
         self._send_submit(link, batch_session, batch)
 
     def next_serial(self) -> int:
-        """For a request that is sent at once, because a node drops one that a higher serial has overtaken."""
+        """The serial number for the next request, which must then be sent at once.
+
+        A node drops a request that one with a higher serial number has overtaken.
+        """
         self._serial += 1
         return self._serial
 
@@ -318,9 +321,10 @@ class ClusterChannel:
         self._host.leader_up(self)
 
     def release_moved(self) -> list[AccountId]:
-        """Send each transaction whose payer has a new owner there. Returns the payers of the others.
+        """Send each transaction whose payer has moved to the payer's new cluster.
 
-        A bulk that cannot have run is handed back to its call instead, and any other bulk stays.
+        Returns the payers of the transactions that still wait here. A bulk that cannot have run is handed
+        back to its call instead, and any other bulk stays.
         """
         host, in_queue = self._host, set(self._queue)
         waiting: list[AccountId] = []

@@ -56,7 +56,7 @@ class BankIdentity:
         self._incarnation = 0
 
     def excludes(self, name: str) -> bool:
-        """A node without an identity is never excluded."""
+        """Whether the identity ``name`` is that of another bank. An empty identity never is."""
         return bool(name and self.name) and name != self.name
 
     def forget(self, link: NodeLink) -> None:
@@ -81,7 +81,11 @@ class BankIdentity:
         return not self.excludes(name)
 
     def _name_in(self, welcome: Welcome) -> str:
-        """A new bank serves a moment before its proposal is its identity. It must not pass for the former."""
+        """The identity of the bank that ``welcome`` comes from; empty if it has none.
+
+        A bank that was formed anew serves for a moment while its identity is still only a proposal. The
+        proposal then counts, so that the new bank does not pass for the former one.
+        """
         is_formed_anew = bool(self.name) and welcome.incarnation == 1
         return welcome.affiliation.bank or (welcome.affiliation.proposal if is_formed_anew else "")
 

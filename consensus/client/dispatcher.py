@@ -65,7 +65,10 @@ _log = logging.getLogger(__name__)
 
 
 class Dispatcher:
-    """``outage_message`` says why a cluster cannot answer, if it cannot."""
+    """Carries out the requests of one client.
+
+    ``outage_message`` returns why a cluster cannot answer, if it cannot.
+    """
 
     def __init__(
         self,
@@ -459,7 +462,11 @@ class Dispatcher:
     # --- changes of the bank ----------------------------------------------
 
     def _on_welcome(self, link: NodeLink, welcome: Welcome) -> None:
-        """If all who named the latest incarnation have lost their disks, the earlier one may go on."""
+        """Take note of the incarnation and the list of clusters that a node reports.
+
+        If all nodes that had reported the latest incarnation have lost their disks, an earlier incarnation
+        may go on. The client then returns to that one.
+        """
         self._incarnation_by_node[link.node.id] = welcome.incarnation
         if 0 < (latest := max(self._incarnation_by_node.values())) < self.incarnation:
             self.incarnation = latest
@@ -485,7 +492,10 @@ class Dispatcher:
         self._readiness_changed.set()
 
     def _drop_channel(self, channel: ClusterChannel) -> None:
-        """Its cluster has left the bank. What waits for it follows its accounts, or goes to its heir."""
+        """Remove the channel of a cluster that has left the bank.
+
+        Each waiting request goes to the new owner of its accounts, or to the cluster's heir.
+        """
         del self.channels[channel.id]
         self.links.drop(channel.leadership.cluster.members)
         channel.reset()

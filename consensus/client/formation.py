@@ -171,7 +171,7 @@ def _unformed_cluster(file: Topology, sealing: Sealing, answers: Answers) -> Clu
 
 
 async def _take_next_step(file: Topology, cluster: Cluster, sealing: Sealing, answers: Answers) -> str:
-    """Returns what the next step waits for, in words."""
+    """Take the next step of adding ``cluster``. Returns what must be awaited afterwards, in words."""
     registrar, number = sealing.topology.registrar, seals.number_to_join(answers.values())
     sealing.require_quorums(answers, [registrar, cluster])
     if number is None:

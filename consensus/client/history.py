@@ -41,7 +41,10 @@ PAUSE_S: Final = 0.2
 
 
 class Source(NamedTuple):
-    """Whose history is meant. A node refuses if it is another's; a ``bank`` of None matches any."""
+    """The bank, incarnation and cluster whose history a query asks for.
+
+    A node refuses the query if its history is another one. A ``bank`` of None matches any bank.
+    """
 
     bank: str | None
     incarnation: int
@@ -81,12 +84,14 @@ class Window(NamedTuple):
 
 
 class Replicas:
-    """Connections to ``nodes``, which are tried in their order, and what each has last said that it holds.
+    """Connections to the ``nodes`` of one cluster, and the slots of history that each says it holds.
 
-    A node that is ``silent`` is not asked again. The ``busy`` ones are among the silent.
+    The nodes are tried in their order. A node that is ``silent`` is not asked again. The ``busy`` ones are
+    among the silent.
 
-    For a retired cluster, ``nodes`` are its heir's. Its ``donors`` may be switched off, so they join the
-    nodes only when one of those shows that its copy is not filled.
+    For a retired cluster, ``nodes`` are its heir's, and ``donors`` are retired nodes that may still have its
+    history. Donors may be switched off, so they are asked only when a node of the heir shows that its copy is
+    incomplete.
     """
 
     def __init__(
@@ -113,7 +118,7 @@ class Replicas:
 
     @property
     def candidates(self) -> list[NodeId]:
-        """First come those that have answered before."""
+        """The nodes that may still be asked. Those that have answered before come first."""
         if self.holdings and not self.has_leader:
             self.nodes, self._donors = [*self.nodes, *self._donors], []
         nodes = (node for node in self.nodes if node not in self.silent)
@@ -150,7 +155,7 @@ class Replicas:
             self.holdings[node] = holdings
 
     async def origin(self) -> Origin | None:
-        """What the log has inherited from earlier incarnations; None if no voter says it."""
+        """The cluster's origin: what its log inherits from earlier incarnations. None if no voter tells."""
         for node in list(self.holdings):
             with suppress(TimeoutError, ConnectionError, OperatorError):
                 reply = await self._operators[node].call(
@@ -183,7 +188,11 @@ class Replicas:
         return widest(*(holdings.excuses for holdings in self.holdings.values()))
 
     def missing(self, whole: Span) -> list[Missing]:
-        """The slots that no node has which answered. Another may have those that would count as lost."""
+        """The spans within ``whole`` that none of the answering nodes holds, each with its cause.
+
+        Slots count as ``unreachable`` instead of ``lost`` while a silent node, or a file that a node has set
+        aside, may still have them.
+        """
         spans = (span for holdings in self.holdings.values() for span in holdings.spans)
         may_return = self.silent or any(common(each.aside, [whole]) for each in self.holdings.values())
         unexcused: Cause = "unreachable" if may_return else "lost"
@@ -191,7 +200,7 @@ class Replicas:
         return [Missing(span, unexcused if cause == "lost" else cause) for span, cause in parts]
 
     def cause(self) -> Cause | None:
-        """Why a commit of this cluster may not be found; None if they have every one."""
+        """Why a commit of this cluster may not be found; None if the nodes have all commits."""
         causes = {each.cause for each in self.missing(Span(1, self.applied))}
         if not self.has_leader:
             causes.add("unreachable")
@@ -232,7 +241,10 @@ class Replicas:
         return self.source.incarnation == 1 or self._times.began_with_bank
 
     def oldest_gap(self) -> Span | None:
-        """The slots before its history begins. A node that is still filling lacks later ones too."""
+        """The slots before the cluster's history begins; None if there are none.
+
+        A node that is still fetching history from its peers lacks later slots too.
+        """
         firsts = (holdings.spans[0].first - 1 for holdings in self.holdings.values() if holdings.spans)
         last = min([max(self._excuses.values(), default=0), *firsts])
         return Span(1, last) if last else None
@@ -321,7 +333,10 @@ async def check_files(admin: AdminClient) -> None:
 
 
 def donors_of(topology: Topology, retired: ClusterId) -> list[NodeId]:
-    """The retired nodes that may have this history: its own and its former heirs', the latest first."""
+    """The retired nodes that may have the history of the cluster ``retired``.
+
+    These are its own nodes and those of its former heirs, the latest heir first.
+    """
     donors: list[NodeId] = []
     cluster = topology.listed_by_id[retired]
     while cluster.retired_into:
@@ -335,7 +350,10 @@ def replicas_in(topology: Topology, source: Source, dial: Callable[[NodeId], Ope
 
 
 async def copies_filled(ask: Ask, topology: Topology, heir: ClusterId) -> str:
-    """Empty if each node of ``heir`` has the history of all that retired into it; else what is missing."""
+    """Check that each node of ``heir`` has copied the history of every cluster that it has taken over.
+
+    Returns "" if so, and otherwise what is missing, in words.
+    """
     wanted = {each.id for each in topology.retired if topology.heir_of(each.id) == heir}
     members = topology.listed_by_id[heir].members if wanted else ()
     for node, status in zip(members, await asyncio.gather(*(ask(n, "status") for n in members)), strict=True):
@@ -349,7 +367,10 @@ async def copies_filled(ask: Ask, topology: Topology, heir: ClusterId) -> str:
 
 @asynccontextmanager
 async def replicas_of(client: Client) -> AsyncIterator[Sequence[Replicas]]:
-    """Those of each cluster. Followers come first, to spare the leader, and nodes that seem down last."""
+    """Open a :class:`Replicas` for each cluster of the bank, including the retired ones.
+
+    In each, followers come first, to spare the leader, and nodes that seem down come last.
+    """
     ranks = dict.fromkeys(client.leaders.values(), 1) | dict.fromkeys(client.failures, 2)
     async with AsyncExitStack() as stack:
         clusters = []

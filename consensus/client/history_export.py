@@ -36,7 +36,10 @@ type Rows = tuple[int, bytes]
 
 
 class Gap(msgspec.Struct):
-    """``after`` and ``before`` are the times of the cluster's transfers around it; None if there is none."""
+    """A stretch in which transfers of ``cluster`` may be missing from the export.
+
+    ``after`` and ``before`` are the times of the cluster's transfers on either side; None if there is none.
+    """
 
     cluster: ClusterId
     cause: Cause
@@ -51,10 +54,11 @@ class Gap(msgspec.Struct):
 
 
 class Export:
-    """``on_progress`` gets the share that is done. ``partial`` accepts gaps that may yet close.
+    """One export of the bank's transfers. ``on_progress`` is called with the share that is done.
 
-    With a ``start``, it exports only what follows, and leaves to the next export what follows such a gap.
-    That one starts at ``end``.
+    With ``partial``, a gap that may yet close is no error. With a ``start``, only the transfers after that
+    position are exported, and those after such a gap are left to the next export. The next export starts at
+    the position ``end``.
     """
 
     def __init__(
@@ -108,7 +112,10 @@ class Export:
         return replicas.restored_without_history < origin.ancestors[0].slot
 
     def _place_bookmark(self, replicas: Replicas) -> None:
-        """Without the cluster's origin, it is not known where to go on. A later export then does that."""
+        """Set the bookmark from which this export reads the cluster's log.
+
+        That needs the cluster's origin. If the origin is not known, a later export sets the bookmark.
+        """
         cluster, bookmarks = replicas.source.cluster, self.end.clusters
         if origin := self._origins.get(cluster):
             bookmark = bookmarks.get(cluster) or self.end.inherited_by(cluster, origin) or Bookmark()
@@ -167,7 +174,11 @@ class Export:
             self.gaps.append(gap)
 
     def _require_acceptable(self, gap: Gap, replicas: Replicas) -> None:
-        """After a reset, the nodes refuse to answer about the earlier history."""
+        """Raise an error for ``gap``, unless the export is ``partial`` and the bank was not reset.
+
+        After a reset or a restore, a gap appears because the nodes refuse to answer about the earlier
+        history.
+        """
         client, source = self._client, replicas.source
         if client.incarnation != source.incarnation or source.bank not in (None, client.identity.name):
             raise HistoryError(RESET_OR_RESTORED, "reset")
@@ -176,7 +187,10 @@ class Export:
 
 
 def _require_same_bank(start: Position, client: BankClient, origins: Iterable[Origin]) -> None:
-    """A bank that was restored from the position's bank takes its place."""
+    """Raise an error unless the position ``start`` belongs to the client's bank.
+
+    A bank that was restored from a backup of the position's bank counts as that bank.
+    """
     if start.bank not in ("", client.identity.name):
         if any(map(start.knows_ancestor, origins)):
             return
@@ -192,7 +206,10 @@ def _require_same_bank(start: Position, client: BankClient, origins: Iterable[Or
 
 
 def _fitted(bookmark: Bookmark, replicas: Replicas) -> Bookmark:
-    """A log that has become shorter still matches if it has lost no exported transfer."""
+    """``bookmark``, moved back to the end of the cluster's log if the log has become shorter.
+
+    Raises an error if the log has lost a transfer that was exported.
+    """
     if not replicas.has_leader or bookmark.slot <= replicas.applied:
         return bookmark
     if bookmark.last and bookmark.last.slot > replicas.applied:
@@ -201,7 +218,10 @@ def _fitted(bookmark: Bookmark, replicas: Replicas) -> Bookmark:
 
 
 def _after(last: Transfer | None, block: Block, cluster: ClusterId) -> Block:
-    """The block without the slot that must end with ``last``."""
+    """The part of ``block`` after the slot of ``last``, the last transfer that was exported.
+
+    Raises an error unless that slot still ends with ``last``. A block without that slot is returned whole.
+    """
     if last is None or not block.span.has(last.slot):
         return block
     if list(block.within(Span(last.slot, last.slot)).transfers())[-1:] != [last]:
@@ -229,7 +249,10 @@ async def _await_leader(replicas: Replicas, until_s: float) -> None:
 
 
 def _open_end(replicas: Replicas) -> Gap | None:
-    """Only a leader is sure to have applied everything that was acknowledged."""
+    """A gap at the end of the cluster's history if no leader has answered; otherwise None.
+
+    Only a leader is sure to have applied everything that was acknowledged.
+    """
     cluster = replicas.source.cluster
     if replicas.has_leader:
         return None
@@ -239,7 +262,10 @@ def _open_end(replicas: Replicas) -> Gap | None:
 
 
 async def _merge(streams: Sequence[AsyncIterator[Rows]], write: Callable[[bytes], object]) -> None:
-    """Each stream keeps its own order, even where its times go back."""
+    """Merge ``streams`` by time, and pass their lines to ``write``.
+
+    Each stream keeps its own order, even where its times go back.
+    """
     heap: list[tuple[int, int, bytes]] = []
 
     async def advance(index: int) -> None:

@@ -38,11 +38,11 @@ class Bookmark(msgspec.Struct, frozen=True):
 
     @property
     def reach(self) -> tuple[Slot, Slot]:
-        """The higher, the further exports have come."""
+        """A key for comparing bookmarks: it is higher for the bookmark that has read further."""
         return self.last.slot if self.last else self.inherited, self.slot
 
     def up_to(self, limit: Slot) -> Bookmark:
-        """The bookmark in a log that shares the slots up to ``limit``."""
+        """This bookmark as it applies to another log, which shares only the slots up to ``limit``."""
         if self.reach[0] > limit:
             return Bookmark(limit, None, limit)
         return Bookmark(min(self.slot, limit), self.last, self.inherited)
@@ -62,7 +62,10 @@ class Earlier(msgspec.Struct, frozen=True):
 
 
 class Position(msgspec.Struct, frozen=True):
-    """``bank`` is empty if the bank had no identity yet. ``clusters`` lacks those that were not read yet."""
+    """How far exports have read a bank: a bookmark for each cluster, and for earlier incarnations.
+
+    ``bank`` is empty if the bank had no identity yet. ``clusters`` omits the clusters not read yet.
+    """
 
     bank: str = ""
     incarnation: int = 0
@@ -97,9 +100,10 @@ class Position(msgspec.Struct, frozen=True):
         return max(shared, key=lambda bookmark: bookmark.reach, default=None)
 
     def note_ancestors(self, cluster: ClusterId, origin: Origin, restored_without_history: Slot) -> None:
-        """What was read of this log was also read of its ancestors, whose backups may be restored again.
+        """Advance the bookmarks of the incarnations from which the log of ``cluster`` was restored.
 
-        That is not true of an ancestor whose history was left out. A later restore may still bring it.
+        What was read of this log was also read of these ancestors, whose backups may be restored again. That
+        is not true of an ancestor whose history was left out. A later restore may still bring that history.
         """
         for ancestor in origin.ancestors:
             is_left_out = ancestor.slot <= restored_without_history

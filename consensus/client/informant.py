@@ -54,7 +54,10 @@ class Informant:
         await asyncio.gather(*(operator.close() for operator in self._operators.values()))
 
     async def claims(self, accounts: Sequence[AccountId], nodes: Iterable[NodeId]) -> tuple[int, ...] | None:
-        """The flat (account, cluster, epoch) of the ``accounts`` that moved there; None without an answer."""
+        """Ask which of ``accounts`` have moved to this cluster; None if no node answers.
+
+        Returns a flat tuple of (account, cluster, epoch) triples.
+        """
         held = await self._ask(nodes, "accounts", _Held, ids=accounts)
         if held is None:
             return None
@@ -62,7 +65,7 @@ class Informant:
         return tuple(chain.from_iterable(moved))
 
     async def moves(self, nodes: Iterable[NodeId]) -> Moves | None:
-        """None without an answer."""
+        """Ask for the cluster's count of migrations, and for its births; None if no node answers."""
         return await self._ask(nodes, "batches", Moves)
 
     async def _ask[T](

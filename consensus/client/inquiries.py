@@ -17,7 +17,10 @@ type Failure = tuple[str, str]
 
 
 class Inquiries:
-    """``timeout_s`` tells how long the next question may take."""
+    """Opens sessions and resolves transactions for one call.
+
+    ``timeout_s`` returns how long the next request may take.
+    """
 
     def __init__(self, bulks: Bulks, timeout_s: Callable[[], float]) -> None:
         self._bulks = bulks

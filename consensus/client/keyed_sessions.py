@@ -1,4 +1,4 @@
-"""Asks a cluster how far it has seen the sessions in which a site pays under keys. Internal."""
+"""Asks a cluster how far it has seen the sessions that a site uses for idempotency keys. Internal."""
 
 import asyncio
 from collections.abc import Callable, Iterable
@@ -36,7 +36,7 @@ class _Page(msgspec.Struct):
 
 
 async def ask_leader(nodes: Iterable[NodeId], dial: Callable[[NodeId], Operator]) -> KeyedSessions | None:
-    """None if none of ``nodes`` answers as the leader."""
+    """Ask ``nodes`` in turn for the keyed sessions. Returns None if none answers as the leader."""
     async with AsyncExitStack() as stack:
         has_reached_any, slow = False, []
         for node in nodes:

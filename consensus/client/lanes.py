@@ -72,7 +72,10 @@ def pack_bulk(
 
 
 def _homes(owners: NDArray[np.uint16]) -> tuple[tuple[ClusterId, ...], bytes]:
-    """The ``clusters`` and ``homes`` of a packed bulk."""
+    """The fields ``clusters`` and ``homes`` of a packed bulk whose accounts have these ``owners``.
+
+    ``clusters`` lists the distinct owners, and ``homes`` has each account's index into that list.
+    """
     if are_all_equal(owners):
         return (owners.item(0),), bytes(len(owners))
     clusters, homes = _distinct(owners.astype(np.int64))
@@ -80,7 +83,7 @@ def _homes(owners: NDArray[np.uint16]) -> tuple[tuple[ClusterId, ...], bytes]:
 
 
 def are_all_equal(clusters: NDArray[np.uint16]) -> bool:
-    """False if there are none."""
+    """Whether all elements of ``clusters`` are the same; False for an empty array."""
     data = clusters.tobytes()
     return bool(data) and data == data[:2] * clusters.size
 

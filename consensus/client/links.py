@@ -59,7 +59,10 @@ class Links:
         )
 
     def follow(self, topology: Topology) -> None:
-        """A node that leaves the list stays known, since a request may still wait for it."""
+        """Adopt the nodes and addresses of ``topology``.
+
+        A node that ``topology`` no longer lists stays known, since a request may still wait for it.
+        """
         for node in topology.listed_nodes.values():
             if node.id in self._links and node != self._nodes[node.id]:
                 self._links[node.id].move(node.host, node.port)

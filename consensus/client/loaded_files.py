@@ -37,9 +37,10 @@ class Part(NamedTuple):
 
 
 class Overlap(NamedTuple):
-    """Indexes of the given transfers that equal one of another request.
+    """The transfers of a file that equal a transfer of another request, as indexes into the file.
 
-    ``paid`` ones have or may have run there. ``waiting`` ones are for *Send the rest* on the page ``url``.
+    The ``paid`` ones have run in that request, or may have. The ``waiting`` ones would run if somebody
+    pressed *Send the rest* on the page ``url``.
     """
 
     name: str
@@ -61,7 +62,10 @@ class Comparison:
         return not self._indexes.keys().isdisjoint(zip(*other, strict=True))
 
     def take(self, other: Iterable[Sequence[int]], statuses: list[str], wanted: tuple[str, ...]) -> list[int]:
-        """Those that ``other`` has with one of the ``wanted`` statuses, unless an earlier call found them."""
+        """The indexes of the transfers that the request ``other`` also has, with a status in ``wanted``.
+
+        Transfers that an earlier call has found for the same ``wanted`` are left out.
+        """
         rows = zip(zip(*other, strict=True), statuses, strict=True)
         found = {(transfer, wanted) for transfer, status in rows if status in wanted} - self._found
         self._found |= found
@@ -75,7 +79,7 @@ def digest(columns: Iterable[Iterable[int]]) -> str:
 
 
 def checked_rows(columns: Iterable[Sequence[int]], rows: Sequence[int], lines: Sequence[int]) -> Columns:
-    """Those ``rows`` of a file's columns. Raises TableError for a value that the bank does not allow."""
+    """The given ``rows`` of a file's columns. Raises TableError for a value that the bank forbids."""
     try:
         return check_columns(*([column[row] for row in rows] for column in columns))
     except TransferError as error:
@@ -99,7 +103,11 @@ def statuses_of(size: int, parts: Sequence[Part]) -> list[str]:
 
 
 def _is_undone(renewed: set[int], later_parts: Sequence[Part]) -> bool:
-    """A restore to a time before its first payment takes a renewal back, so the earlier ones count again."""
+    """Whether a restore has undone the ``load --again`` that renewed the rows ``renewed``.
+
+    That is so if the bank was restored to a time before that load's first payment. The earlier payments of
+    these rows then count again.
+    """
     for part in later_parts:
         statuses = {status for row, status in zip(part.rows, part.statuses, strict=True) if row in renewed}
         if COMMITTED in statuses or UNKNOWN in statuses:

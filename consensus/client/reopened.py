@@ -9,7 +9,9 @@ from consensus.protocol.types import ClusterId
 def may_be_reopened(
     tx: str, incarnation: int, origins: Mapping[ClusterId, Origin], clusters: Collection[ClusterId] = ()
 ) -> bool:
-    """Whether the backup may have ``tx`` undecided. ``origins`` has those of ``clusters`` that answered.
+    """Whether ``tx`` may have been undecided in a backup of ``incarnation`` that was restored.
+
+    ``origins`` has the origin of each of ``clusters`` that has answered.
 
     The cluster that logged the outcome cannot tell alone. The attempt in the backup may have been cancelled
     afterwards, and the transaction may have followed its payer to another cluster.

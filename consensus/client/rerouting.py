@@ -74,7 +74,7 @@ class Rerouting:
         )
 
     def _serving(self, clusters: Iterable[ClusterId]) -> list[ClusterChannel]:
-        """A cluster may retire during any wait, and then has no channel."""
+        """The channels of ``clusters``, without any cluster that has retired during a wait."""
         return [self._channels[cluster] for cluster in clusters if cluster in self._channels]
 
     async def find(self, accounts: Collection[AccountId], timeout_s: float) -> None:
@@ -116,7 +116,11 @@ class Rerouting:
         self._progress.set()
 
     def tick(self) -> dict[ClusterId, float]:
-        """Returns since when each cluster is awaited here, so that its channel notices a silence."""
+        """Send on the requests whose accounts have moved, and go on asking about the others.
+
+        Returns, for each cluster that is awaited here, when the wait began, so that its channel notices a
+        silence.
+        """
         busy_since_s: dict[ClusterId, float] = {}
         for clusters, _, since_s in self._watched.values():
             for cluster in clusters():
@@ -147,7 +151,10 @@ class Rerouting:
         return {cluster for cluster, channel in self._channels.items() if channel.is_silent()}
 
     def _follow(self) -> bool:
-        """Returns whether any request still waits for a silent cluster."""
+        """Send on the requests whose accounts have left a silent cluster, and ask about the others.
+
+        Returns whether any request still waits for a silent cluster.
+        """
         if len(self._channels) == 1 or not (silent := self._silent()):
             return False
         waiting = [account for cluster in silent for account in self._host.leave(self._channels[cluster])]
@@ -172,7 +179,10 @@ class Rerouting:
         return self._unanswered[cluster]
 
     async def _consult(self, channel: ClusterChannel, questions: dict[AccountId, None]) -> None:
-        """A cluster gets one question at a time, however many requests wait."""
+        """Ask the cluster of ``channel`` whether it holds the accounts in ``questions``, until none is left.
+
+        A cluster gets one question at a time, however many requests wait.
+        """
         host, leadership = self._host, channel.leadership
 
         def nodes_from_leader() -> list[NodeId]:

@@ -86,9 +86,11 @@ class PendingResolve(msgspec.Struct, eq=False):
     is_inherited: bool = False
 
     def is_answered_by(self, refusal: Refused, cluster: ClusterId) -> bool:
-        """False for a late refusal, whose cause a redirect or an Open may have removed.
+        """Whether ``refusal``, which came from ``cluster``, applies to this request as it is now.
 
-        A fence holds for good. The refusal of an Open names no serial.
+        A late refusal does not, because a redirect or an Open may have removed its cause. But one that
+        reports a fence holds for good. The refusal of an Open has no serial number, and so never counts as
+        late.
         """
         is_recent = not refusal.serial or 0 < self.first_serial <= refusal.serial
         return refusal.is_fenced or (is_recent and cluster in (0, self.clusters[0]))
@@ -315,7 +317,10 @@ class Resolves:
             self._give_up(resolve, TOO_FAR_AHEAD if may_have_run else NEVER_ARRIVED, "")
 
     def _must_check_owner(self, resolve: PendingResolve) -> bool:
-        """A cluster that lacked the session has refused without looking whether it owns the payer."""
+        """Whether to ask the same cluster once more, to find out if it owns the payer.
+
+        A cluster that lacked the session has refused without looking whether it owns the payer.
+        """
         return bool(resolve.payer) and resolve.ahead_in != resolve.clusters[0]
 
     def _ask_again(self, resolve: PendingResolve, delay_s: float = 0.0) -> None:

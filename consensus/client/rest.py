@@ -42,7 +42,10 @@ type Reply = Answer | UnreachableError
 
 
 def ends_payment(answer: Answer) -> bool:
-    """An answer without ``retry``, such as a proxy's, is no answer."""
+    """Whether the site's ``answer`` is final, so that the payment need not be repeated with its key.
+
+    An answer without the field ``retry``, such as a proxy's, is not final.
+    """
     return bool(answer.body.get("retry", "same_key") != "same_key")
 
 

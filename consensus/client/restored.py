@@ -23,7 +23,7 @@ _FINAL = (Status.COMMITTED, Status.INSUFFICIENT_FUNDS, Status.UNKNOWN_ACCOUNT, S
 
 
 def decision_of(flight: Flight, slot: Slot) -> Decision:
-    """``slot`` is in the log of ``flight.cluster``."""
+    """The progress's record that the outcome of ``flight`` is in ``slot`` of ``flight.cluster``."""
     rows = np.asarray(flight.rows)
     first = lowest(rows)
     span = highest(rows) - first + 1
@@ -87,7 +87,10 @@ def _of_bank(origins: dict[ClusterId, Origin], bank: str) -> dict[ClusterId, Ori
 
 
 def lacks_a_single_transfer(progress: Progress, origins: Mapping[ClusterId, Origin]) -> bool:
-    """Then all clusters must be asked, because any of them may have an earlier attempt of it."""
+    """Whether the bank has lost the outcome of a transfer that was sent alone, outside a bulk.
+
+    All clusters must then be asked, because any of them may have an earlier attempt of that transfer.
+    """
     singles = (decision for decision in progress.decisions if decision.payer)
     return any(_holds(origins, progress.incarnation, decision) is False for decision in singles)
 

@@ -26,10 +26,10 @@ _FORGOTTEN: Final = (
 async def check_fences(
     inquiries: Inquiries, fenced: Iterable[TxId], clusters: Collection[ClusterId]
 ) -> Failure | None:
-    """Fail if the call may have settled a fenced flight, and gone on.
+    """Return a failure if the earlier call may have settled one of ``fenced``, and gone on paying.
 
-    The cluster that was told so may have evicted the session. It can be any, since the payer may have moved
-    away and back, and a fence moves with it.
+    The cluster that was told of the settling may have evicted the session. So all ``clusters`` are asked: the
+    payer may have moved away and back, and a fence moves with its payer.
     """
     lowest = {tx.session: tx.number for tx in sorted(fenced, reverse=True)}
     for session, number in lowest.items():

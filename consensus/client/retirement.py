@@ -47,7 +47,10 @@ def in_words(cluster: ClusterId, heir: ClusterId, *, is_local: bool) -> str:
 async def retire_drained(
     admin: AdminClient, cluster: ClusterId, heir: ClusterId, report: Report = lambda _: None
 ) -> None:
-    """Raises NotDrainedError if it owns accounts, and BankBusyError during a backup, reset or the like."""
+    """Retire the empty ``cluster`` into ``heir``, and wait until its nodes may be switched off.
+
+    Raises NotDrainedError if it owns accounts, and BankBusyError during a backup, reset or the like.
+    """
 
     async def take_next_step() -> str:
         if reason := refusal(admin.topology, cluster, heir):
@@ -96,7 +99,7 @@ async def _ask_members(admin: AdminClient, cluster: ClusterId, command: str, **a
 
 
 async def _repeat(step: Callable[[], Awaitable[str]], report: Report) -> None:
-    """``step`` returns what it waits for, or "" when it is done."""
+    """Call ``step`` until it returns "". Any other result says what it waits for, and is reported."""
     since_s: dict[str, float] = {}
     while awaited := await step():
         if awaited not in since_s:

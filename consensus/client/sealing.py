@@ -80,7 +80,10 @@ class Sealing:
         self._reasons: dict[NodeId, str] = {}
 
     async def ask(self) -> dict[NodeId, Answer]:
-        """Raises OperatorError if a node's topology differs, or if the nodes are of two banks."""
+        """Ask the nodes where they stand, and return the answers.
+
+        Raises OperatorError if a node's topology differs, or if the nodes are of two banks.
+        """
         answers = await self._ask_until_nothing_is_new()
         shape = shape_of(self._file) | shape_of(self.topology)  # the file may have clusters to add
         if misfits := [node for node, answer in answers.items() if difference(answer.shape, shape)]:
@@ -98,7 +101,10 @@ class Sealing:
         return answers
 
     async def _ask_until_nothing_is_new(self) -> dict[NodeId, Answer]:
-        """A cluster that was added may know of further changes, since it may have decided them."""
+        """Ask the nodes, and then those of any further clusters that their answers name.
+
+        A cluster that was added may know of further changes, since it may have decided them.
+        """
         answers: dict[NodeId, Answer] = {}
         nodes = self.nodes
         while nodes:
@@ -193,7 +199,7 @@ class Sealing:
                 )
 
     async def put_seal(self, seal: Seal, answers: Answers) -> list[NodeId]:
-        """Returns the nodes that have taken it."""
+        """Send ``seal`` to the nodes that gave ``answers``. Returns the nodes that have taken it."""
         document = msgspec.to_builtins(seal)
         tickets = {node: {"seal": document, "ticket": answer.ticket} for node, answer in answers.items()}
         return list(await self.send("seal", tickets))
@@ -203,9 +209,10 @@ class Sealing:
         return await self._send(name, WRITE_TIMEOUT_S, arguments)
 
     async def _confirm(self) -> Answers:
-        """Those that still hold the seal all held it at one moment, before this round.
+        """Ask the nodes again, and return the answers of those that still hold this command's seal.
 
-        Without it, a node could take the seal, lose its disk and vote again before the next one is sealed.
+        All of these held the seal at one moment, before this round. Without the round, a node could take the
+        seal, lose its disk and vote again before the next node is sealed.
         """
         holders = await self.ask()
         return {node: answer for node, answer in holders.items() if answer.seal(self.id)}
@@ -216,9 +223,10 @@ class Sealing:
         return [node for node in nodes if node not in replies]
 
     async def settle(self) -> Callable[[], Awaitable[None]] | None:
-        """Like :meth:`unseal`, but returns what finishes an earlier run of this reset, if any is due.
+        """Deal with seals that earlier commands have left: withdraw them, as :meth:`unseal` does.
 
-        It is due if it has stopped every cluster. Otherwise the bank may have been serving ever since.
+        But if an earlier run of this reset has stopped every cluster, return a function that finishes that
+        run instead. A run that has not is never finished, since the bank may have been serving ever since.
         """
         seen, answers = await self._find_seals()
         if seen and seen[-1].title == self._title:
@@ -236,7 +244,10 @@ class Sealing:
         return await self._withdraw_all(*await self._find_seals())
 
     async def _find_seals(self) -> tuple[list[Seal], Answers]:
-        """The second round ends the tickets with which further nodes could take these seals."""
+        """The seals that the nodes hold, and the nodes' answers in a second round of asking.
+
+        The second round ends the tickets with which further nodes could take these seals.
+        """
         seen = {seal for answer in (await self.ask()).values() for seal in answer.seals}
         named = {id for seal in seen for id in seal.clusters}
         self._witnesses = {n for each in self.topology.retired if each.id in named for n in each.members}

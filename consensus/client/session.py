@@ -77,7 +77,9 @@ class Pending(msgspec.Struct, gc=False, eq=False):
     last_account: AccountId = 0
 
     def stays(self, last_initial: AccountId) -> bool:
-        """Whether it may have an outcome in its cluster that no other cluster would know of.
+        """Whether the transaction must not be sent on to another cluster.
+
+        That is so if it may have an outcome in its cluster that no other cluster would know of.
 
         A bulk has no payer that its outcome could move with. Nor has a transaction that was aborted for an
         unknown payer before the bank's first opening, and elsewhere it could commit once the payer exists.
@@ -185,7 +187,10 @@ class Session:
         )
 
     def on_outcomes(self, numbers: list[int]) -> Collection[int]:
-        """Returns those whose ids the program got in advance, and so may have stored without an outcome."""
+        """Note that the outcomes of ``numbers`` have arrived.
+
+        Returns the numbers whose ids the program got in advance, and so may have stored without an outcome.
+        """
         if numbers and (highest := max(numbers)) >= self.answered_below:
             self.answered_below = highest + 1
         return self._reserved_or_unknown.intersection(numbers) if self._reserved_or_unknown else ()
@@ -196,7 +201,10 @@ class Session:
         self._reserved_or_unknown.add(number)
 
     def may_have_run_outside(self, number: int, nodes: Collection[NodeId]) -> bool:
-        """True also for a pending transaction, whose next try may go anywhere while a resolve is held up."""
+        """Whether transaction ``number`` may have been sent to a node that is not in ``nodes``.
+
+        True also for a pending transaction, whose next try may go anywhere while a resolve is held up.
+        """
         transaction = self.unknown.get(number)
         if transaction is None or transaction.tries is None:
             return True
@@ -310,7 +318,11 @@ class Sessions:
         return is_finished
 
     def await_recording(self, session: Session, number: int) -> None:
-        """The program has just got the outcome of an id that it may have stored. Bulks are always guarded."""
+        """Keep the outcome of ``number`` in the bank until the program has had time to record it.
+
+        Called when the program gets the outcome of an id that it may have stored. This is not needed with
+        ``are_guarded``, nor for bulks, whose calls keep their own numbers open.
+        """
         if not self.are_guarded and not session.bulks_in:
             self.unrecorded[session] = min(number, self.unrecorded.get(session, number))
 

@@ -63,9 +63,10 @@ class Settling:
             self._unconfirmed.setdefault(session.id, {})[cluster] = _Notice(below, cluster in session.opened)
 
     def _send(self, session_id: SessionId, notices: dict[ClusterId, _Notice]) -> None:
-        """A cluster that lacks the session confirms at once, though a move may be bringing it outcomes.
+        """Send the session's ``settled_below`` to the clusters that have yet to confirm it.
 
-        So such a cluster is told last, when the others have confirmed, and hence have ended their moves.
+        A cluster that lacks the session confirms at once, though a move may be bringing it outcomes. So such
+        a cluster is told last, when the others have confirmed, and hence have ended their moves.
         """
         opened = {cluster: notice for cluster, notice in notices.items() if notice.is_opened}
         for cluster, notice in (opened or notices).items():
@@ -101,7 +102,7 @@ class Settling:
         self.reset()
 
     def reset(self) -> None:
-        """A restored cluster may have other outcomes under the same ids, so it must not be told."""
+        """Drop all unconfirmed notices, since a restored cluster may have other outcomes under these ids."""
         self._unconfirmed.clear()
         self._deletable_before.clear()
 

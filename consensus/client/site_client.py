@@ -109,15 +109,16 @@ class _Posting(NamedTuple):
 
 
 def _condition_of(account: AccountId, kind: int, value: int) -> dict[str, int]:
-    """The site refuses an unknown kind as ``invalid``, as the nodes do."""
+    """A condition in the REST API's form. The site refuses an unknown kind as ``invalid``, as nodes do."""
     return {"account": account, _CONDITION_FIELDS.get(kind, f"kind_{kind}"): value}
 
 
 class _BulkProgress(NamedTuple):
-    """The site has the real progress, under the keys ``<key>-0`` to ``<key>-<requests - 1>``.
+    """The progress of a ``transfer_many`` through a site, which only refers to the call's requests.
 
-    ``ids`` are the site's for the requests that it has answered. Releases up to 0.6 wrote four fields, and
-    only those up to 0.10 wrote a time.
+    The site stores the real progress, under the keys ``<key>-0`` to ``<key>-<requests - 1>``. ``ids`` are the
+    site's ids of the requests that it has answered. Releases up to 0.6 wrote four fields, and only those up
+    to 0.10 wrote a time.
     """
 
     key: str
@@ -151,7 +152,10 @@ def _part_of(result: dict[str, Any]) -> _Part:
 
 
 def _codes_so_far(parts: list[_Part], requests: int, size: int) -> bytes:
-    """A request is in doubt if it has no answer, or one from before a restore."""
+    """The status code of each of the call's ``size`` transfers, from the site's answers in ``parts``.
+
+    The transfers of a request are in doubt if the request has no answer, or one from before a restore.
+    """
     newest, in_doubt = max((part.incarnation for part in parts), default=0), bytes([IN_DOUBT])
     codes = b"".join(
         in_doubt * len(part.codes) if 0 < part.incarnation < newest else part.codes for part in parts
@@ -252,7 +256,10 @@ class SiteClient(BankClient):
         return self.last_account
 
     def _learn_of(self, account: AccountId) -> None:
-        """The site routes every request, so any cluster will do as the birthplace."""
+        """Note that the ids up to ``account`` exist.
+
+        The shard map needs a cluster for them, and any will do, because the site routes every request.
+        """
         if account > self.last_account:
             initial = Birth(self.topology.accounts, 0)
             self.directory.learn_births((initial, Birth(account, self.topology.clusters[0].id)))
@@ -388,7 +395,10 @@ class SiteClient(BankClient):
         return _Part(b"", "no_answer", "no node has reported to the site") if bank is None else bank
 
     async def _doubt_about_owner(self, key: str, until_s: float) -> tuple[str, str] | None:
-        """A progress of release 0.10 or earlier names no scope. It is this user's if its first key is."""
+        """Ask the site whether the call with ``key`` is this user's. Returns None if so, or else a failure.
+
+        A progress of release 0.10 or earlier does not name its user, so its first key is looked up instead.
+        """
         until_s = min(until_s, self.now() + BULK_TIMEOUT_S)
         answer = await self._get(until_s, _path_of_bulk_key(key))
         if isinstance(answer, Answer) and answer.body.get("code") == "not_found":
@@ -433,7 +443,10 @@ class SiteClient(BankClient):
     async def _transact(
         self, tx_id: TxId, posting: _Posting, until_s: float, was_sent_before: bool
     ) -> TxResult:
-        """With ``was_sent_before``, an earlier call may have run it, so an error leaves it ``unknown``."""
+        """Post a transaction, with ``tx_id`` as its idempotency key, until it ends or ``until_s`` passes.
+
+        With ``was_sent_before``, an earlier call may have run it, so an error leaves it ``unknown``.
+        """
         started_s = self.now()
         path, body, legs = posting
         headers = {"Idempotency-Key": str(tx_id)}
@@ -515,7 +528,7 @@ class SiteClient(BankClient):
     def _start_balance_reads(
         self, accounts: Collection[AccountId], level: Level, deadline: float
     ) -> Sequence[Awaitable[ReadValues]]:
-        """The site knows their clusters, so one request may span several."""
+        """Start the reads of ``accounts``. The site routes them, so one request may span several clusters."""
         if len(accounts) == 1:
             return super()._start_balance_reads(accounts, level, deadline)
         self.require_running()
@@ -540,7 +553,7 @@ class SiteClient(BankClient):
         return ReadValues("ok", None, cluster=0, slot=0, values=values, epoch=0, latency_ms=0.0)
 
     async def statement_for(self, request: Request, deadline_s: float | None = None) -> Statement:
-        """A long statement takes several requests."""
+        """Fetch the statement from the site, in several requests if it is long."""
         await self._require_accounts((request.account,), deadline_s)
         self.require_running()
         bounds = {"since": request.since_ms, "until": request.until_ms}
@@ -640,7 +653,7 @@ def _refused_read(reason: str, detail: str) -> ReadValues:
 
 
 def _failure(reply: Reply) -> tuple[str, str]:
-    """A reason, and its detail."""
+    """The reason and the detail for the result of a request that has failed with ``reply``."""
     if not isinstance(reply, Answer):
         return "no_answer", str(reply)
     if reply.status == 401:

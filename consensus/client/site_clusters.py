@@ -39,7 +39,7 @@ class Progress(msgspec.Struct, frozen=True):
 
 
 class Share(msgspec.Struct, frozen=True):
-    """So many percent of ``window`` transactions cross clusters."""
+    """The percentage of transactions that cross clusters, and how many were counted (``window``)."""
 
     cross_shard_pct: float
     window: int
@@ -60,7 +60,7 @@ class Redistribution(msgspec.Struct, frozen=True):
 
     @property
     def is_under_way(self) -> bool:
-        """A paused one is not."""
+        """Whether the redistribution has neither ended nor been paused."""
         return self.ended is None and self.status in ("running", "aborted")
 
 
@@ -83,7 +83,7 @@ class Clusters:
         return self._ask(_Page, "GET", "clusters/").results
 
     def move(self, accounts: Iterable[AccountId | range], to: ClusterId) -> Redistribution:
-        """``accounts`` may be a range, and so may each of its items."""
+        """Start to move ``accounts`` to the cluster ``to``. ``accounts`` may be a range, or hold ranges."""
         items = [accounts] if isinstance(accounts, range) else accounts
         singles: list[int] = []
         ranges: list[tuple[int, int]] = []
@@ -124,7 +124,10 @@ class Clusters:
         return self._ask(Redistribution, "GET", f"redistributions/{redistribution.id}/")
 
     def wait(self, redistribution: Redistribution) -> Redistribution:
-        """Return it when it has ended or is paused. It waits for a cluster that is down."""
+        """Wait until ``redistribution`` has ended or is paused, and return its state then.
+
+        There is no time limit, so the call also waits for a cluster that is down.
+        """
         while redistribution.is_under_way:
             time.sleep(POLL_S)
             redistribution = self.now(redistribution)

@@ -88,7 +88,10 @@ class Statement(msgspec.Struct, frozen=True):
 
 
 class Cursor(NamedTuple):
-    """A page begins ``skip`` lines into ``version``, with ``balance``. The last ends above ``floor``."""
+    """Where a page of a statement begins: at ``version``, without its first ``skip`` lines.
+
+    ``balance`` is the account's balance at that point. The statement has only the versions above ``floor``.
+    """
 
     account: AccountId
     incarnation: int
@@ -115,7 +118,10 @@ class Cursor(NamedTuple):
 
 
 class Request(NamedTuple):
-    """With ``whole_bulks``, ``limit`` counts a bulk as one line, and the page does not end inside one."""
+    """The checked arguments of a call of ``statement``.
+
+    With ``whole_bulks``, ``limit`` counts a bulk as one line, and the page does not end inside one.
+    """
 
     account: AccountId
     since_ms: int | None
@@ -126,7 +132,7 @@ class Request(NamedTuple):
 
     @classmethod
     def checked(cls, account: object, since: object, until: object, limit: object, cursor: object) -> Request:
-        """Raises ValueError."""
+        """Build a request from a caller's arguments. Raises ValueError if one is malformed."""
         account = check_integer(account, "account")
         lines = None if limit is None else check_integer(limit, "limit")
         if lines is not None and lines < 1:

@@ -54,7 +54,10 @@ def _require_incarnation(client: Client, cursor: Cursor) -> None:
 
 
 async def _checked(changes: AccountChanges, cursor: Cursor, request: Request, read: Read) -> Start:
-    """A cursor may have been edited. A page ends with a line, so a line on one side of it has its balance."""
+    """The start of the page at ``cursor``, whose balance is checked since it may have been edited.
+
+    Pages end with a line, so the history has a line on one side of the cursor with which to compare it.
+    """
     first = await changes.newest(cursor.version, max(0, cursor.floor - 1), _room_of(request))
     if first is not None and first.version == cursor.version:
         return Start(cursor)  # the page compares it with this change
@@ -94,7 +97,7 @@ def _gap_of(
 
 
 async def _read_page(changes: AccountChanges, top: Start, request: Request, initial: int) -> Statement:
-    """``initial`` is the balance at version 0."""
+    """Read one page of lines and gaps, from ``top`` down. ``initial`` is the balance at version 0."""
     lines: list[Line] = []
     gaps: list[Gap] = []
     start, later, room = top.cursor, top.later, _room_of(request)

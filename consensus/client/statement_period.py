@@ -15,9 +15,9 @@ _BEGUN_ANEW = "The bank was reset or restored, which discarded its earlier histo
 
 
 class Start(NamedTuple):
-    """Where a page begins. ``later`` is the next known change above it.
+    """Where a page begins. ``later`` is the account's next known change after that point.
 
-    Unless ``is_known``, the cursor's balance is not that at the period's end, but that at ``time``.
+    If ``is_known`` is false, the cursor has the balance at ``time``, and not that at the period's end.
     """
 
     cursor: Cursor
@@ -38,7 +38,10 @@ class Period(NamedTuple):
         return cls(-math.inf if since_ms is None else since_ms, math.inf if until_ms is None else until_ms)
 
     async def first_page(self, changes: AccountChanges, now: Cursor, initial: int) -> Start:
-        """A gap at either end is inside if it may have transfers of the period."""
+        """Where the period's first page begins, with a cursor that is limited to the period's versions.
+
+        A gap at either end counts as inside if it may have transfers of the period.
+        """
         start = await self._top(changes, now, initial) if self.until_ms < math.inf else Start(now)
         floor = await self._floor(changes, now) if self.since_ms > -math.inf else 0
         return start._replace(cursor=start.cursor._replace(floor=min(floor, start.cursor.version)))
@@ -67,7 +70,10 @@ class Period(NamedTuple):
         return below if is_gap_inside else above
 
     def with_opening(self, page: Statement, floor: int) -> Statement:
-        """Says which time the opening balance of a last page is from, if not from the period's beginning."""
+        """The last ``page``, with ``opening_known`` and ``opening_time`` filled in.
+
+        ``opening_time`` is the time that the opening balance is from, if not from the period's beginning.
+        """
         if not page.results and not page.gaps:
             return replace(page, opening_known=page.closing_known, opening_time=page.closing_time)
         if not page.gaps or (gap := page.gaps[-1]).first_version > floor + 1:
@@ -81,9 +87,10 @@ class Period(NamedTuple):
         return page if is_known else replace(page, opening_known=False, opening_time=gap.after)
 
     def before_reset(self, page: Statement, began_ms: int | None) -> Statement:
-        """For a page that opens with version 0, of a history that began anew at ``began_ms``.
+        """``page``, with those balances marked as unknown that may be from before a reset.
 
-        Before that time the account may have had any balance, and transfers that no version tells of.
+        The page opens with version 0, and the history began anew at ``began_ms``. Before that time the
+        account may have had any balance, and transfers that no version tells of.
         """
         began, latest_ms = None if began_ms is None else time_of(began_ms), began_ms or _or_now(math.inf)
         if self.until_ms <= latest_ms and not page.results and not page.gaps:

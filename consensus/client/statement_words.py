@@ -16,7 +16,10 @@ def describe_gap(gap: Gap) -> str:
 
 
 def remarks(newest: Statement, oldest: Statement) -> list[str]:
-    """The arguments are the first and the last page."""
+    """Sentences that say which balances are not known, and when the history begins.
+
+    ``newest`` is the statement's first page, and ``oldest`` its last.
+    """
     sentences = []
     if not oldest.opening_known:
         when = f"from {time_text(oldest.opening_time)}" if oldest.opening_time else "the initial one"
