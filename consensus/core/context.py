@@ -19,7 +19,7 @@ _MASK_64 = (1 << 64) - 1
 
 
 class Context:
-    """Every step sets ``now_us`` and ``out``."""
+    """The shared state of one replica's parts. Every step sets ``now_us`` and ``out``."""
 
     def __init__(self, node: NodeId, topology: Topology, seed: int, wall_offset_us: int = 0) -> None:
         self.wall_offset_us = wall_offset_us
@@ -77,7 +77,10 @@ class Context:
 
     @property
     def is_log_stuck(self) -> bool:
-        """A leader that gets nothing chosen must fall silent, or other clusters would keep waiting."""
+        """Whether this leader has got nothing chosen for as long as a vote may take.
+
+        It must then fall silent towards other clusters, or they would keep waiting.
+        """
         return self.awake_us - self.unchosen_since_us >= self.vote_timeout_us
 
     def silent_clusters(self) -> set[ClusterId]:
@@ -114,7 +117,7 @@ class Context:
 
 
 class Groups:
-    """The way to the leaders of the other clusters."""
+    """Sends messages to other clusters, and remembers who leads each of them."""
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
@@ -123,7 +126,10 @@ class Groups:
         """The messages to retired clusters, which this leader has yet to answer in their place."""
 
     def note_leader(self, sender: NodeId) -> None:
-        """``sender`` has sent a message that only leaders send, unless it has forwarded it to this one."""
+        """Remember ``sender`` as the leader of its cluster, since its message is one that only leaders send.
+
+        A member of this cluster is ignored, because it has only forwarded the message.
+        """
         cluster = self._ctx.topology.cluster_by_node.get(sender)
         if cluster is not None and sender not in self._ctx.members:
             self._leader_by_cluster[cluster.id] = sender

@@ -76,7 +76,10 @@ class TxReference(Protocol):
 
 
 class Holder(Protocol):
-    """See ``node/held_trace.py``. It may also hear of slots that it does not hold."""
+    """Keeps notes on slots, to make trace events of them if the site asks (``node/held_trace.py``).
+
+    It may also be told of slots that it keeps no notes on.
+    """
 
     def accepted(self, slot: Slot, ballot: Ballot, value: bytes) -> None: ...
 
@@ -156,7 +159,7 @@ class Tracer:
         return session.startswith(KEPT_PREFIX)
 
     def included_indexes(self, session: SessionId, numbers: Sequence[int]) -> list[int]:
-        """:meth:`includes` for many numbers of one session, as indexes into ``numbers``."""
+        """The indexes into ``numbers`` of the transactions of ``session`` that are traced."""
         mask = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN  # as in in_sample()
         is_sampling_all = self.level > 0 and not mask
         if session.startswith(KEPT_PREFIX) or is_sampling_all:
@@ -175,7 +178,7 @@ class Tracer:
         return [index for index, number in enumerate(numbers) if not (session_offset + number) & mask]
 
     def included_rows[RowT: TxReference](self, rows: Iterable[RowT]) -> list[RowT]:
-        """:meth:`includes` for many rows."""
+        """Those of ``rows`` whose transactions are traced."""
         is_sampling = self._is_sampling
         mask = (self.sample_every << _SAMPLE_RUN_BITS) - SAMPLE_RUN  # as in in_sample()
         traced: list[RowT] = []
@@ -200,7 +203,10 @@ class Tracer:
         return self._is_sampling or session.startswith(KEPT_PREFIX)
 
     def includes_proposal(self, batch: entries.Batch | None) -> int:
-        """How all nodes trace the slot of ``batch``. None stands for a slot that begins a term."""
+        """The flags ``TRACED`` and ``HELD`` for the Accept of ``batch``: how all nodes trace its slot.
+
+        A ``batch`` of None stands for a slot that begins a term.
+        """
         flags = TRACED if batch is None or self._is_reported(batch) else UNTRACED
         if self.holder is None or self.level < 0:
             return flags
@@ -263,7 +269,7 @@ class Tracer:
     # --- slots -----------------------------------------------------------------------------
 
     def accepted(self, slot: Slot, ballot: Ballot, value: bytes, flagged: int) -> None:
-        """``flagged`` is what :meth:`includes_proposal` said at the leader."""
+        """Trace the acceptance of a slot. ``flagged`` is the leader's result of :meth:`includes_proposal`."""
         if flagged & HELD and self.holder:
             self._last_held = max(self._last_held, slot)
             self.holder.accepted(slot, ballot, value)
@@ -383,7 +389,10 @@ class Tracer:
                 events.append(("tx.apply", {"tx": str(tx), "s": slot, "outcome": outcome}))
 
     def _member_locks(self, state: BankState, txs: list[TxId]) -> Iterator[_TxEvent]:
-        """From these, ``trace/convoys.py`` learns who shares a convoy's steps at the participant."""
+        """A ``tx.lock`` event for each traced member of the prepared convoys among ``txs``.
+
+        From these events, ``trace/convoys.py`` learns who shares a convoy's steps at the participant.
+        """
         for convoy in filter(None, map(state.cross.prepared.get, txs)):
             for member, _, item in members_of(convoy):
                 if self.includes(*(tx := TxId(member.session, member.number))):
@@ -399,7 +408,10 @@ class Tracer:
     def _add_convoy(
         self, slot: Slot, convoy: Prepared, decision: entries.DecideRow, events: list[_TxEvent]
     ) -> None:
-        """The outcomes of the members name their convoy, which has the events of two-phase commit."""
+        """If ``convoy`` is traced, add its outcome to ``events``, and name it in the events of its members.
+
+        The events of two-phase commit belong to the convoy, and not to its members.
+        """
         if not self.includes(*convoy.tx):
             return
         items = {TxId(member.session, member.number): item for member, _, item in members_of(convoy)}
@@ -458,7 +470,9 @@ def _transfer_fields(legs: tuple[int, ...], is_zero: bool = False) -> dict[str, 
 
 
 def _membership(convoy: Prepared, member: entries.CrossItem) -> dict[str, Any]:
-    """Of several participants, it names the first that the member pays, if there is one.
+    """The fields of an event that say which convoy ``member`` is in, and with which participant.
+
+    Of several participants, ``participant`` is the first that the member pays, if there is one.
 
     ``not_in`` has the clusters that only other members need.
     """
@@ -475,7 +489,10 @@ def _outcome(is_committed: bool) -> str:
 
 
 def _lock_events(state: BankState, rows: Sequence[TxReference]) -> list[_TxEvent]:
-    """Every replica reports the locks of a prepared transaction, since every replica holds them."""
+    """A ``tx.lock`` event for each of ``rows`` that is prepared.
+
+    Every replica reports the locks of a prepared transaction, since every replica holds them.
+    """
     return [
         (
             "tx.lock",

@@ -15,7 +15,10 @@ from consensus.protocol.types import AccountId
 
 
 class Accounts(Mapping[AccountId, "Account"]):
-    """Whoever writes to ``balances`` or ``versions`` must also set ``is_touched``."""
+    """The cluster's accounts by id, stored in columns.
+
+    Whoever writes to ``balances`` or ``versions`` must also set ``is_touched``.
+    """
 
     def __init__(self, ids: range = range(0), balance: int = 0) -> None:
         self.places = dict(zip(ids, range(len(ids)), strict=True))
@@ -98,7 +101,10 @@ class Accounts(Mapping[AccountId, "Account"]):
         return touched
 
     def rows(self, ids: Iterable[AccountId]) -> Iterator[Row]:
-        """The rows of ``ids`` as they are now, however late they are read. Copying the columns is cheap."""
+        """The checkpoint rows of the accounts ``ids`` as they are now, even if they are read later.
+
+        The rows are made from a copy of the columns, which is cheap.
+        """
         ids = list(ids)
         places = list(map(self.places.get, ids))
         return map(_Copy(self).row, ids, places)

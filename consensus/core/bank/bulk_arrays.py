@@ -88,7 +88,10 @@ def run(
 
 
 def _view(column: array[int]) -> Integers:
-    """``np.asarray`` would give ``longlong``, which makes ``add.at`` with ``int64`` many times slower."""
+    """``column`` as an array of ``int64``, without a copy.
+
+    ``np.asarray`` would give ``longlong``, which makes ``add.at`` with ``int64`` many times slower.
+    """
     return np.frombuffer(column, np.int64)
 
 
@@ -174,9 +177,10 @@ def _places(accounts: Accounts, ids: Integers) -> Integers:
 
 
 def _place_table(accounts: Accounts) -> tuple[int, Integers | None]:
-    """The id below the cluster's lowest, and the places of the ids from there to one above its highest.
+    """A lookup table from ids to places, as (offset, table): ``table[id - offset]`` is the id's place.
 
-    If the ids are too thinly spread there is no table, so that memory follows the accounts that are owned.
+    The table reaches from one below the cluster's lowest id to one above its highest. If the ids are too
+    thinly spread the table is None, so that memory follows the accounts that are owned.
     """
     places = np.flatnonzero(_view(accounts.ids))
     ids = _view(accounts.ids)[places]

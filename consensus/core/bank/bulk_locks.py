@@ -21,7 +21,10 @@ class HeldLegs(NamedTuple):
 
 
 class WithBulks[V](Mapping[AccountId, V]):
-    """``others``, and ``value(tx, delta)`` for each account that one of ``bulks`` holds."""
+    """A read-only view of the mapping ``others``, extended by the accounts that ``bulks`` have locked.
+
+    Such an account maps to ``value(tx, delta)``, with the bulk's id and its change to the account.
+    """
 
     def __init__(
         self,

@@ -100,7 +100,10 @@ def run_transfers(
 
 
 def _hold_back(can_pay: list[bool], can_receive: list[bool], *parties: int) -> None:
-    """A later transfer that changes one of these balances here must not overtake the one left out."""
+    """Keep later transfers of the bulk away from the local ``parties`` of a transfer that was left out.
+
+    A later transfer that changes one of these balances must not overtake the one left out.
+    """
     for party in parties:
         if can_pay[party]:
             can_pay[party] = can_receive[party] = False

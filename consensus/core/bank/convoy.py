@@ -100,7 +100,7 @@ class Trial:
 
 
 def values_if_free(state: BankState, account: AccountId) -> Values | None:
-    """None if the account is locked, migrating or elsewhere."""
+    """The account's version and balance; None if it is locked, migrating or in another cluster."""
     place = state.accounts.places.get(account)
     if place is None or account in state.cross.locks or account in state.moves.migrating:
         return None
@@ -178,7 +178,10 @@ def decided_by(state: BankState, entry: Decide) -> list[tuple[Prepared, DecideRo
 
 
 def free_values(state: BankState, row: PrepareRow, locked: Container[AccountId]) -> tuple[int, ...]:
-    """The versions and balances for the vote on a convoy that timed out. (-1, -1) marks a locked account."""
+    """The version and balance of each leg's account, for the vote on a convoy that timed out.
+
+    A locked account gets (-1, -1). The result is empty if ``row`` is not a convoy's.
+    """
     if not row.session.endswith(CONVOY_SUFFIX):
         return ()
     values: list[int] = []
@@ -218,7 +221,11 @@ type _Share = tuple[int, Member, CrossItem, int, Flat, tuple[int, ...]]
 
 
 def _commits(convoy: Prepared, decision: DecideRow) -> Iterator[_Share]:
-    """A member's outcome names its own participants, each with the position of its first leg there."""
+    """The data for the outcome of each member of a committed convoy.
+
+    A member's outcome names only its own participants, each with the log position of the member's first leg
+    in that cluster.
+    """
     starts = range(0, len(decision.parts), _PART_INTEGERS)
     positions = [list(decision.parts[start : start + _PART_INTEGERS]) for start in starts]
     for i, (member, start, item) in enumerate(members_of(convoy)):
@@ -231,7 +238,10 @@ def _commits(convoy: Prepared, decision: DecideRow) -> Iterator[_Share]:
 
 
 def _aborts(state: BankState, convoy: Prepared, decision: DecideRow, rest: Disbanded) -> Iterator[_Share]:
-    """The members that would have failed alone too. The others are added to ``rest``."""
+    """The data for the outcomes of the members of an aborted convoy that would have failed alone too.
+
+    The other members are added to ``rest``, to run again.
+    """
     voter = decision.parts[0] if decision.parts else convoy.homes[1]
     values = pairs_in(decision.states)
     legs = zip(accounts_in(convoy.all_legs), convoy.homes, values, strict=False)

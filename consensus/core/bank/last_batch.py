@@ -66,7 +66,10 @@ def forward_chunks(state: BankState, bytes_max: int) -> Iterator[tuple[int, ...]
 
 
 def merge_forwards(state: BankState, claims: tuple[int, ...]) -> None:
-    """Whoever has an old shard map will ask the heir for these accounts."""
+    """At the heir, store the retiring cluster's records of where accounts have gone, if they are newer.
+
+    A client with an old shard map will ask the heir for these accounts.
+    """
     for account, cluster, epoch in batched(claims, 3, strict=True):
         known = state.moves.forwards.get(account)
         if account not in state.accounts and (known is None or known.epoch < epoch):
@@ -74,7 +77,10 @@ def merge_forwards(state: BankState, claims: tuple[int, ...]) -> None:
 
 
 def bequest(state: BankState, retired: Cluster) -> Bequest:
-    """``retired`` is the closed cluster's own row of the list, as it will be."""
+    """The records of added and retired clusters, including this one, that the heir takes over.
+
+    ``retired`` is this cluster's own row in the bank's list of clusters, as it will be after retiring.
+    """
     assert state.moves.last_batch is not None
     own = Retired(retired.id, retired.retired_into, state.moves.last_batch.slot, state.origin.encode())
     return Bequest((*state.clusters, retired), (*state.retired.values(), own))

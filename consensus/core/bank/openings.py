@@ -44,7 +44,11 @@ def _refusal(state: BankState, tx: TxId, session: Session | None) -> Refusal | N
 
 
 def refusal_unless_opener(state: BankState) -> Refusal | None:
-    """A move has copied the births, so an id that was opened meanwhile would be opened again."""
+    """Why this cluster must not open accounts now; None if it may.
+
+    An opener whose last initial account is moving refuses too. The move has copied the births, so an id that
+    was opened meanwhile would be opened again by the destination.
+    """
     if state.is_opener:
         return None
     return Refusal.MIGRATING if state.last_initial in state.accounts else Refusal.WRONG_OWNER

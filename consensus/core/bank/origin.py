@@ -36,7 +36,7 @@ class Origin(msgspec.Struct, frozen=True):
     ancestors: tuple[Ancestor, ...] = ()
 
     def encode(self) -> bytes:
-        """With a checksum of its own, because the state's hash omits it."""
+        """Encode the origin with a checksum of its own, because the state's hash omits it."""
         data = msgspec.msgpack.encode(self)
         return zlib.crc32(data).to_bytes(4) + data
 
@@ -49,7 +49,10 @@ class Origin(msgspec.Struct, frozen=True):
 
     @classmethod
     def unnamed(cls, slot: Slot) -> Origin:
-        """Of a restore that ends at ``slot``, from an unknown incarnation. No real one has the number 0."""
+        """The origin of a state that was restored up to ``slot`` from an unknown incarnation.
+
+        That incarnation gets the number 0, which no real one has.
+        """
         return cls(complete=False, ancestors=(Ancestor(0, slot),))
 
     def restored_from(self, ancestor: Ancestor) -> Origin:
@@ -66,7 +69,10 @@ class Origin(msgspec.Struct, frozen=True):
         return bool(bank) and any(ancestor.bank == bank for ancestor in self.ancestors)
 
     def of_bank(self, bank: str) -> Origin:
-        """Without the ancestors that are known to be of other banks, which count their incarnations alike."""
+        """This origin without the ancestors that are known to belong to other banks than ``bank``.
+
+        Other banks use the same numbers for their incarnations.
+        """
         own = tuple(ancestor for ancestor in self.ancestors if not bank or ancestor.bank in ("", bank))
         return Origin(self.complete, own)
 

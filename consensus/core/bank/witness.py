@@ -1,4 +1,4 @@
-"""Who is told of commits, for the history. Nothing that it does changes the state."""
+"""The interface through which the history is told of commits. A witness never changes the state."""
 
 from typing import Protocol
 

@@ -15,7 +15,7 @@ BATCHES_MAX: Final = 1_024
 
 
 class MoveTimes:
-    """The times are those of the wall clock."""
+    """When each recent batch was frozen and freed, by the wall clock."""
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
@@ -23,9 +23,10 @@ class MoveTimes:
         self.freed_us: dict[BatchId, int] = {}
 
     def note(self, result: object, proposed_us: int, is_own_proposal: bool) -> None:
-        """An entry takes effect when it is chosen, which only the leader that got it chosen has seen.
+        """Record the time if ``result``, of an applied entry, freezes or frees a batch.
 
-        Any other replica may apply it much later, as after a restart. It goes by the time of the proposal.
+        An entry takes effect when it is chosen, which only the leader that got it chosen has seen. Any other
+        replica may apply it much later, as after a restart, and so uses the time of the proposal.
         """
         own = self._ctx.cluster.id
         effect_us = self._ctx.wall_us if is_own_proposal else proposed_us

@@ -147,15 +147,16 @@ class Acceptor:
         return True
 
     def _chosen_above(self, slot: Slot, ballot: Ballot) -> Ballot | None:
-        """The ballot of the slot's chosen value, if a proposal in ``ballot`` is older and so may differ.
+        """The ballot of the slot's chosen value, if it is higher than ``ballot``; otherwise None.
 
-        Copying a chosen value promises nothing, so that ballot can be above this node's promise.
+        A proposal in ``ballot`` is then older, and may have another value. Copying a chosen value promises
+        nothing, so the chosen ballot can be above this node's promise.
         """
         entry = self.log.get(slot)
         return entry.ballot if entry is not None and entry.chosen and entry.ballot > ballot else None
 
     def accept(self, ballot: Ballot, slot: Slot, value: bytes, traced: int = 0) -> Position:
-        """Returns the journal position that must be synced before the acceptance counts."""
+        """Accept ``value``. Returns the journal position that must be synced before the acceptance counts."""
         assert ballot >= self.promised and not self.learner
         log = self.log
         existing_entry = log.get(slot)

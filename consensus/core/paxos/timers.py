@@ -57,9 +57,10 @@ class ElectionTimer:
         self.deadline_us = self._ctx.now_us + self._ctx.election_timeout_us()
 
     def excuses(self, is_late: bool) -> bool:
-        """A stalled node may have heartbeats in its sockets, so it skips its campaign.
+        """Whether to skip the campaign that is due, because this process was stalled (``is_late``).
 
-        It does so once in a silence, or a node that is always late would never campaign.
+        Heartbeats may then be waiting in its sockets. It skips only once while a leader is silent, or a node
+        that is always late would never campaign.
         """
         is_excused = is_late and not self._was_excused
         self._was_excused |= is_late
@@ -79,7 +80,10 @@ class ElectionTimer:
         self.deadline_us = max(arrived_us + timeout_us, self.held_until_us)
 
     def on_leader_resigned(self) -> None:
-        """The leader campaigns or is a learner, so it is not merely slow. Wait no longer than usual."""
+        """Cut the wait down to a plain election timeout, because the leader has given up its term.
+
+        A leader that campaigns or is a learner is not merely slow.
+        """
         self.deadline_us = max(min(self.deadline_us, self._ctx.now_us + self.timeout_us), self.held_until_us)
 
     def on_step_down(self) -> None:
@@ -158,7 +162,10 @@ class Heartbeats:
         return self.round
 
     def postpone(self) -> None:
-        """An Accept has been sent. It stands in for a heartbeat, but not for one that must ask."""
+        """Delay the next heartbeat, because an Accept has been sent in its place.
+
+        A heartbeat that must ask for acknowledgements is not delayed.
+        """
         self.due_us = min(self._ctx.now_us + self._ctx.heartbeat_us, max(self._ask_us, self.due_us))
 
     def marks(self) -> tuple[int, ...]:
@@ -213,7 +220,10 @@ class Heartbeats:
     # --- stepping down ---------------------------------------------------------------------
 
     def take_upkeep(self) -> bool:
-        """Whether the upkeep is due. If so, the next one is scheduled."""
+        """Whether the leader's *upkeep* is due, the periodic check of whether it must step down.
+
+        If so, the next one is scheduled.
+        """
         now_us = self._ctx.now_us
         if now_us < min(self.upkeep_us, self.due_us):
             return False
@@ -221,7 +231,10 @@ class Heartbeats:
         return True
 
     def excuses(self, is_late: bool) -> bool:
-        """A stalled leader may have answers in its sockets, so it stays. But not for two upkeeps in a row."""
+        """Whether to skip the check for stepping down, because this process was stalled (``is_late``).
+
+        Answers may then be waiting in its sockets. The check is never skipped twice in a row.
+        """
         self._was_excused = is_late and not self._was_excused
         return self._was_excused
 

@@ -11,7 +11,10 @@ from consensus.protocol.types import Slot
 
 
 class Checkpoints:
-    """Has one checkpoint written at a time: of the changed rows, or of all if the one on disk is useless."""
+    """Asks for checkpoints to be written, one at a time.
+
+    A checkpoint has the changed rows, or all rows if the checkpoint on disk is useless.
+    """
 
     def __init__(
         self, ctx: Context, acceptor: Acceptor, learner: Learner, state: Callable[[], BankState]

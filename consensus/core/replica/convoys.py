@@ -52,7 +52,10 @@ class Convoys:
         """An account of each transaction that was queued to run again since :meth:`form` last looked."""
 
     def form(self, state: BankState, scheduler: WoundWait) -> None:
-        """Call this just before a batch is taken from the queue, so that latecomers can still join."""
+        """Replace queued prepares by convoys, where other transactions wait for their accounts.
+
+        Call this just before a batch is taken from the queue, so that latecomers can still join.
+        """
         accounts = scheduler.awaited | self._reruns if self._reruns else scheduler.awaited
         self._reruns.clear()
         for row in self._queue.prepares_on(accounts) if accounts else ():
@@ -117,7 +120,10 @@ class Convoys:
         return Trial(self._ctx.cluster.id, look_up)
 
     def _company(self, request: Transaction) -> Hashable:
-        """Only transactions with the same key share a convoy, so that one likely to fail delays no others."""
+        """A key for ``request``: only transactions with equal keys share a convoy.
+
+        So a transaction that is likely to fail delays no others.
+        """
         locked, deaf, now_us = self._locked_until_us, self._ctx.deaf_since_us, self._ctx.now_us
         is_locked = bool(locked) and any(locked.get(account, 0) > now_us for account in request.accounts)
         needed_deaf = frozenset(deaf.keys() & _item(request).homes) if deaf else None
@@ -130,7 +136,10 @@ class Convoys:
         self.giving_way[prepared.tx] = item
 
     def returning(self, convoy: Disbanded) -> Iterator[tuple[SessionId, CrossItem, int, Hashable]]:
-        """The members that run again, each with the time of its first arrival and its band."""
+        """The members of a failed convoy that run again, as (session, transaction, first arrival, band).
+
+        A transaction shares its next convoy only with others of the same *band*.
+        """
         now_us = self._ctx.now_us
         if convoy.locked:
             recent = {account: due for account, due in self._locked_until_us.items() if due > now_us}

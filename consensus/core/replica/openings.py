@@ -25,7 +25,7 @@ def may_be_left_out(ctx: Context, state: BankState) -> bool:
 
 
 class Openings:
-    """``propose`` queues a log entry, or returns False if it cannot."""
+    """Handles requests to open accounts. ``propose`` queues a log entry, or returns False if it cannot."""
 
     def __init__(
         self,
@@ -58,7 +58,11 @@ class Openings:
         return None if self._propose(entry) else Refusal.OVERLOADED
 
     def _unconfirmed(self) -> set[ClusterId]:
-        """Another cluster may already have moved accounts to one that this node has yet to hear of."""
+        """The other clusters that have yet to confirm that openings have begun.
+
+        This includes clusters that only the confirmations name, because another cluster may already have
+        moved accounts to one that this node has yet to hear of.
+        """
         topology = self._ctx.topology
         clusters = set(topology.cluster_by_id).union(*self._confirmed.values())
         return clusters - {self._ctx.cluster.id, *self._confirmed, *(each.id for each in topology.retired)}

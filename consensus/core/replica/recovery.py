@@ -103,9 +103,11 @@ def restore_watermark(log: Log, watermark: int) -> None:
 
 
 def genesis(topology: Topology, cluster: Cluster, incarnation: int = 1) -> BankState:
-    """An heir also begins with the ranges of the clusters that have retired in earlier incarnations.
+    """The state of ``cluster`` at slot 0 of ``incarnation``.
 
-    Those of this one do not count: their accounts came through the log, which a learner may replay.
+    An heir also begins with the ranges of the clusters that have retired in earlier incarnations. Clusters
+    that retired in this incarnation do not count: their accounts came through the log, which a learner may
+    replay.
     """
     balance = topology.initial_balance
     state = BankState.genesis(topology.accounts, cluster.first_account, cluster.last_account, balance)

@@ -30,7 +30,10 @@ class Ages:
         return began_us
 
     def of_bulk(self, stamp_us: int) -> int:
-        """A client resends a cancelled bulk with the same ``stamp_us``, so the bulk keeps its age."""
+        """The age of a bulk.
+
+        A client resends a cancelled bulk with the same ``stamp_us``, so the bulk keeps its age.
+        """
         if not stamp_us:
             return self.next()
         if stamp_us not in self._by_stamp:

@@ -180,7 +180,7 @@ class Scheduler(LockTable):
         return [turn.accounts[0] for name, turn in self._turns.items() if name != besides]
 
     def _is_too_early_for_a_turn(self, account: AccountId) -> bool:
-        """A turn must find the account unlocked when its entry is applied.
+        """Whether a turn at ``account`` must wait, since its entry might find the account locked.
 
         A bulk in flight may yet lock the account without a claim, and a lock that was handed over is
         not released yet.
@@ -191,7 +191,10 @@ class Scheduler(LockTable):
         self.bulk_slot = slot
 
     def on_applied(self, batch: Batch, results: list[Result]) -> None:
-        """The caller must then repeat the requests that have to run again, and call :meth:`dispatch`."""
+        """Update the claims and turns after ``batch`` was applied.
+
+        The caller must then repeat the requests that have to run again, and call :meth:`dispatch`.
+        """
         if self._state().slot == self.bulk_slot:
             self.bulk_slot = 0
         if self._turns:

@@ -31,7 +31,11 @@ class HandOver(NamedTuple):
 
 
 class LockTable(ABC):
-    """The public fields are read-only for other classes. Hooks get accounts only while a request waits."""
+    """The claims and locks on this cluster's accounts, and the requests that wait for them.
+
+    The public fields are read-only for other classes. The ``_on_…`` hooks of a subclass are told of accounts
+    only while some request waits.
+    """
 
     def __init__(self, state: Callable[[], BankState]) -> None:
         self._state = state
@@ -74,7 +78,10 @@ class LockTable(ABC):
         return not self.claims and not self.waiters and not self._state().cross.locks
 
     def claim(self, request: Request) -> None:
-        """Replaces earlier claims, which lets a convoy take over those of its first member."""
+        """Claim the accounts of ``request``.
+
+        This replaces earlier claims, which lets a convoy take over those of its first member.
+        """
         claims = self.claims
         for account in request.accounts:
             claims[account] = request

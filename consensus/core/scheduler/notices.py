@@ -51,7 +51,11 @@ class Notices:
     # --- reservations --------------------------------------------------------------------------
 
     def send_reservations(self, firsts: Iterable[Request], clock_us: int, to_all: bool, audit: int) -> None:
-        """Tell each cluster which of its accounts ``firsts`` need, if that has changed or ``to_all``."""
+        """Ask each other cluster to reserve the accounts that ``firsts`` need there.
+
+        ``firsts`` are the first waiters of lock queues. A cluster is told only if these accounts have
+        changed, unless ``to_all`` is set.
+        """
         own = self._ctx.cluster.id
         rows: dict[ClusterId, list[Reservation]] = {}
         for first in firsts:
@@ -75,7 +79,10 @@ class Notices:
         return self.drop_lapsed()
 
     def drop_lapsed(self) -> list[AccountId]:
-        """Returns the accounts that were reserved before."""
+        """Drop other clusters' reservations that have expired.
+
+        Returns all accounts that were reserved before.
+        """
         before, self.reserved = list(self.reserved), {}
         self._heard = {cluster: each for cluster, each in self._heard.items() if each[0] > self._ctx.now_us}
         for _, rows in self._heard.values():

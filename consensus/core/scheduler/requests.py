@@ -13,7 +13,11 @@ from consensus.protocol.types import AccountId, ClusterId, Slot, TxId
 
 
 class Request(Struct, eq=False):
-    """``coordinator`` is 0 without two-phase commit. ``abort`` gets a status, and the accounts to blame."""
+    """A request to use ``accounts``. The scheduler calls ``run`` when the request may start.
+
+    ``abort`` is called instead with a status, and the accounts to blame. ``coordinator`` is 0 without
+    two-phase commit.
+    """
 
     tx: TxId
     accounts: Sequence[AccountId]

@@ -184,7 +184,10 @@ class WoundWait(Scheduler):
                     self._notices.wound(holder, first.age)
 
     def flush(self) -> None:
-        """This follows the step's prepares, so that a prepare arrives before its reservation is withdrawn."""
+        """Send the waits, wounds and reservations to other clusters.
+
+        This follows the step's prepares, so that a prepare arrives before its reservation is withdrawn.
+        """
         if self._ctx.is_log_stuck:
             return
         audit = self._state().audit
@@ -199,7 +202,7 @@ class WoundWait(Scheduler):
 
     @property
     def awaited(self) -> KeysView[AccountId]:
-        """The accounts that have a :meth:`line_at`."""
+        """The accounts at which transactions wait that will take locks; see :meth:`line_at`."""
         return self._lines.by_kind[LOCKING].keys()
 
     def line_at(self, account: AccountId) -> Sequence[Waiter]:
@@ -284,7 +287,10 @@ class WoundWait(Scheduler):
         waiter.request.abort(self.withdraw(waiter), status, blamed)
 
     def _repeat_notices(self) -> None:
-        """A coordinator takes a participant for silent unless it hears that its prepare still waits."""
+        """Report all waiting prepares, wounds and reservations to other clusters again.
+
+        A coordinator takes a participant for silent unless it hears that its prepare still waits.
+        """
         self._must_repeat = True
         for waiter in self.waiters.values():
             if type(waiter.request) is Prepare:
