@@ -78,10 +78,11 @@ class Column(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Singles(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """All transactions but bulks, in the order of the log.
+    """A block's transactions other than bulks, in the order of the log.
 
-    The columns up to ``sizes``, the numbers of legs, have an element for each transaction. The others have
-    one for each leg, with the version and the balance after it.
+    The columns from ``session_indexes`` to ``sizes`` have an element for each transaction; ``sizes`` is its
+    number of legs. The later columns have an element for each leg, including the version and the balance
+    after that leg.
     """
 
     sessions: list[SessionId]
@@ -118,7 +119,7 @@ class Singles(msgspec.Struct, array_like=True, frozen=True, gc=False):
             yield Change(version, balance, time_ms, session, number, [line], len(all_legs))
 
     def transfers(self) -> Iterator[Transfer]:
-        """A transaction of more than two legs is cut into transfers, by pairing its legs in their order."""
+        """The transactions as transfers. One of more than two legs is split by pairing its legs in order."""
         sessions = [session.hex() for session in self.sessions]
         columns = (self.slots, self.times_ms, self.session_indexes, self.numbers, self.sizes)
         legs = zip(self.accounts.values.tolist(), self.deltas.values.tolist(), strict=True)
@@ -176,7 +177,7 @@ class Block(msgspec.Struct, array_like=True, frozen=True, gc=False):
         return cls(span, Singles([], *[Column.of(np.zeros(0, np.int64))] * 9), [])
 
     def within(self, span: Span) -> Block:
-        """The block of those of its slots that are in ``span``."""
+        """The part of this block whose slots are in ``span``."""
         span = Span(max(span.first, self.span.first), min(span.last, self.span.last))
         if span == self.span:
             return self
@@ -189,7 +190,7 @@ class Block(msgspec.Struct, array_like=True, frozen=True, gc=False):
         return heapq.merge(of_singles, of_bulks, key=attrgetter("version"), reverse=True)
 
     def transfers(self) -> Iterator[Transfer]:
-        """In the order of their slots. Within a slot, those of bulks come last."""
+        """The block's transfers in the order of their slots. Within a slot, those of bulks come last."""
         of_bulks = (transfer for bulk in self.bulks for transfer in bulk.transfers())
         return heapq.merge(self.singles.transfers(), of_bulks, key=attrgetter("slot"))
 

@@ -34,9 +34,10 @@ class Span(NamedTuple):
 
 
 class Holdings(msgspec.Struct, frozen=True):
-    """The reply to ``history_holdings``. An established leader has applied every slot that a client saw.
+    """Which slots a node has in its history: the reply to ``history_holdings``.
 
-    It lacks the slots ``aside``, but takes them back if all its peers lack them too.
+    If the node ``leads``, it has applied every slot that a client saw. ``aside`` are missing slots whose
+    files the node has set aside as untrusted. It takes them back if all its peers lack these slots too.
     """
 
     spans: list[Span]
@@ -78,7 +79,7 @@ def common(spans: Iterable[Span], others: Iterable[Span]) -> list[Span]:
 
 
 def edges(spans: Iterable[Span], excuses: Excuses) -> list[Slot]:
-    """The slots after which the log or a gap begins, or a gap ends or changes its cause."""
+    """The slots at whose end a gap begins, ends or changes its cause, and slot 0, where the log begins."""
     return [0, *excuses.values(), *(edge for span in spans for edge in (span.first - 1, span.last))]
 
 

@@ -12,7 +12,10 @@ type Stamp = tuple[Slot, int]
 
 
 class Times(msgspec.Struct, frozen=True):
-    """A missing stamp only makes a gap seem longer, so release 0.7, which has none, is answered cautiously.
+    """Time stamps between slots of the log, from which the times of a gap's ends are estimated.
+
+    A missing stamp only makes a gap seem longer, so the estimate is cautious for release 0.7, which has no
+    stamps.
 
     :func:`merged` sorts the ``stamps``, which the methods rely on. ``restored_bulks_ms`` is when the last
     bulk committed that was prepared in a backup. Its slot is no gap, but its transfers are missing.
@@ -40,13 +43,13 @@ class Times(msgspec.Struct, frozen=True):
         return None if before is None else before[1], None if after is None else after[1]
 
     def near(self, edges: Iterable[Slot]) -> Times:
-        """Only the nearest stamps on both sides of each edge. An edge is the end of that slot."""
+        """A copy with only the nearest stamps on both sides of the end of each slot in ``edges``."""
         nearest = {stamp for edge in edges for stamp in (self.stamp_before(edge + 1), self.stamp_after(edge))}
         return Times(sorted(filter(None, nearest)), self.restored_bulks_ms, self.began_with_bank)
 
 
 def merged(*all_times: Times) -> Times:
-    """Of several stamps for one slot, the earliest is kept."""
+    """Combine ``all_times``, with sorted stamps. Of several stamps for one slot, the earliest is kept."""
     stamps = dict(sorted((stamp for times in all_times for stamp in times.stamps), reverse=True))
     return Times(
         sorted(stamps.items()),
