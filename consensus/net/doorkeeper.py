@@ -7,7 +7,7 @@ from consensus.protocol.types import NodeId
 
 
 class Doorkeeper(Protocol):
-    """:class:`consensus.node.membership.Membership` implements it."""
+    """Checks which bank a peer belongs to. :class:`consensus.node.membership.Membership` implements it."""
 
     @property
     def affiliation(self) -> Affiliation: ...

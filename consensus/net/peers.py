@@ -89,7 +89,11 @@ class Peers:
         self.follow(others)
 
     def follow(self, others: Iterable[Node]) -> None:
-        """Dial these nodes. Any other keeps its connection, but another process may get its address."""
+        """Keep connections to the nodes ``others`` from now on.
+
+        A node that is no longer listed keeps an open connection, but is not dialled again, because another
+        process may get its address.
+        """
         self._wanted = {node.id: node for node in others}
         min_s, max_s = BACK_OFF_S
         self._back_off_s = min_s, max(max_s, len(self._wanted) / DIALS_PER_S)
@@ -146,14 +150,14 @@ class Peers:
                 self.wires[node].turn_away(objection)
 
     def redial(self) -> None:
-        """Make sure that no Welcome counts which was sent before now."""
+        """Close all connections and dial again, so that no Welcome counts which was sent before now."""
         self._welcomes.clear()
         for wire in list(self.wires.values()):
             wire.on_frame = lambda incarnation, messages: None
             wire.close(reason="dialling anew")
 
     def repeat_welcomes(self) -> None:
-        """Hand the latest Welcomes to the owner again, which may have had to ignore them."""
+        """Pass each peer's latest Welcome to ``owner.follow`` again, which may have had to ignore it."""
         for welcome in list(self._welcomes.values()):
             if not self._owner.membership.objection(welcome):
                 self._owner.follow(welcome)

@@ -15,7 +15,10 @@ _own_release = cache(project.version)
 
 
 def refusal_of(frame: bytes, receiver: str) -> str:
-    """Empty unless ``frame`` begins with a hello of another version, whose further fields may be any."""
+    """Why to refuse ``frame``, if it begins with a hello of another protocol version; otherwise "".
+
+    Only the hello's first fields are read, since the others may differ between versions.
+    """
     try:
         _incarnation, [[tag, version, _role, node, *_], *_] = msgspec.msgpack.decode(frame)
     except msgspec.DecodeError, ValueError, TypeError, RecursionError, OverflowError:
@@ -26,7 +29,7 @@ def refusal_of(frame: bytes, receiver: str) -> str:
 
 
 def mismatch(other: str, version: int, me: str) -> str:
-    """It is short enough for the reason in a websocket's close frame."""
+    """A sentence that names the releases of both sides, short enough for a websocket's close frame."""
     earlier = _RELEASE_BY_VERSION.get(version, "release 0.10 or earlier")
     release = earlier if version < PROTOCOL_VERSION else "a later release"
     return f"{other} of {release}{_CANNOT}{me} of release {_own_release()}; upgrade the older"
