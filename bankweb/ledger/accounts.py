@@ -168,7 +168,10 @@ async def _from_owners[Part](
 def _possible_owners(
     first: AccountId, last: AccountId, *, may_have_moved: bool
 ) -> list[tuple[Cluster, Bounds]]:
-    """After a move, any cluster may own any account, even one that was added without accounts."""
+    """The clusters that may own some of the accounts ``first`` to ``last``, each with the range to ask for.
+
+    After a move, any cluster may own any account, even a cluster that was added without accounts.
+    """
     if may_have_moved:
         return [(cluster, {"from": first, "to": last}) for cluster in topology().clusters]
     ranges = [

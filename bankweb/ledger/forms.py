@@ -61,7 +61,7 @@ class TransferForm(forms.Form):
         return (values["sender"], -values["amount"], values["receiver"], values["amount"])
 
     def idempotency_keys(self) -> tuple[str, str]:
-        """The form's own, and the one for these values if others have taken that."""
+        """The form's key, and a second key to use if the first was already used with other values."""
         key = self.cleaned_data["key"]
         return key, key and "{key}:{sender}:{receiver}:{amount}".format(**self.cleaned_data)
 

@@ -134,11 +134,14 @@ class Gateway:
         return 0 if self._client is None else self._client.incarnation
 
     def owner_of(self, account: AccountId) -> ClusterId | None:
-        """As far as the client knows: it learns of a move when it next uses the account."""
+        """The cluster that owns ``account``, as far as the client knows.
+
+        The client learns of a move only when it next uses the account.
+        """
         return None if self._client is None else self._client.owner_of(account)
 
     def clusters_of(self, legs: Legs) -> tuple[ClusterId, ...]:
-        """Like :meth:`owner_of`, with the coordinator first."""
+        """The owners of the accounts in ``legs`` as far as the client knows, the coordinator first."""
         return () if self._client is None else self._client.clusters_of(legs)
 
     @property
@@ -147,7 +150,10 @@ class Gateway:
         return topology().accounts if self._client is None else self._client.last_account
 
     async def count_accounts(self, at_least: AccountId) -> AccountId:
-        """A result below ``at_least`` is the bank's last account. Raises a Problem if nobody can tell."""
+        """The number of accounts, or any number from ``at_least`` on that the bank is certain to have.
+
+        Raises a Problem if no cluster can tell.
+        """
         if at_least <= self.last_account:
             return self.last_account
         client = await self.client()
@@ -191,7 +197,10 @@ class Gateway:
             return await client.wait_open(reservation.tx_ids[0], payers, timeout_s=wait_s)
 
     async def keyed_sessions(self, cluster: ClusterId) -> KeyedSessions | None:
-        """This does not start the client, whose session would be written to the logs of an unused bank."""
+        """Ask the leader of ``cluster`` which sessions have paid under keys; None if it does not answer.
+
+        This does not start the client, whose session would be written to the logs of an unused bank.
+        """
         return await (self._client or client_factory()).keyed_sessions(cluster)
 
     async def submit(
@@ -334,7 +343,10 @@ async def mapped[T](function: Callable[..., T], *columns: Sequence[Any]) -> list
 
 
 class _ErrorsAsProblems:
-    """A class, because ``contextmanager`` is slower, and each payment passes here three times."""
+    """A context manager that turns the errors of the bank's client into Problems.
+
+    It is a class because ``contextmanager`` is slower, and each payment passes here three times.
+    """
 
     def __enter__(self) -> None:
         pass
@@ -359,7 +371,10 @@ def _problem_for(error: ClientError) -> Problem:
 
 
 def has_any_account_moved() -> bool:
-    """After a reset, an heir begins with the accounts of retired clusters, although none has migrated."""
+    """Whether any account may be outside its initial cluster.
+
+    That is also so if a cluster has retired: after a reset, its heir has its accounts without a migration.
+    """
     return bool(topology().retired) or any(view.status.get("epoch") for view in connections().nodes.values())
 
 

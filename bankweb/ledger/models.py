@@ -185,7 +185,7 @@ class Claim(models.Model):
 
 
 class SpentKey(models.Model):
-    """What is left of a key after its answer (:mod:`.storage.spent_keys`)."""
+    """The hash of an Idempotency-Key whose answer has been deleted (:mod:`.storage.spent_keys`)."""
 
     hash = models.BinaryField(unique=True)
 

@@ -175,7 +175,7 @@ async def _pay(request: HttpRequest, form: TransferForm) -> tuple[KeptTransactio
 
 
 async def _did_nothing(owner: str, key: str) -> bool:
-    """Whether a key that a request has used is vacant, which only a refusal leaves it."""
+    """Whether the request that used ``key`` had no effect. Only a refusal leaves a used key vacant."""
     with contextlib.suppress(DatabaseError):  # sending reports the error
         is_taken = keys.is_running(owner, key) or await keys.find(owner, key)
         return not is_taken and not await read(spent_keys.among, [(owner, key)])

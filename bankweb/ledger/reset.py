@@ -78,7 +78,10 @@ def _options_of(request: HttpRequest) -> schemas.ResetOptions:
 
 
 async def _forget_keys(incarnation: int) -> None:
-    """A key that was used since the reset stays: it has paid in the present bank, and must not pay again."""
+    """Delete the Idempotency-Keys from before the reset that began ``incarnation``.
+
+    A key that was used since the reset stays: it has paid in the present bank, and must not pay again.
+    """
     since_reset = Q(incarnation__gte=incarnation, bank__in=(identity(), ""))
     # Otherwise the next payment could still be claimed for the incarnation that has ended.
     await (await gateway().client()).wait_for_incarnation(incarnation)
@@ -99,13 +102,19 @@ async def _forget_keys(incarnation: int) -> None:
 
 
 def _forget_merges(calls: list[None]) -> list[None]:
-    """A restore must not take the forgotten keys of its backup for those that the bound has deleted."""
+    """Forget which rows of backups have been merged into this database.
+
+    A restore would otherwise skip the forgotten keys of its backup, as if they were deleted to make room.
+    """
     FormerOwner.objects.update(merged={})
     return calls
 
 
 def _delete_portions(portions: list[tuple[QuerySet[Any], int]]) -> list[int | None]:
-    """Returns the last row of each portion, or None if there was none."""
+    """For each query and primary key, delete the next ``KEYS_PER_WRITE`` rows after that key.
+
+    Returns the primary key of the last row that each has deleted, or None if no row was left.
+    """
     last_pks = []
     for rows, after_pk in portions:
         pks = list(rows.filter(pk__gt=after_pk).order_by("pk").values_list("pk", flat=True)[:KEYS_PER_WRITE])

@@ -11,7 +11,10 @@ def folded(text: str) -> bytes:
 
 
 def spelling_key(reference: str) -> bytes:
-    """Sorts without regard to letter case, yet differs for each spelling. Bytes need no collation."""
+    """The index key of a reference. It sorts without regard to case, yet differs for each spelling.
+
+    It consists of bytes, so that it needs no collation.
+    """
     return folded(reference) + b"\x01" + reference.encode()
 
 

@@ -184,7 +184,7 @@ class TransactionSteps(BankView):
 
 
 def _members(cluster: ClusterId, steps: list[Document]) -> list[NodeId]:
-    """Of a cluster that was dropped by starting over, only the nodes that took part are known."""
+    """The nodes of ``cluster``. If starting over has dropped it, only the nodes in ``steps`` are known."""
     if cluster in topology().cluster_by_id:
         return list(topology().cluster_by_id[cluster].members)
     return sorted({step["n"] for step in steps if step["k"].startswith("tx.") and step.get("cl") == cluster})

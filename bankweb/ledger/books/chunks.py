@@ -13,7 +13,7 @@ FORMAT: Final = 1
 
 
 class Person(Struct):
-    """``owners`` has the text under which each database has stored this user's keys, by the database's id."""
+    """A user. ``owners`` maps the id of each database to the text under which it stores this user's keys."""
 
     name: str
     joined: datetime
@@ -21,7 +21,10 @@ class Person(Struct):
 
 
 class Head(Struct):
-    """``former_databases`` are those whose books were merged into ``database`` before."""
+    """Says which database the books come from, and lists its users.
+
+    ``former_databases`` are the databases whose books were merged into ``database`` before.
+    """
 
     format: int
     database: str
@@ -54,7 +57,7 @@ class Key(Struct):
 
 
 class Transaction(Struct):
-    """``number`` is the id of its row, which only the database that it came from can compare."""
+    """A stored transaction. ``number`` is the id of its row, which means nothing in another database."""
 
     number: int
     tx: str
@@ -128,7 +131,7 @@ class SpentKeys(_Chunk, tag="spent keys"):
 
 
 class End(_Chunk, tag="end"):
-    """Only complete books have it. It is read before all other chunks, and merged after them."""
+    """The chunk that marks the books as complete. It is read before all others, and merged after them."""
 
     sessions: list[tuple[str, int, int, int]]
     """Id, last number, and the first and last lost number (:mod:`bankweb.ledger.storage.stored_sessions`)."""

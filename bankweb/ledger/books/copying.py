@@ -69,7 +69,10 @@ def _keys(after: str) -> _Read:
 
 
 def _batch(batch_id: int) -> chunks.Batch | None:
-    """None if it has expired meanwhile. Its key is then among the spent ones."""
+    """A stored batch in the form of the backup.
+
+    Returns None if the batch has expired meanwhile. Its key is then among the spent ones.
+    """
     spans = Span.objects.filter(batch=batch_id).order_by("offset")
     listed = list(spans.values_list("session", "first", "last", "offset"))
     if (row := Batch.objects.filter(pk=batch_id).first()) is None:
@@ -91,7 +94,10 @@ def _bulks(after: str) -> _Read:
 
 
 def _bulk(bulk_id: str) -> chunks.Bulk | None:
-    """The row comes last, so that its progress names all the parts. None if it has expired meanwhile."""
+    """A bulk request in the form of the backup; None if it has expired meanwhile.
+
+    The request's row is read last, so that its progress names all the parts that were read.
+    """
     parts = list(BulkPart.objects.filter(bulk=bulk_id).values_list("tx", flat=True))
     changed = BulkChanges.objects.filter(bulk=bulk_id).order_by("pk").values_list("block", "changes")
     changes = [(block, bytes(data)) for block, data in changed]

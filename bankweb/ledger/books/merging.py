@@ -46,7 +46,10 @@ _NO_IDS: Final = "[]"
 
 
 class Merge(NamedTuple):
-    """``origins`` is what the restored bank has inherited, and is empty before the restore."""
+    """A chunk to merge, with the head of its books.
+
+    ``origins`` says which incarnations the restored bank has inherited. It is empty before the restore.
+    """
 
     head: chunks.Head
     chunk: chunks.Chunk
@@ -57,7 +60,7 @@ class Merge(NamedTuple):
         return self.inherits(backed_up) and undone.is_past(present.incarnation, present.bank)
 
     def inherits(self, row: chunks.Key | chunks.BulkRow | Claim) -> bool:
-        """Whether the bank has some of the incarnation in which ``row`` was sent."""
+        """Whether the restored bank has inherited any of the incarnation in which ``row`` was sent."""
         return any(
             ancestor.incarnation == row.incarnation
             for origin in self.origins.values()
@@ -66,7 +69,7 @@ class Merge(NamedTuple):
 
 
 def merge(merges: list[Merge]) -> list[Merged]:
-    """A handler of the database writer."""
+    """Merge each chunk into the site's tables. This is a handler for the database writer."""
     return list(map(_merge, merges))
 
 
@@ -100,7 +103,7 @@ def _merge(merge: Merge) -> Merged:
 
 
 def _keys(merge: Merge, here: Owners, rows: list[chunks.Key]) -> list[str]:
-    """Returns the keys that stay disputed."""
+    """Add the backup's keys ``rows``, with their answers. Returns the keys that stay disputed."""
     by_key = {(here.here(row.owner), row.key): row for row in rows}
     for key in spent_keys.among(by_key):
         del by_key[key]
@@ -131,7 +134,10 @@ def _keys(merge: Merge, here: Owners, rows: list[chunks.Key]) -> list[str]:
 
 
 def _takes_the_key(merge: Merge, row: chunks.Key, claim: Claim) -> bool:
-    """A request without an answer may have done nothing, and the site's claim may be its repeat."""
+    """Whether the backup's ``row`` replaces the site's ``claim`` of the same key.
+
+    If ``row`` has no answer, its request may have done nothing, and ``claim`` may be its repeat.
+    """
     is_answered = row.answer is not None or row.batch is not None
     return merge.awards(row, claim) and (is_answered or not merge.inherits(claim))
 
@@ -157,9 +163,10 @@ def _spent_keys(here: Owners, chunk: chunks.SpentKeys) -> None:
 
 
 def _last_surplus(table: QuerySet[Any], rows_max: int, here: Owners, last_number: int) -> int:
-    """The backup's rows up to this number were here before, and the table's bound may have deleted them.
+    """The number up to which the backup's rows must not be added to ``table``, which holds ``rows_max``.
 
-    Such a row would come back in place of a newer one. ``last_number`` is noted as merged.
+    Those rows were in the table before, and may have been deleted to make room. Adding them again would
+    displace newer rows. This function also records that the rows up to ``last_number`` are merged.
     """
     surplus = max(0, (table.aggregate(last=Max("pk"))["last"] or 0) - rows_max)
     if here.is_own:
@@ -231,7 +238,10 @@ def _set_times(table: str, rows: Sequence[chunks.Transaction]) -> None:
 
 
 def _bulk(merge: Merge, here: Owners, bulk: chunks.Bulk) -> bool:
-    """Returns False if its key stays disputed. The request is then stored without it."""
+    """Add or update a bulk request of the backup.
+
+    Returns False if its key stays disputed. The request is then stored without the key.
+    """
     row, stored = bulk.row, Bulk.objects.filter(pk=bulk.row.id)
     values = asdict(row) | {"is_draft": False, "runner": ""}
     del values["owner"], values["key"]
@@ -262,7 +272,10 @@ def _bulk(merge: Merge, here: Owners, bulk: chunks.Bulk) -> bool:
 
 
 def _is_behind(present: Bulk, bulk: chunks.Bulk) -> bool:
-    """The time alone cannot tell: a site that starts with an older copy of its database marks the row."""
+    """Whether the site's row of a bulk request (``present``) has got less far than the backup's.
+
+    The time alone cannot tell, because a site that starts with an older copy of its database updates the row.
+    """
     sent = set(BulkPart.objects.filter(bulk=present.pk).values_list("tx", flat=True))
     if sent != set(bulk.parts):
         return sent < set(bulk.parts)

@@ -64,7 +64,10 @@ def _pk(owner: str) -> int:
 
 
 def _has_same_age(user: Any, person: chunks.Person) -> bool:
-    """Django's admin, which can rename a user, drops the fractions of the second."""
+    """Whether ``user`` and ``person`` joined in the same second.
+
+    Fractions of the second are ignored, because Django's admin, which can rename a user, drops them.
+    """
     return bool(user.date_joined.replace(microsecond=0) == person.joined.replace(microsecond=0))
 
 
@@ -109,7 +112,10 @@ def of(books: chunks.Head) -> Owners:
 
 
 def _name_here(database: str, own: str, by_former: dict[str, str]) -> str:
-    """An older copy of a database may give an id to another user. The two then count as different ones."""
+    """The name under which this database, ``own``, records the backup's ``database``.
+
+    An older copy of this database may have given an id to another user. The copy then gets a name of its own.
+    """
     moved = sorted((former, owner) for former, owner in by_former.items() if former != owner)
     if database != own or not moved:
         return database
@@ -135,7 +141,10 @@ class _Users:
                 self._moved.setdefault(former, []).append(_pk(owner))
 
     def find(self, persons: Iterable[chunks.Person]) -> list[int | None]:
-        """The id of each person. No user may have it yet, and it is None if any new one will do."""
+        """The user id in this database for each of ``persons``.
+
+        It may be an id that no user has yet. It is None if the person can be added under any new id.
+        """
         known = [(person, self._known_pk(person)) for person in persons]
         taken, found = {pk for _, pk in known}, []
         for person, pk in known:
@@ -163,7 +172,11 @@ class _Users:
         return pk if user is None or user.username == person.name or _has_same_age(user, person) else None
 
     def _may_be(self, user: Any, person: chunks.Person) -> bool:
-        """False for the bank's token, and for one who was somebody else in a database of the person."""
+        """Whether ``user``, who has the name of ``person``, may be that person.
+
+        False for the user of the bank's token, and for a user who was somebody else in a database of
+        ``person``.
+        """
         databases = self._databases_by_owner.get(_owner(user.pk), set())
         return user.username != settings.BANK_ACTOR and databases.isdisjoint(person.owners)
 

@@ -80,7 +80,10 @@ async def _copy(request: HttpRequest) -> HttpResponse:
 
 
 async def _has_lost_keys() -> bool:
-    """A look leaves out a cluster without a leader, and just after a restore no cluster may have one."""
+    """Whether the site's database lacks keys under which the bank has paid.
+
+    The check skips clusters without a leader, so it first waits for the elections that follow a restore.
+    """
     with suppress(TimeoutError):
         async with asyncio.timeout(ELECTION_WAIT_S):
             for cluster in topology().clusters:

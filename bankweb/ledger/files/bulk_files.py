@@ -11,7 +11,11 @@ from consensus.files.transfer_table import TableError
 
 
 def read(data: bytes, choice: payable.Choice, *, has_preview: bool) -> tuple[Transfers, bytes]:
-    """Raises Problem (400) if the file is refused. Without a preview, a question refuses it too."""
+    """Parse a file, and return its transfers and its encoded sheet.
+
+    Raises Problem (400) if the file is refused. A file that needs a decision by the user is refused too,
+    unless the caller has a preview on which to ask.
+    """
     try:
         table = transfer_table.read(data, schemas.BULK_MAX, is_whole=False)
         decision = payable.decide(table, choice)

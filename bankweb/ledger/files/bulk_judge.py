@@ -48,7 +48,7 @@ class Sent(NamedTuple):
 
     @property
     def may_pay(self) -> bool:
-        """Whether it has paid something, or may yet."""
+        """Whether the request may have paid something, or can still be continued."""
         return bulks.can_continue(self.row) or not set(MAY_BE_PAID).isdisjoint(self.statuses)
 
 
@@ -113,7 +113,10 @@ def _wholes_of(digest: str) -> Q:
 
 
 def _part_of(sent: Sent, place: Part) -> Part:
-    """What an unfinished request has yet to send is not for anybody else to pay."""
+    """``place`` with the statuses of the request ``sent``.
+
+    The rows that an unfinished request has yet to send count as unknown, so that nobody else pays them.
+    """
     statuses = _with_rest_unknown(sent.statuses) if bulks.can_continue(sent.row) else sent.statuses
     return place._replace(statuses=statuses)
 
@@ -123,7 +126,7 @@ def _with_rest_unknown(statuses: list[str]) -> list[str]:
 
 
 async def _read(rows: Iterable[Bulk]) -> list[Sent]:
-    """Leaves out the requests that went to another bank."""
+    """These bulk requests with their present statuses, except those that went to an unrelated bank."""
     found = []
     for row in await bulks.with_progress(rows):
         statuses = (await bulks.describe(row)).statuses
@@ -158,9 +161,10 @@ async def _candidates(among: Q) -> list[Bulk]:
 
 
 async def overlaps(digest: str, transfers: Transfers, *, is_renewed: bool) -> list[schemas.Overlap]:
-    """Which of these rows of a file other requests have. The payments in its record are left out.
+    """The other requests that have paid, or have yet to send, some of these ``transfers`` of a file.
 
-    If ``load --again`` has renewed the rows, so is every request from before that.
+    Payments in the record of the file ``digest`` are left out. If ``load --again`` has renewed the rows
+    (``is_renewed``), all requests from before the renewal are left out too.
     """
     among = ~bulk_loads.parts_of(digest)
     if is_renewed and (renewals := await bulks.newest(bulk_loads.parts_of(digest) & Q(size=0), 1)):
@@ -190,7 +194,10 @@ async def payer_of_rest(row: Bulk) -> Bulk | None:
 
 
 async def verdict_on(draft: Bulk, transfers: Transfers) -> Verdict:
-    """Rows are compared too, because the likeliest accident is the whole file again, with one row mended."""
+    """Find the earlier requests whose payments the file ``draft`` would repeat.
+
+    Single rows are compared too, because the likeliest accident is the whole file again, with one row mended.
+    """
     digest = draft.body_hash
     record = await record_of(digest, draft.size)
     payers = [each.row.id for each in record.requests if each.may_pay]

@@ -20,7 +20,10 @@ from consensus.files import paid_sheet
 
 
 class _Stored(msgspec.Struct):
-    """Stored as further fields of the request's sheet. ``sent_under`` is the caller's own key."""
+    """Which part of a file a request is. It is stored as further fields of the request's sheet.
+
+    ``sent_under`` is the Idempotency-Key that the caller itself sent.
+    """
 
     part: schemas.FilePart
     sent_under: str
@@ -46,7 +49,10 @@ def first_unspent(digest: str, number: int) -> int:
 
 
 async def places_of(parts: Sequence[Bulk]) -> dict[str, Part]:
-    """By id, without statuses. Those that have expired meanwhile are missing."""
+    """For each part, by its id, the rows of the file that it pays or renews, without their statuses.
+
+    Parts that have expired meanwhile are missing.
+    """
     stored = await bulks.files_by_id(parts, _decoded)
     return {bulk_id: Part(each.part.rows, each.part.renews) for bulk_id, each in stored.items()}
 
@@ -58,7 +64,10 @@ def _decoded(file: bytes) -> _Stored:
 async def send(
     actor: str, key: str, transfers: bulks.Transfers, part: schemas.FilePart, wait_s: float
 ) -> Bulk:
-    """Raises Problem (422) if another request has got ahead. Without transfers, the part is only stored."""
+    """Pay one part of a file, and return its row. A part without transfers is only stored.
+
+    Raises Problem (422) if another request has sent this part, or has begun to pay the file.
+    """
     sheet = msgspec.structs.asdict(paid_sheet.of_columns(transfers))
     file = msgspec.msgpack.encode({**sheet, "part": part, "sent_under": key})
     guard = None if part.last_start is None else Guard(part.last_start, part.file, parts_of(part.file))

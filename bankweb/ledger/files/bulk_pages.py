@@ -64,7 +64,11 @@ async def upload(request: HttpRequest) -> HttpResponse:
 
 
 async def _draft(request: HttpRequest, key: str, name: str, data: bytes, choice: Choice) -> Bulk:
-    """After Back, a form has its old key. Another file or choice is then a new request, but not the same."""
+    """Read an uploaded file, and store it as a draft: a bulk request that is not paid until confirmed.
+
+    After the browser's Back button, a form has its old key. So the key gets a hash of the file and the
+    choice: another file or choice makes a new request, while the same ones find the earlier request.
+    """
     transfers, sheet = await asyncio.to_thread(bulk_files.read, data, choice, has_preview=True)
     key = f"{key}-{hashlib.sha256(data + repr(choice).encode()).hexdigest()[:32]}"
     return await bulks.draft(actor_of(request), keys.owner_of(request), key, transfers, name, sheet)
@@ -125,7 +129,10 @@ async def _act(request: HttpRequest, row: Bulk) -> Bulk:
 
 
 async def _confirm(row: Bulk, actor: str, seen: str, shown_in: int) -> None:
-    """Pay in the incarnation that the preview showed, unless it lacked an earlier request."""
+    """Pay the draft ``row``, in the incarnation ``shown_in`` that its preview showed.
+
+    Raises a Problem (409) if the file repeats an earlier request that the preview did not show.
+    """
     verdict = await bulk_judge.verdict_on(row, await bulks.transfers_of(row))
     if verdict.mark in ("", seen):
         guard = Guard(verdict.last_start, row.body_hash, Q(id=row.id))
@@ -203,7 +210,10 @@ async def _download(row: Bulk, statuses: list[str], *, is_unpaid_only: bool) -> 
 
 
 def _table_rows(sheet: Sheet, transfers: bulks.Transfers, indexes: list[int]) -> list[dict[str, Any]]:
-    """A cell is its text, whether it was read, and the account that it names, if the bank has that."""
+    """The rows ``indexes`` of a file for the page's table, each with its line number and its cells.
+
+    A cell is its text, whether its column was read, and the account that it names, if the bank has that.
+    """
     rows, last_account = [], births.last_account()
     for index in indexes:
         pair = (transfers.senders[index], transfers.receivers[index])

@@ -23,7 +23,7 @@ async def totals(transfers: Transfers) -> dict[str, Any]:
 
 
 async def _balance_of(account: int) -> int | None:
-    """None if the bank does not tell it at once. The preview then says so, and does not wait."""
+    """The balance of ``account``; None if the bank does not answer at once, which the preview then says."""
     try:
         result = await asyncio.wait_for(gateway().read(account, Level.LINEARIZABLE, 0, ()), BALANCE_WAIT_S)
     except TimeoutError, Problem:

@@ -29,7 +29,10 @@ async def last() -> int:
 
 
 def wait_for_other_sites() -> None:
-    """The lock lasts until the transaction ends. SQLite has one writer anyway."""
+    """Take a PostgreSQL lock that keeps other sites from starting a request until this transaction ends.
+
+    SQLite needs no lock, since it has only one writer.
+    """
     if connection.vendor == "postgresql":
         with connection.cursor() as cursor:
             cursor.execute("SELECT pg_advisory_xact_lock(%s)", [LOCK])

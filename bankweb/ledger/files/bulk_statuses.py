@@ -33,7 +33,7 @@ INTERRUPTED: Final = "the site stopped while it sent the transfers"
 
 
 class _FormerDecision(NamedTuple):
-    """Release 0.3 stored these beside the progress."""
+    """Where a transaction of a bulk request was decided, as release 0.3 stored it beside the progress."""
 
     tx: str
     cluster: int
@@ -100,12 +100,15 @@ async def _statuses(row: Bulk) -> tuple[int, list[str]]:
 
 
 def may_rest_have_run(row: Bulk) -> bool:
-    """Whether the row may be older than the bank. Only its reason says so, so no other may replace that."""
+    """Whether transfers that ``row`` has as not run may have run, because the row may be out of date.
+
+    Only the row's ``reason`` records this, so no other reason may replace it.
+    """
     return row.reason in (RESUMED, FORGOTTEN, SESSION_EXPIRED)
 
 
 def saved_codes(row: Bulk) -> bytes:
-    """The codes as the runner last saw them."""
+    """The status code of each transfer, from the progress that the request's runner last saved."""
     if row.progress is None:
         return bytes([bulk.NOT_RUN]) * row.size
     return codes_of(zlib.decompress(row.progress))

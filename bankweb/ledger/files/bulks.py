@@ -189,7 +189,10 @@ async def _claimed(request: _Request, token: str, actor: str) -> Bulk:
 
 
 async def _is_answered_despite(refusal: Problem, owner: str, key: str) -> bool:
-    """A database that has lost keys continues nothing, since its progress may be out of date too."""
+    """Whether the request under ``key`` is stored, and can be answered although new keys get ``refusal``.
+
+    If the database has lost keys, no unfinished request is continued, since its progress may be out of date.
+    """
     if not (bulk_id := await id_under_key(owner, key)):
         await keys.refuse_if_spent(spent_keys.of_bulk(owner, key))
         return False
@@ -227,7 +230,11 @@ async def _run(row: Bulk, transfers: Transfers) -> Bulk:
 
 
 def _saver(row: Bulk) -> Save:
-    """Only a new flight is the latest id in the database. An earlier one may be saved again for long."""
+    """The function with which the bank's client saves the progress of ``row``.
+
+    It also tells :mod:`..paying.lost_keys` the latest id in the database. Only a transaction that is new in
+    the progress counts for that, because an earlier one may stay in flight through many saves.
+    """
     earlier = progress_of(row)
     stored = {flight.id for flight in decode_progress(earlier).flights} if earlier else set()
 
@@ -242,7 +249,10 @@ def _saver(row: Bulk) -> Save:
 
 
 async def _save(row: Bulk, progress: bytes) -> list[TxId]:
-    """Returns the ids of the flights. While the database is full or away, this waits, and nothing is sent."""
+    """Store ``progress`` in the row, and return the ids of the transactions that it has in flight.
+
+    While the database is full or unreachable, this waits, and nothing is sent.
+    """
     decoded = decode_progress(progress)
     began_in = decoded.incarnation or row.incarnation
     if row.incarnation not in (None, began_in):
@@ -329,7 +339,11 @@ def _settle_later(row: Bulk) -> None:
 
 
 def _is_worth_asking(row: Bulk) -> bool:
-    """A row keeps the reason of a fence, although it can be continued and then have other flights."""
+    """Whether ``row`` has transfers in doubt whose outcomes the bank may still know.
+
+    The reason ``SESSION_EXPIRED`` rules that out, unless it comes from a fence: a row keeps the reason of a
+    fence, although it can be continued and then have other transactions in flight.
+    """
     is_lost = row.reason == SESSION_EXPIRED and row.detail != FENCED
     return not is_lost and IN_DOUBT in saved_codes(row) and not is_outlived(row)
 
@@ -368,9 +382,10 @@ async def settle_inherited() -> None:
 
 
 def _silence_left_s(row: Bulk) -> float:
-    """A runner saves or gives up within the client's deadline. After that, it counts as gone.
+    """The seconds left until the runner of ``row`` counts as gone, unless it saves again.
 
-    So does one whose last save seems to lie far in the future, because the clock was set back.
+    A runner saves or gives up within the client's deadline. A runner also counts as gone if its last save
+    seems to lie far in the future, because the clock was set back.
     """
     return _deadline_s() + keys.STILL_RUNNING_S - abs(now() - row.updated).total_seconds()
 
@@ -405,7 +420,7 @@ def not_found_problem() -> Problem:
 
 
 async def newest(which: Q, limit: int | None = None) -> list[Bulk]:
-    """The rows lack their progress."""
+    """The bulk requests that match ``which``, newest first, without drafts. Their progress is not loaded."""
     rows = Bulk.objects.filter(which, is_draft=False).defer("progress", "decisions")
     return await store.read(list, rows.order_by("-created")[:limit])
 
@@ -423,7 +438,7 @@ async def transfers_of(row: Bulk) -> Transfers:
 
 
 async def transfers_by_id(rows: Sequence[Bulk]) -> dict[str, Transfers]:
-    """Those that have expired meanwhile are missing."""
+    """The transfers of each request, by its id. Requests that have expired meanwhile are missing."""
     wanted = BulkTransfers.objects.filter(bulk__in=[row.id for row in rows]).values_list("bulk", "columns")
     stored: list[tuple[str, bytes]] = await store.read(list, wanted)
     return await asyncio.to_thread(lambda: {bulk_id: _unpacked(columns) for bulk_id, columns in stored})
@@ -439,7 +454,10 @@ async def file_of(row: Bulk) -> bytes | None:
 
 
 async def files_by_id[T](rows: Sequence[Bulk], decode: Callable[[bytes], T]) -> dict[str, T]:
-    """Of requests that have a file. Those that have expired meanwhile are missing."""
+    """The decoded file of each request, by its id. Requests that have expired meanwhile are missing.
+
+    Every request in ``rows`` must have a file.
+    """
 
     def decoded(stored: list[tuple[str, bytes]]) -> dict[str, T]:
         return {bulk_id: decode(zlib.decompress(file)) for bulk_id, file in stored}
@@ -473,9 +491,9 @@ async def describe(row: Bulk) -> schemas.BulkResult:
 
 
 def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | RivalError | None]:
-    """The row under each key, inserted if it is new. If it has work left, ``token`` becomes its runner.
+    """Find or insert the row under each request's key. An attempt is a request, a token and an actor.
 
-    A spent key has None.
+    If the row has work left, the token becomes its runner. The result for a spent key is None.
     """
     bulk_starts.wait_for_other_sites()
     expired = _expired().exclude(id__in=[request.row.id for request, _, _ in attempts])
@@ -513,9 +531,10 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | RivalError 
 
 
 def _has_rival(guard: Guard, columns: bytes) -> bool:
-    """A rival is the same file, or any other file that has one of these transfers.
+    """Whether a rival request has started since the file was judged.
 
-    Other REST requests are not compared. Nothing holds them back either, and programs send too many.
+    A rival is the same file, or any other file that has one of the transfers in ``columns``. Other REST
+    requests are not compared. Nothing holds them back either, and programs send too many.
     """
     started = bulk_starts.since(guard)
     if started.filter(Q(body_hash=guard.digest) & ~Q(owner=bulk_statuses.LOADS)).exists():
@@ -528,7 +547,10 @@ def _has_rival(guard: Guard, columns: bytes) -> bool:
 
 
 def _spend(expired: QuerySet[Bulk]) -> None:
-    """A request also leaves the hash of its transfers, so that ``load`` does not take them for unpaid."""
+    """Delete expired requests, and remember their keys as spent.
+
+    The hash of a request's transfers is remembered too, so that ``load`` does not take them for unpaid.
+    """
     if rows := list(expired.select_for_update().only("owner", "key", "is_draft", "body_hash")):
         sent = [row for row in rows if not row.is_draft and not row.key.startswith(_FORGOTTEN)]
         files = [(bulk_statuses.LOADS, row.body_hash) for row in sent if row.owner != bulk_statuses.LOADS]

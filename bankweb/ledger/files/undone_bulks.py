@@ -24,12 +24,15 @@ _log = logging.getLogger(__name__)
 
 @cache
 def _questions() -> LRUCache[tuple[str, str, int], asyncio.Task[str]]:
-    """The bank is asked about every transfer, and so not at each refresh of a list."""
+    """A cache of the tasks that ask the bank what is left of a request, by request, bank and incarnation.
+
+    Such a task asks about every transfer, which is too much for each refresh of a list.
+    """
     return LRUCache(REMEMBERED_MAX)
 
 
 async def tag_of(row: Bulk) -> str:
-    """Empty if the bank still has all that ``row`` has paid."""
+    """The tag of ``row`` in a list, such as "3 undone"; empty if the bank still has all that it paid."""
     if not is_outlived(row):
         return ""
     key = row.id, identity(), incarnation()

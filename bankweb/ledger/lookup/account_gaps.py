@@ -40,7 +40,10 @@ class Gap(NamedTuple):
 
 
 async def gaps_of(account: AccountId, page: history.Page, version: int | None, outcome: str) -> list[Gap]:
-    """The gap before each row, newest first. With the present ``version``, also the one up to it."""
+    """The gaps that directly precede the rows of ``page``, newest first.
+
+    If the account's present ``version`` is given, the gap between the newest row and it is included.
+    """
     shown = [entry for entry in page.entries if entry.version is not None]
     pending = [entry for entry in pending_entries(account) if entry.version is not None]
     gone = await _gone(shown + pending)
@@ -80,7 +83,10 @@ def _gaps_before(oldest_first: Iterable[Entry], gone: Collection[str]) -> dict[s
 
 
 async def _next_older(account: AccountId, below: Rank, must_be_held: bool) -> Entry | None:
-    """The next stored transaction with a version. It leaps over incarnations that the bank has nothing of."""
+    """The account's next stored transaction under the rank ``below`` that has a version, or None.
+
+    With ``must_be_held``, it skips discarded transactions, and whole incarnations that the bank has lost.
+    """
     count = 1
     while entries := await read(stored_entries, account, below, count):
         with_version = [entry for entry in entries if entry.version is not None]
@@ -100,7 +106,7 @@ async def _next_older(account: AccountId, below: Rank, must_be_held: bool) -> En
 
 
 async def _gone(entries: list[Entry]) -> set[str]:
-    """The ids of those that a reset or a restore has, or may have, discarded."""
+    """The ids of the transactions in ``entries`` that a reset or a restore has, or may have, discarded."""
     past = [each for each in entries if undone.is_past(each.record.incarnation, each.record.bank)]
     origins = await undone.origins() if past else {}
     holds = {

@@ -34,12 +34,12 @@ class Row(NamedTuple):
 
     @property
     def has_versions(self) -> bool:
-        """A period from before a reset has a gap without any."""
+        """Whether the row covers any version. The gap for a period from before a reset covers none."""
         return self.first_version <= self.last_version
 
     @property
     def id(self) -> str | None:
-        """None for a gap, and for several bulks."""
+        """The id of the row's transaction; None for a gap, and for a row of several bulks."""
         return self.lines[0].id if self.lines and self.lines[0].id == self.lines[-1].id else None
 
     @property
@@ -76,7 +76,10 @@ async def rows_of(page: Statement) -> list[Row]:
 
 
 def _can_play(line: Line, stored: set[str]) -> bool:
-    """The transfers of scenarios and test sets are not stored, but the site's present recording has them."""
+    """Whether the stage can play the transfer of ``line``.
+
+    The transfers of scenarios and test sets are not stored, but the site's present recording has them.
+    """
     if not line.id.startswith(KEPT_PREFIX.hex()):  # the nodes have not reported its steps
         return False
     is_stored = line.id in stored or unstored().find(line.id) is not None

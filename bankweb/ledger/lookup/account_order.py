@@ -28,7 +28,10 @@ _LEGS_BELOW: Final = """
 
 
 class Rank(NamedTuple):
-    """A higher one is newer. ``pk`` is ``INT64_MAX`` until the transaction is in the database."""
+    """The sort key of a transaction among those of one account. A higher rank is newer.
+
+    ``pk`` is ``INT64_MAX`` until the transaction is in the database.
+    """
 
     is_present_bank: bool
     place: bytes
@@ -52,7 +55,7 @@ class Entry(NamedTuple):
 
     @property
     def version(self) -> int | None:
-        """The one that it made or saw; None if that or its incarnation is unknown."""
+        """The account's version after this transaction; None if it or the incarnation is unknown."""
         after = self.record.result.accounts.get(str(self.account))
         return after.version if after and self.record.incarnation else None
 
@@ -62,7 +65,7 @@ class Entry(NamedTuple):
 
 
 def pending_entries(account: AccountId) -> list[Entry]:
-    """Those that wait for the database, the last to arrive first."""
+    """The account's transactions that are not in the database yet, the last to arrive first."""
     return [
         Entry(
             account,
@@ -83,7 +86,10 @@ def rank_of(account: AccountId, pk: int) -> Rank | None:
 def stored_entries(
     account: AccountId, below: Rank, count: int, outcome: str = "", before_pk: int = INT64_MAX
 ) -> list[Entry]:
-    """The ``count`` newest below a rank. Runs on the reader's thread."""
+    """The account's ``count`` newest stored transactions that rank lower than ``below``.
+
+    Runs on the reader's thread.
+    """
     conditions: dict[str, int | str] = {}
     if before_pk < INT64_MAX:
         conditions["AND kept_id < %s"] = before_pk
@@ -111,7 +117,10 @@ def stored_entries(
 
 
 def _banks(account: AccountId) -> Iterator[str]:
-    """Each step leaps over the legs of one bank, where ``distinct()`` would read them all."""
+    """Yield the identity of each bank for which a leg of ``account`` is stored.
+
+    Each query skips all the legs of one bank, where ``distinct()`` would read them.
+    """
     banks = KeptLeg.objects.filter(account=account).order_by("bank").values_list("bank", flat=True)
     bank = banks.first()
     while bank is not None:

@@ -59,7 +59,10 @@ async def known_changes(account: AccountId) -> Known:
 
 
 async def _inherited(past: list[_Change]) -> Known:
-    """The changes of a bulk request that restores have kept whole also belong to the later incarnations."""
+    """The changes in ``past`` that restores have carried over, by each later incarnation and version.
+
+    Only the changes of a bulk request that the restores have kept whole are included.
+    """
     if not past:
         return {}
     lineage = await undone.lineage()

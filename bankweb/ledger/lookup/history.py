@@ -73,7 +73,10 @@ async def look_up(text: str) -> KeptTransaction | None:
 
 
 def has_outcome(answered: StoredResult, now: StoredResult, outcome: str | None) -> bool:
-    """Whether a search for ``outcome`` finds it. A commit that is undone is no longer committed."""
+    """Whether a search for ``outcome`` finds a transaction that was ``answered`` and stands as ``now``.
+
+    A commit that a reset or a restore has undone no longer counts as committed.
+    """
     return not outcome or outcome == (answered if now.outcome == UNKNOWN else now).outcome
 
 
@@ -119,7 +122,10 @@ async def _page(filters: dict[str, Any], cursor: str, limit: int) -> Page:
 async def _page_of_references(
     spellings: Sequence[str], outcome: str, account: int, before_pk: int, limit: int
 ) -> Page:
-    """Every such transaction has a row, but its outcome may still wait for the database."""
+    """A page of the transactions whose reference is one of ``spellings``.
+
+    Every such transaction has a row, but its outcome may not be in the database yet.
+    """
     rows = await read(references.page_of_any, spellings, outcome, account, before_pk, limit + 1)
     found = [_pending(row) or timed(row) for row in rows[:limit]]
     return Page(
@@ -229,7 +235,10 @@ def describe(record: Record, created: datetime.datetime, now: StoredResult | Non
 
 
 def _retry_without_key(told: Told) -> Retry:
-    """For a lookup or a list. After a reset, the site may have been told to forget the key."""
+    """The field ``retry`` for a lookup or a list, where the caller has not sent the transaction's key.
+
+    A key from before a reset counts as absent, because the site may have been told to forget it.
+    """
     record = told.record
     if record.result.outcome == COMMITTED or told.may_be_outdated():
         return NO

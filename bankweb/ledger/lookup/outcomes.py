@@ -45,7 +45,10 @@ class Told(NamedTuple):
         return advice
 
     def may_be_outdated(self) -> bool:
-        """Until a node has reported, the site cannot know of a restore, which can make an abort a commit."""
+        """Whether the site has not yet heard which incarnation the bank is in.
+
+        Until then it cannot know of a restore, which can turn an abort into a commit.
+        """
         return bool(self.record.incarnation) and not incarnation()
 
     def answer(self, *, has_key: bool) -> Transaction:
@@ -101,7 +104,10 @@ async def under_key(
 
 
 async def _unanswered(claim: StoredClaim, items: Sequence[Record]) -> list[Record]:
-    """The transactions of a request whose site died. Only a repeat or a reference brings their legs."""
+    """The transactions of a request whose site died before it stored the answer.
+
+    Their legs are known only from a repeat of the request (``items``), or from the row of a reference.
+    """
     tx_ids = tx_ids_of(claim.tx_ids)
     if not items:
         announced = await stored.find_anywhere(tx_ids[0])

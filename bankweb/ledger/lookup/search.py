@@ -110,7 +110,7 @@ async def _with_id(text: str) -> tuple[list[TimedRecord], str | None]:
 
 
 async def _with_end_of_id(text: str) -> list[TimedRecord]:
-    """The page shows an id as ``…c0ffee-17``."""
+    """The transactions whose id ends in ``text``. Pages shorten an id to its end, as in ``…c0ffee-17``."""
     match = _END_OF_ID.fullmatch(text.lower())
     if match is None or len(end := match["end"]) < ID_TAIL:
         return []

@@ -97,7 +97,10 @@ class StepCollector(Listener):
         return with_convoy(buffer.events, lambda tx: self._buffers.get(tx, _EventBuffer()).events)
 
     async def _with_stored(self, tx: str, reported: list[dict[str, Any]]) -> list[dict[str, Any]]:
-        """A node may report when the earlier events, from the request on, are only in the database."""
+        """The ``reported`` events of ``tx`` together with its stored events, in time order.
+
+        A node may report so late that the earlier events, from the request on, are only in the database.
+        """
         has_request = any(step["k"] == "tx.submit" for step in reported)
         body = None if has_request else await read(outcome_rows.steps, tx)
         stored = msgspec.json.decode(zlib.decompress(body)) if body else []

@@ -39,7 +39,10 @@ _discarded_banks: set[str] = set()
 
 
 async def learn_discarded_banks() -> None:
-    """Once is enough, because the site restarts when its bank starts over."""
+    """Read from the action log which banks were discarded by starting over.
+
+    Once is enough, because the site restarts when its bank starts over.
+    """
     done = Action.objects.filter(command="start-over", result="ok")
     _discarded_banks.update(await read(lambda: [action.arguments["old_bank"] for action in done]))
 
@@ -55,7 +58,10 @@ async def origins() -> Origins:
 
 
 async def _origins_for(logged: Sequence[Record]) -> Origins:
-    """The backup of another bank may just have brought clusters of which the site has not heard yet."""
+    """:func:`origins`, after reading the list of clusters anew if ``logged`` names an unknown cluster.
+
+    The backup of another bank may just have brought clusters of which the site has not heard yet.
+    """
     known, present = await origins(), (incarnation(), identity())
     strangers = (each for each in logged if _logged_in(each.result, each.bank) not in topology().listed_by_id)
     if gateway().list_read_in == present or not any(_descends_from(each.bank, known) for each in strangers):
@@ -66,7 +72,7 @@ async def _origins_for(logged: Sequence[Record]) -> Origins:
 
 
 def is_any_cluster_silent() -> bool:
-    """Whether :func:`origins` has left one out, which may yet settle what is open after a restore."""
+    """Whether a cluster is missing from :func:`origins`. Its answer may yet settle an outcome."""
     told = {
         cluster for cluster, (told_in, bank, _) in gateway().origins.items() if not is_past(told_in, bank)
     }
@@ -96,12 +102,15 @@ def is_past(ran_in: int | None, bank: str | None = "") -> bool:
 
 
 def is_other_bank(bank: str | None) -> bool:
-    """A bank without an identity differs from none."""
+    """Whether ``bank`` is the identity of another bank than the present one. False if either has none."""
     return bool(bank) and identity() not in ("", bank)
 
 
 async def is_unrelated(bank: str | None) -> bool:
-    """Whether this bank is not ``bank``, and is not known to be restored from it. It cannot be asked then."""
+    """Whether the present bank is not ``bank``, and is not known to be restored from it.
+
+    The present bank then cannot be asked about the transactions of ``bank``.
+    """
     return is_other_bank(bank) and not _descends_from(bank or "", await origins())
 
 
@@ -110,15 +119,20 @@ def _descends_from(bank: str, origin_by_cluster: Origins) -> bool:
 
 
 async def hear_of(ran_in: int | None) -> None:
-    """A site that has just started knows no incarnation yet, and would take every one for the present."""
+    """If the site knows no incarnation yet, wait until its client has heard of ``ran_in``.
+
+    A site that has just started would otherwise take every incarnation for the present one.
+    """
     if ran_in and not incarnation():
         await (await gateway().client()).wait_for_incarnation(ran_in)
 
 
 def _logged_in(result: StoredResult, bank: str) -> ClusterId:
-    """Release 0.4 stored the cluster that answered in the position, so the ballot decides.
+    """The cluster in whose log ``result`` was recorded.
 
-    A row that names another bank is of a later release, and that bank may have numbered its nodes otherwise.
+    The ballot decides, because release 0.4 stored the cluster that answered in the position. A row that names
+    another bank is of a later release, and that bank may have numbered its nodes otherwise, so there the
+    position decides.
     """
     position = result.positions[0]
     return position.cluster if is_other_bank(bank) else cluster_of_ballot(position.ballot, topology())
@@ -226,7 +240,10 @@ async def ask_bank(record: Record, deadline_s: float | None = None) -> TxResult:
 
 
 def _resolved(answered: StoredResult, result: TxResult) -> StoredResult:
-    """Of a transaction that the restored bank knows nothing of, an abort keeps its first reason."""
+    """The result to show for a transaction once the restored bank has resolved it as ``result``.
+
+    If the restored bank never ran it, an earlier abort keeps its reason, and anything else counts as undone.
+    """
     told = replace(transaction_of(result), latency_ms=0.0)
     if result.reason != _NEVER_RAN:
         return told

@@ -122,7 +122,7 @@ async def claim(key: Key, items: Sequence[Record], *, keep: bool) -> tuple[Store
 
 
 async def announce(items: Sequence[Record], *, keep: bool) -> Reservation:
-    """What is left of :func:`claim` for a request without a key: store its references, if it has any.
+    """Like :func:`claim` for a request without a key: reserve ids, and store any references.
 
     Raises:
         Problem: they could not be stored; nothing was done.
@@ -170,7 +170,7 @@ def after_submitting(key: Key | None, tx_id: TxId) -> Iterator[None]:
 
 
 async def find(owner: str, text: str) -> StoredClaim | None:
-    """None also for a key that is vacant or spent."""
+    """The claim of ``owner``'s key ``text``; None if the key is unknown, vacant or spent."""
     key = Key(owner, text, "")
     if _is_being_released(key):
         return None
@@ -212,7 +212,7 @@ async def release(claim: StoredClaim | None, reservation: Reservation, items: Se
 
 
 def working_time_s() -> float:
-    """For this long, a request without a stored answer may still be running, also in another process."""
+    """For how many seconds a request without a stored answer may still be running, in any process."""
     return topology().timings.client_deadline_ms / 1e3 + STILL_RUNNING_S
 
 
@@ -222,7 +222,7 @@ def is_recent(created: datetime.datetime) -> bool:
 
 
 def still_at_work_problem() -> Problem:
-    """The only 4xx that is worth a repeat."""
+    """The 409 for a key whose first request is still running. No other 4xx is worth a repeat."""
     detail = "the first request with this Idempotency-Key is still at work; ask again in a second"
     return Problem("conflict", detail, "Idempotency-Key", {"Retry-After": "1"}, {"retry": SAME_KEY})
 

@@ -84,7 +84,10 @@ class Watch:
         self._has_looked_in = began_in
 
     async def refusal(self) -> Problem | None:
-        """For a request whose payers are not known yet, or may be anywhere."""
+        """The Problem with which to refuse a new key, judging by all clusters; None if it may pay.
+
+        This is for a request whose payers are not known yet, or may be in any cluster.
+        """
         try:
             with _database_errors_as_problems():
                 await (self.compare() if self._has_looked_in == incarnation() else self.look())
@@ -136,7 +139,10 @@ class Watch:
         return [each for each in clusters if each not in listed or name not in listed[each].numbers]
 
     def _may_have_left(self, owners: Iterable[ClusterId]) -> bool:
-        """The client learns of a move only when it next uses the account."""
+        """Whether a payer may have moved away from the clusters ``owners``.
+
+        The client learns of a move only when it next uses the account.
+        """
         return any(self._listed[owner].has_moved for owner in owners)
 
     async def _until_listed(self, session: SessionId, payers: Collection[AccountId]) -> None:
@@ -147,7 +153,10 @@ class Watch:
             pause_s = min(ASK_AGAIN_S, 2 * pause_s + 0.001)
 
     async def _ask_all(self, clusters: Collection[ClusterId], wait_s: float | None = None) -> None:
-        """A cluster gets one question at a time, however many requests wait."""
+        """Ask ``clusters`` for their marked sessions, and wait up to ``wait_s`` for the answers.
+
+        A cluster gets one question at a time, however many requests wait.
+        """
         for cluster in clusters:
             if cluster not in self._asking or self._asking[cluster].done():
                 self._asking[cluster] = self._jobs.start(self._ask(cluster))
@@ -185,7 +194,10 @@ class Watch:
         self._jobs.start(self.compare())
 
     async def _compare(self, sent: list[tuple[str, int]]) -> None:
-        """``sent`` must be older than this call, or a payment of the meantime would count as lost."""
+        """Set ``lost`` to those of the ids ``sent`` that the database lacks.
+
+        ``sent`` must have been read before this call, or a payment of the meantime would count as lost.
+        """
         numbers = stored_sessions.highest([*sent, self.confirmed] if self.confirmed else sent)
         lost = await read(stored_sessions.lacking, numbers) if numbers else {}
         if lost and not self.lost:
@@ -248,7 +260,10 @@ def silent_problem() -> Problem:
 
 
 async def refusal_of_files() -> Problem | None:
-    """None if the site's database would know a file or a bulk request that was paid before."""
+    """The Problem with which to refuse new files and bulk requests, or None.
+
+    They are refused if the site's database might not know that one was paid before.
+    """
     return await scope.refusal_of_new_keys() or await watch().refusal()
 
 

@@ -35,7 +35,7 @@ def _identify(calls: list[bool]) -> list[Database]:
 
 
 async def identify_database() -> None:
-    """Read its id. The bank's first site also marks the database as its own."""
+    """Read or create the database's id. The bank's first site also marks the database as its own."""
     global _database  # noqa: PLW0603
     _database = await writer().write(_identify, bool(connections().is_first_site))
 
@@ -51,7 +51,7 @@ def _scope(database: str, owner: str) -> str:
 
 
 def _former_scopes(owner: str) -> list[str]:
-    """Those that ``owner`` had in the databases whose keys a restore has brought."""
+    """The scopes that ``owner`` had in the databases whose keys a restore has brought."""
     rows = FormerOwner.objects.filter(owner=owner if owner.startswith(USER_MARK) else "")
     return [_scope(row.database.partition("/")[0], row.former or owner) for row in rows]
 
@@ -66,7 +66,7 @@ async def refuse_if_foreign(owner: str, key: str) -> None:
 
 
 async def refusal_of_new_keys() -> Problem | None:
-    """None if this site has the database of the bank's first site."""
+    """The Problem with which to refuse new keys; None if this site has the first site's database."""
     is_first = connections().is_first_site
     if is_first or (is_first is None and not topology().sites):
         return None

@@ -34,7 +34,10 @@ BURST: Final = 100.0
 
 
 class Allowance:
-    """A token bucket that limits how many REST calls are kept, which slows the site down. All forms are."""
+    """A token bucket that limits how many REST calls are traced, since tracing is slow.
+
+    Forms are always traced.
+    """
 
     def __init__(self) -> None:
         self._tokens = BURST

@@ -54,7 +54,7 @@ def _span_of(tx_id: TxId) -> Span | None:
 
 
 def payer_in_batch(tx_id: TxId) -> int:
-    """0 if that is not stored."""
+    """The payer of the batch item ``tx_id``; 0 if it is not stored."""
     span = _span_of(tx_id)
     if span is None or span.batch.payers is None:
         return 0
@@ -97,6 +97,10 @@ def find_batch(tx_id: TxId) -> StoredBatch | None:
 
 @lru_cache(UNPACKED_MAX)
 def _unpacked(body: bytes, legs: bytes) -> tuple[Sequence[bytes], Sequence[Legs]]:
-    """Whoever looks up one item often looks up the others. A changed batch is another key here."""
+    """The results and the legs of a stored batch's items.
+
+    They are cached, because whoever looks up one item often looks up the others. The cache's key is the
+    content, so a changed batch is unpacked anew.
+    """
     results = split_batch_results(zlib.decompress(body))
     return results, msgspec.msgpack.decode(legs, type=list[Legs]) if legs else []

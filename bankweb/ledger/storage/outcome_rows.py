@@ -145,7 +145,11 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
 
 
 def _complete_batch(batch_id: int, body: bytes) -> None:
-    """The bank deletes an outcome once one site has stored it, and then tells any other ``unknown``."""
+    """Replace the unknown outcomes of a stored batch with those in ``body``.
+
+    Known outcomes stay. Once one site has stored an outcome, the bank deletes it, and tells any other site
+    ``unknown``.
+    """
     learned = {}
     with changing_results(batch_id) as stored:
         for index, new in enumerate(split_batch_results(body)):

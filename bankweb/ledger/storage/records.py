@@ -98,7 +98,10 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
 
     @property
     def is_opening(self) -> bool:
-        """Its only leg changes nothing, and names the account whose cluster opens accounts."""
+        """Whether the transaction opens accounts.
+
+        An opening has one leg, which changes nothing and names the account whose cluster opens accounts.
+        """
         return len(self.legs) == 2
 
     @property
@@ -113,11 +116,14 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
         return self.source == "batch"
 
     def sent_in(self, incarnation: int, bank: str, claim: StoredClaim | None = None) -> Record:
-        """The claim of a batch is stored with the whole, and not with an item."""
+        """A copy that records where the transaction was sent, and under which claim.
+
+        An item of a batch gets no claim, because that is stored with the whole batch.
+        """
         return replace(self, incarnation=incarnation, bank=bank, claim=None if self.is_item else claim)
 
     def resolved(self, result: TxResult) -> Record:
-        """With the bank's answer, even if its outcome is still ``unknown``."""
+        """A copy with the bank's answer ``result``, even if its outcome is still ``unknown``."""
         sent_in = self.incarnation or gateway().incarnation or incarnation()
         transaction = transaction_of(result, self.reference)
         if self.body:  # this answers a later question, whose time is not the transaction's
@@ -160,7 +166,10 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
         return [list(leg) for leg in zip(self.legs[::2], self.legs[1::2], strict=True)]
 
     def places(self) -> dict[int, bytes | None]:
-        """Its place among the transactions of each account; None if the version is not known."""
+        """For each account, the key that sorts this transaction among the account's transactions.
+
+        The key is None if the account's version is not known.
+        """
         if self.is_opening:
             return {}
         versions, is_committed = self.result.accounts, self.result.outcome == COMMITTED

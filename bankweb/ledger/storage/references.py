@@ -68,7 +68,10 @@ class Announcement(NamedTuple):
 
 
 def insert(announced: Sequence[tuple[Announcement, int, str]]) -> None:
-    """Each comes with its incarnation and its bank. As many old rows as exceed the bound are deleted."""
+    """Insert announced transactions, each given with its incarnation and its bank.
+
+    The oldest rows beyond ``KEPT_REFERENCES_MAX`` are deleted.
+    """
     if not announced:
         return
     now = connection.ops.adapt_datetimefield_value(timezone.now())
@@ -90,14 +93,20 @@ def insert(announced: Sequence[tuple[Announcement, int, str]]) -> None:
 
 
 def conclude(answers: Sequence[tuple[str, bytes, int | None, str, str]]) -> None:
-    """Each is an outcome, a body, an incarnation, a bank and an id. Only ``unknown`` is ever replaced."""
+    """Store the answers to announced transactions. Only the outcome ``unknown`` is ever replaced.
+
+    Each answer is an outcome, a body, an incarnation, a bank and a transaction id.
+    """
     if answers:
         with connection.cursor() as cursor:
             cursor.executemany(_CONCLUDE, answers)
 
 
 def withdraw(txs: Sequence[str]) -> None:
-    """Their legs then lead nowhere, since no id is used again, and are deleted with the old rows."""
+    """Delete the rows of announced transactions that were never submitted.
+
+    The rows of their legs stay until old rows are deleted. They lead nowhere, since no id is used again.
+    """
     for start in range(0, len(txs), IDS_PER_QUERY_MAX):
         Referenced.objects.filter(tx__in=txs[start : start + IDS_PER_QUERY_MAX], outcome=UNKNOWN).delete()
 
@@ -107,7 +116,11 @@ def find(tx: str) -> Referenced | None:
 
 
 def page(reference: str, outcome: str, account: int, before_pk: int, limit: int) -> list[Referenced]:
-    """With ``outcome``, it also has those that may have it by now, after a pending write or a restore."""
+    """A page of the transactions with ``reference``, newest first.
+
+    A filter by ``outcome`` also lets through rows that may have that outcome by now, after a pending write or
+    a restore.
+    """
     rows = Referenced.objects.filter(reference=reference, pk__lt=before_pk).order_by("-pk")
     if outcome and outcome != COMMITTED:  # these are few, and have an index of their own
         rows = rows.filter(UNCOMMITTED, outcome__in=(outcome, UNKNOWN))

@@ -29,7 +29,10 @@ _TRIM: Final = "DELETE FROM ledger_spentkey WHERE id <= (SELECT max(id) FROM led
 
 
 def of_bulk(owner: str, text: str) -> OwnedKey:
-    """Bulk requests have keys of their own. No other key has a line break."""
+    """The form in which the key of a bulk request is remembered, apart from the keys of other requests.
+
+    It contains a line break, which no other key can.
+    """
     return owner, f"bulk\n{text}"
 
 
@@ -48,14 +51,21 @@ def add(keys: Iterable[OwnedKey]) -> None:
 
 
 def add_hashes(hashes: Sequence[bytes]) -> None:
-    """Those that are stored must not be tried, since each try uses up an id, and the bound counts ids."""
+    """Insert the hashes that are not stored yet.
+
+    The stored ones are filtered out first: even a failed insert uses up a row id, and the table's size is
+    bounded by counting ids.
+    """
     with connection.cursor() as cursor:
         stored = set(_stored(cursor, hashes))
         cursor.executemany(_INSERT, [(each,) for each in hashes if each not in stored])
 
 
 def among(keys: Iterable[OwnedKey]) -> set[OwnedKey]:
-    """Call it after looking for a key's row, which another site may be replacing by its hash."""
+    """Those of ``keys`` that are spent.
+
+    Call this after looking for a key's row, since another site may be replacing that row by its hash.
+    """
     with connection.cursor() as cursor:
         return among_with(cursor, keys)
 

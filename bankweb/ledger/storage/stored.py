@@ -18,7 +18,10 @@ def timed(row: RecordRow) -> TimedRecord:
 
 
 async def find(tx: str) -> TimedRecord | None:
-    """Only a transaction that was sent singly, or whose outcome was unknown at first, has its own row."""
+    """The record of a transaction that has its own row; otherwise None.
+
+    Only a transaction that was sent singly, or whose outcome was unknown at first, has its own row.
+    """
     if (pending := unstored().find(tx)) is not None:
         return pending
     row = await read(outcome_rows.find, tx) if tx else None

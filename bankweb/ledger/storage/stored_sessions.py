@@ -52,7 +52,9 @@ def advance(numbers: Numbers) -> None:
 
 
 def advance_with(cursor: Any, numbers: Numbers, confirmed: tuple[str, int] | None) -> None:
-    """Store ``numbers``, unless the database lacks the id ``confirmed``. They would hide that loss.
+    """Store ``numbers`` as the highest ids of their sessions, unless the id ``confirmed`` is missing.
+
+    The database has confirmed that id earlier. If it has lost it since, higher numbers would hide the loss.
 
     Raises:
         WentBackError: it lacks that id.
@@ -80,7 +82,7 @@ def lacking(numbers: Numbers) -> dict[str, int]:
 
 
 def lacks_any(ids: Collection[tuple[str, int]]) -> bool:
-    """Whether one of these payments is lost, be that accepted or not."""
+    """Whether the database has lost any of the payments ``ids``, even if an admin has accepted the loss."""
     rows = _rows({session for session, _ in ids})
     return any(
         (row := rows.get(session)) is None or number > row.last or row.lost_from <= number <= row.lost_to
@@ -89,7 +91,10 @@ def lacks_any(ids: Collection[tuple[str, int]]) -> bool:
 
 
 def accept(numbers: Numbers) -> int:
-    """Count what is lacking of ``numbers`` as lost for good. Returns the number of such sessions."""
+    """Record the ids in ``numbers`` that the database lacks as lost for good.
+
+    Returns the number of sessions that had such ids.
+    """
     lost = lacking(numbers)
     advance(dict.fromkeys(lost, 0))  # creates and locks the rows
     for session, row in _rows(lost).items():
@@ -110,7 +115,7 @@ def merge(others: Iterable[StoredSession]) -> None:
 
 
 def _merged(one: StoredSession, other: StoredSession) -> StoredSession:
-    """A payment stays lost only if it may be lost in both."""
+    """Combine two databases' rows for one session. A payment stays lost only if it may be lost in both."""
     older, newer = sorted((one, other), key=lambda row: row.last)
     lost_from = max(newer.lost_from, older.lost_from or older.last + 1)
     if lost_from > newer.lost_to:

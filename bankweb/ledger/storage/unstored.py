@@ -282,7 +282,7 @@ class Unstored:
             self._on_stored(pending)
 
     async def flush(self) -> None:
-        """Write what is pending now, so that none of it answers for a key any more.
+        """Write all pending answers now, so that no key is answered from memory any more.
 
         Raises:
             StoreError: the database does not take it.
