@@ -120,7 +120,10 @@ class BatchClips:
         return [each for each in self._faults if each.began > since_s and nodes.issuperset(each.nodes)]
 
     async def _choose_the_one_in_a_fault(self) -> None:
-        """When a leader's fault began is known only once the other nodes have reported their timeouts."""
+        """Among the batches that ran near a fault, choose the one whose clip shows the fault.
+
+        This waits for the other nodes to report their timeouts, which tell when a leader's fault began.
+        """
         while candidates := self._near_a_fault.copy():
             nodes = {node for batch, _ in candidates for node in _nodes_of(batch)}
             await self._held_events(nodes, "", time.time())
@@ -145,7 +148,10 @@ class BatchClips:
             del self._claims[role]
 
     async def _held_events(self, nodes: Iterable[NodeId], move: str, since_s: float) -> list[TraceEvent]:
-        """Afterwards the live feed has the other events of ``nodes``."""
+        """Fetch the events since ``since_s`` that ``nodes`` have held back instead of reporting them.
+
+        When this returns, the live feed has all their other events.
+        """
         await asyncio.sleep(AFTERMATH_S)
         events: list[TraceEvent] = []
 
@@ -177,7 +183,10 @@ def _has_met(batch: MoveBatch, fault: Fault) -> bool:
 
 
 def _with_true_times(events: list[TraceEvent], faults: Iterable[Fault]) -> list[TraceEvent]:
-    """The site has dated a node's fault, and its return, when it noticed them."""
+    """``events``, with each node's fault and return dated to when they happened.
+
+    The site had dated them to when it noticed them.
+    """
     times_us: dict[int, int] = {}
     for fault in (each for each in faults if len(each.nodes) == 1):
         began_us = round(fault.began * 1e6)
@@ -197,9 +206,10 @@ def _nodes_of(batch: MoveBatch) -> list[NodeId]:
 
 
 def cut(plan: str, batch: MoveBatch, state: State, events: list[TraceEvent]) -> bytes | None:
-    """The clip as compressed JSON, with the batch's id in the trace as ``move``; None unless whole.
+    """Make the clip of ``batch`` as compressed JSON; None if it lacks a round or is too large.
 
-    Of two ``events`` for the same thing, the first has the right time.
+    Its member ``move`` is the batch's id in the trace. If an event occurs twice in ``events``, the time of
+    the first is used.
     """
     own = [event for event in events if event.get("plan") == plan and event.get("part") == batch.number]
     if not own:
@@ -232,7 +242,7 @@ def _id_of(batch: MoveBatch) -> str:
 
 
 def _identity(event: TraceEvent) -> Hashable:
-    """The same for an event that was both held and reported."""
+    """A key for finding duplicates: the held and the reported copy of an event have the same key."""
     if event.get("mid"):
         return event["k"], event["mid"], event.get("move"), event.get("tx")
     if event["k"] in _OF_SLOTS:
@@ -241,7 +251,10 @@ def _identity(event: TraceEvent) -> Hashable:
 
 
 def _is_held_loss(event: TraceEvent) -> bool:
-    """A lost message has no id by which to tell its two events for the same."""
+    """Whether ``event`` reports a lost message of a kind that the nodes also hold an event for.
+
+    A lost message has no id, so :func:`_identity` could not recognise the two events as duplicates.
+    """
     return event["k"] == "msg.drop" and ("move" in event or event.get("m") in ("accept", "accepted"))
 
 
@@ -259,6 +272,6 @@ def _reporter(event: TraceEvent) -> Any:
 
 
 def _cluster_of(event: TraceEvent) -> ClusterId:
-    """0 for an event of the site."""
+    """The cluster of the node that ``event`` belongs to; 0 for an event of the site."""
     cluster = topology().cluster_by_node.get(_reporter(event))
     return cluster.id if cluster else 0

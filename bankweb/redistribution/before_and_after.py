@@ -39,7 +39,10 @@ class NoRatioError(Exception):
 
 
 def transfers_before() -> int:
-    """Transfers of 1 make a balance wander, so the number that it lasts grows with its square."""
+    """How many transfers to send before the plan: enough to plan from, without emptying the accounts.
+
+    Under transfers of 1 a balance takes a random walk, so it lasts for a number that grows with its square.
+    """
     bank = topology()
     for_a_plan = TRANSFERS_PER_ACCOUNT * bank.accounts
     affordable = for_a_plan * (bank.initial_balance / 10) ** 2
@@ -81,7 +84,10 @@ class BeforeAndAfter:
         self._news.set()
 
     async def conduct(self, course: Course) -> Gain:
-        """If this is cancelled, the site is stopping, and its next start resumes the moves."""
+        """Go through all phases, and return what the redistribution gained, or why that is not known.
+
+        If this is cancelled, the site is stopping, and its next start resumes the moves.
+        """
         try:
             with redistributions().without_compiling():
                 await self._go_through_phases(course)
@@ -164,7 +170,10 @@ class BeforeAndAfter:
         return ""
 
     async def _end(self, plan: Redistribution) -> None:
-        """Begin no further batch. A plan that somebody has paused, or applied by hand, is theirs."""
+        """Abort ``plan`` if it is still being planned or carried out, so that no further batch begins.
+
+        A plan that a user has paused, or applied by hand, is left to that user.
+        """
         is_under_way = plan.status == PLANNING or (plan.status == RUNNING and _is_moving(plan))
         if is_under_way and redistributions().active is plan:
             await redistributions().run_command(plan, "abort", self.actor)

@@ -34,7 +34,7 @@ class Standing(NamedTuple):
 
 
 async def standings() -> dict[ClusterId, Standing]:
-    """Those of all clusters, in the topology's order. It is cheap enough to poll."""
+    """Each cluster's number of accounts and state, in the topology's order. It is cheap enough to poll."""
     try:
         await drains().read()
     except DatabaseError as error:  # an operator needs the clusters' rows and metrics all the more
@@ -75,7 +75,10 @@ async def rows() -> dict[ClusterId, schemas.ClusterStanding]:
 
 
 def _needs_placement() -> bool:
-    """It loads NumPy, which the site of a bank that never opens or moves an account can do without."""
+    """Whether accounts must be counted from the placement, rather than from the topology's ranges.
+
+    The placement loads NumPy, which the site of a bank that never opens or moves an account can do without.
+    """
     has_changed = has_any_account_moved() or births.reported() or topology().retired
     return bool(gatherer.cache_info().currsize or has_changed)
 
@@ -103,7 +106,10 @@ async def _state(cluster: ClusterId, accounts: int) -> schemas.ClusterState:
 
 
 async def _has_decided_all(cluster: ClusterId) -> bool:
-    """Whether no other cluster waits for its decision. If it is down, they must all say so."""
+    """Whether no other cluster waits for a decision of ``cluster``.
+
+    If ``cluster`` is down, the other clusters must all confirm that.
+    """
     wal, batches = await _ask_leader(cluster, "wal"), await _ask_leader(cluster, "batches")
     if wal is not None and batches is not None:
         return not (wal["unfinished"] or batches["leaving"])
@@ -120,7 +126,7 @@ async def _may_wait(cluster: ClusterId, decider: ClusterId) -> bool:
 
 
 def _senders_in(batches: dict[str, Any]) -> list[ClusterId]:
-    """The sources of the batches whose arrival is open."""
+    """The source clusters of the arriving batches that are not decided yet."""
     return [batch["from"] for batch in batches["arriving"] if batch["step"] in ("reserved", "installed")]
 
 
@@ -157,7 +163,10 @@ async def _ask_leader(cluster: ClusterId, command: str, **arguments: Any) -> Any
 
 @receiver(measuring)
 async def _measure(**_: Any) -> list[Metric]:
-    """A counter that fell to 0 and rose again would be taken for so many new moves."""
+    """The metrics of the clusters' accounts and moves; none until all counts are known.
+
+    A counter that fell to 0 and rose again would be read as that many new moves.
+    """
     standing_by_cluster = await standings()
     is_known = all(standing.is_known for standing in standing_by_cluster.values())
     return list(_metrics(standing_by_cluster)) if is_known else []

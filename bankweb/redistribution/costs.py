@@ -67,7 +67,7 @@ class CostMeter:
 
     @asynccontextmanager
     async def measuring(self) -> AsyncIterator[None]:
-        """The moves begin now."""
+        """Measure the costs within the ``with`` block, in which the accounts move."""
         feed, self._began_us = live_feed(), now_us()
         if not self._batches_by_phase and not self._counts.periods:
             for second in feed.state["series"]:
@@ -130,7 +130,10 @@ class CostMeter:
             counts.spans = dict(wider)
 
     def _add_turned_away(self, reason: str, transfers: list[int]) -> None:
-        """One that meets both a frozen account and a former owner counts for the first."""
+        """Count ``transfers`` as turned away for ``reason``. Each transfer is counted only once.
+
+        A transfer that meets both a frozen account and a former owner counts for the frozen account.
+        """
         totals, known = self._counts.turned_away, self._reason_by_transfer
         for transfer in transfers:
             earlier = known.get(transfer)

@@ -37,7 +37,7 @@ class Drains:
 
     @property
     def barred(self) -> set[ClusterId]:
-        """Those that get no accounts: the closed and the retired ones."""
+        """The clusters that get no accounts: the closed and the retired ones."""
         return self.closed | _retired()
 
     def require_open(self, clusters: set[ClusterId]) -> None:
@@ -47,7 +47,7 @@ class Drains:
             raise Problem("conflict", f"cluster {min(closed)} takes no accounts until it has rejoined")
 
     async def read(self) -> None:
-        """An earlier process, or another site with the same database, may have changed them."""
+        """Read the drains again. An earlier process, or another site, may have changed the database."""
         change_count = self._change_count
         rows = await store.read(Drain.objects.in_bulk)
         if change_count == self._change_count:
@@ -76,7 +76,7 @@ def _retired() -> set[ClusterId]:
 
 
 def _after(change: Callable[[], object], entry: ActionLogEntry) -> ActionLogEntry:
-    """``entry``, which makes ``change`` in the transaction that stores it."""
+    """A version of the log entry ``entry`` that also runs ``change``, in the same database transaction."""
     write_log, action = entry
 
     def change_and_log(actions: list[Action]) -> list[object]:

@@ -38,7 +38,10 @@ async def _find(benchmark: int) -> Benchmark:
 
 @lru_cache(maxsize=2)
 def _frames_of(benchmark: int, _created: object) -> EpochFrames:
-    """The rows of a run never change. The time of its creation tells it from a deleted one with its id."""
+    """The map's frames for a replay in epochs. They are cached, since the rows of a run never change.
+
+    ``_created`` is part of the cache's key, to tell the run from a deleted one that had the same id.
+    """
     from consensus.redistribution.epoch_frames import EpochFrames  # it needs NumPy
 
     record = _record(benchmark)

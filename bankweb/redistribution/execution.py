@@ -91,7 +91,7 @@ class Execution:
 
     @property
     def obstacle(self) -> str:
-        """Why it cannot go on or end; "" if it can."""
+        """The outage that keeps the redistribution from going on or ending, in words; "" if there is none."""
         down = outage(self._clusters) if self.phase == "migrate" else ""
         if not down or self.mover.state == PAUSED:
             return ""
@@ -109,7 +109,7 @@ class Execution:
 
     @property
     def wait_in_words(self) -> str:
-        """What it waits for, if it is held up or aborted; otherwise ""."""
+        """What the redistribution waits for, if it is held up or aborted; otherwise ""."""
         if self.obstacle or self.mover.state != ABORTED:
             return self.obstacle
         clusters = {cluster for batch in self.moving.values() for cluster in (batch.source, batch.target)}
@@ -177,7 +177,11 @@ class Execution:
         await self._end(ABORTED if final_state == ABORTED else DONE, reason, **measured)
 
     async def _add_newcomers(self) -> bool:
-        """A draining cluster opens accounts until the last initial one has left. They follow that one."""
+        """Add moves for the accounts that a draining cluster has opened since the plan. True if any.
+
+        The cluster opens accounts until the last initial account has left it. The new accounts follow that
+        one.
+        """
         if (
             source := self.row.drained_cluster
         ) is None or await births.fresh_last_account() == topology().accounts:
@@ -204,7 +208,10 @@ class Execution:
         return True
 
     async def _has_effect_to_measure(self) -> bool:
-        """Measuring holds the bank for seconds, which would keep a user from the next move by hand."""
+        """Whether to measure the traffic after the moves.
+
+        A move by hand is not measured: that holds the bank for seconds, and would delay the user's next move.
+        """
         if self.row.purpose == MOVE or self._transfers is not None:
             return False
         if self.row.purpose == PLAN and (self.load.is_running or current_load() is not None):
@@ -215,9 +222,9 @@ class Execution:
         return gatherer().figures(span_s + (now_ms() - began_ms) / 1_000) is not None  # nodes may be slow
 
     async def _effect_on_last_traffic(self, *, is_needed: bool) -> dict[str, Any]:
-        """The row's field ``last_traffic``, for the moves that were made.
+        """The row's field ``last_traffic``: how the moves made change the share across of the last traffic.
 
-        It ``is_needed`` if neither a measurement nor the plan's prediction tells what these have achieved.
+        ``is_needed`` says that neither a measurement nor the plan's prediction tells what the moves achieved.
         """
         last, placement = await (keeper().renewed() if is_needed else keeper().stored()), gatherer().placement
         is_flowing = (gatherer().figures(FLOWING_S) or {"window": 0})["window"] > FEW_MAX

@@ -54,11 +54,11 @@ class LastTraffic:
 
     @property
     def newer_from_ms(self) -> float:
-        """Transactions from this time on are not part of it."""
+        """The time from which transactions count as newer than this sample."""
         return self.ended_ms + (1.0 if self.origin == "user" else 1_000 * STRAGGLERS_S)
 
     def newer(self) -> Sample:
-        """The real transactions of the last minutes that came after it."""
+        """The transactions of the last minutes that came after this sample, without the ambient ones."""
         from_ms = max(self.newer_from_ms, now_ms() - 1_000 * PARTNERS_SPAN_S)
         is_of_newest_load = self.origin != "user" and loads().flowing_ms <= self.ended_ms
         return gatherer().since(max(from_ms, loads().stragglers_until_ms) if is_of_newest_load else from_ms)
@@ -67,14 +67,17 @@ class LastTraffic:
         return round(self.sample.cross_shard_pct(blocks), 2)
 
     async def expected_pct(self, blocks: Ids) -> float | None:
-        """The share that new transactions will meet, if the present owners ``blocks`` were fitted to it."""
+        """The share across to expect of new traffic, if the owners ``blocks`` were fitted to this sample."""
         moved = [(row, row.moved) for row in await records.newest_with_moves(made=True)]
         return overfitting.expected_pct(self.share_pct(blocks), self.ended_ms, moved)
 
     async def effect(
         self, row: models.Redistribution, count: int, before: Ids, after: Ids
     ) -> EffectOnLastTraffic:
-        """Of ``count`` moves of ``row``, which lead from ``before`` to ``after``."""
+        """This sample's share across before and after ``count`` moves of ``row``.
+
+        ``before`` and ``after`` are the owners of the accounts.
+        """
         shares = self.share_pct(before), self.share_pct(after)
         rows = await records.newest_with_moves(made=True)
         earlier = [(other, other.moved) for other in rows if other.key != row.key]
@@ -102,11 +105,14 @@ class Keeper(Listener):
         self._result: tuple[float, Sample] | None = None
 
     def note_result(self, measured: Sample) -> None:
-        """Until more flow, these trial transfers are the ones to keep, so that map and result agree."""
+        """Remember the trial transfers on which a redistribution's result was measured.
+
+        They are the sample to keep until more transfers flow, so that the map agrees with the result.
+        """
         self._result = now_ms(), measured
 
     async def stored(self) -> LastTraffic | None:
-        """The sample as it is, if it is of the bank and the incarnation whose placement is known."""
+        """The stored sample, without renewing it; None unless it is of the present bank and incarnation."""
         if not self._has_read:
             row = await records.last_traffic()
             self._kept, self._has_read = self._kept or (row and _from_row(row)), True
@@ -158,7 +164,10 @@ class Keeper(Listener):
         records.save_only_row(await asyncio.to_thread(_to_row, self._kept))
 
     def _trial_transfers(self, window: Sample) -> Sample:
-        """The newest came after the plan, so they do not flatter it."""
+        """The trial transfers to keep: those of the measured result, or else the newest in ``window``.
+
+        The newest came after the plan, so they do not make the plan look better than it is.
+        """
         import numpy as np
 
         if self._result is not None:

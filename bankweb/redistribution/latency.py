@@ -17,7 +17,7 @@ REPLIES_MIN: Final = 50
 
 
 def quantile[Number: (int, float)](counts: Mapping[Number, int], share: float) -> Number:
-    """The least value that ``share`` of the counted ones do not exceed."""
+    """The least value that ``share`` of all occurrences do not exceed. ``counts`` is a histogram."""
     left = share * sum(counts.values())
     for value in sorted(counts):
         left -= counts[value]

@@ -111,7 +111,7 @@ async def subject() -> Subject:
 
 
 def _did_its_best(row: Redistribution) -> bool:
-    """Whether the planner, with no limits of the user's, has made all its moves or found none that pay."""
+    """Whether ``row`` is a plan without limits by the user that made all its moves or found none that pay."""
     is_planners = row.purpose == PLAN and row.origin == "hand" and row.method != "uploaded"
     is_free = not (row.options.keys() & _LIMITS) and row.options.get("traffic") != "few"
     is_complete = (row.status == DONE and row.moved == row.total) or (row.status == REFUSED and not row.cause)
@@ -187,7 +187,10 @@ async def _answer() -> schemas.TrafficNow:
 
 
 class _Answers:
-    """They are made one at a time, so a shared answer is never older than one that was given before."""
+    """Computes the map's present figures, and lets requests share a recent answer.
+
+    Answers are made one at a time, so a shared answer is never older than one that was given before.
+    """
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()

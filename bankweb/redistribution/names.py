@@ -6,7 +6,7 @@ from consensus.protocol.types import AccountId
 
 
 def names() -> Mapping[AccountId, str]:
-    """This function does blocking I/O."""
+    """The name of each account that has one. This function does blocking I/O."""
     from bankweb.benchmarks.names import names as read_names  # its views would slow the site's start
 
     return read_names()

@@ -19,24 +19,29 @@ SAMPLING_POINTS: Final = 1.0
 
 
 def fitted_to(window: Sample, target: Ids, until_ms: float) -> dict[str, float | str]:
-    """Further fields for ``predicted``. ``until_ms`` is when ``window`` was taken."""
+    """The fields of a row's ``predicted`` that record which traffic the owners ``target`` were fitted to.
+
+    They are the share across of ``window`` under these owners, and the time ``until_ms`` when it was taken.
+    """
     until = datetime.datetime.fromtimestamp(until_ms / 1_000, datetime.UTC)
     return {"fitted_pct": round(window.cross_shard_pct(target), 3), "fitted_until": until.isoformat()}
 
 
 def fitted_until_ms(row: Redistribution) -> float:
-    """Until when ``row`` has seen the traffic; 0 if it was fitted to none."""
+    """The time at which the traffic that ``row`` was fitted to ends; 0 if it was fitted to none."""
     until = (row.predicted or {}).get("fitted_until")
     return 1_000 * datetime.datetime.fromisoformat(until).timestamp() if until else 0.0
 
 
 async def newest_fit_ms() -> float:
-    """Until when any redistribution that has moves, made or not, has seen the traffic."""
+    """The latest :func:`fitted_until_ms` of the recent redistributions that have moves, made or not."""
     return max(map(fitted_until_ms, await records.newest_with_moves()), default=0.0)
 
 
 def expected_pct(share_pct: float, ended_ms: float, moved: list[tuple[Redistribution, int]]) -> float | None:
-    """None if no moves stand that were fitted to the traffic that ended at ``ended_ms``.
+    """The share across to expect of new transfers, from that of the traffic that ended at ``ended_ms``.
+
+    Returns None if no moves that were fitted to that traffic are still in effect.
 
     Args:
         share_pct: of that traffic, after all of ``moved``.

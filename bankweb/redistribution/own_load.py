@@ -83,7 +83,7 @@ class OwnLoad:
 
     @property
     def is_running(self) -> bool:
-        """Also while it is paused."""
+        """Whether the load has started and not stopped. A paused load counts as running."""
         return bool(len(self._jobs))
 
     @property
@@ -159,7 +159,10 @@ class OwnLoad:
 
 
 def _paced(clients: int, late_s: float) -> int:
-    """The clients share the site's event loop with the mover and the pages, which must get their turns."""
+    """How many clients to run next: half as many if the event loop is late, otherwise a few more.
+
+    The clients share the site's event loop with the mover and the pages, which must get their turns.
+    """
     return min(CLIENTS, max(CLIENTS_MIN, clients // 2) if late_s > PACE_S else clients + CLIENTS_STEP)
 
 

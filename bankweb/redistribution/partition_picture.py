@@ -118,7 +118,11 @@ def _sample(nets: list[list[int]], parts: list[int]) -> tuple[list[list[int]], l
 def _on_rings(
     parts: list[int], centres: dict[int, tuple[int, int]], radius: int, border: set[int], twist: float
 ) -> list[str]:
-    """Each ring is turned so that a vertex of its ``border`` faces the middle, and on by ``twist`` turns."""
+    """The position "x y" of each vertex, on a ring around the centre of its part.
+
+    Each ring is turned so that a vertex in ``border`` faces the picture's middle, and then by ``twist``
+    turns.
+    """
     positions = []
     for vertex, part in enumerate(parts):
         members = [other for other, its_part in enumerate(parts) if its_part == part]

@@ -259,7 +259,7 @@ async def _plan_few(sample: Sample, placement: Placement) -> Plan:
 
 
 async def _misses() -> list[float]:
-    """By how many points the last plans for the user's traffic were off."""
+    """For the last plans on the user's traffic: the observed share across minus the predicted one."""
     rows = [row for row in await records.newest(MISSES_MAX) if not (row.own_traffic or row.undoes)]
     return [
         figures.observed.cross_shard_pct - figures.predicted.cross_shard_pct

@@ -147,14 +147,17 @@ async def newest_automatic() -> Redistribution | None:
 
 
 async def newest_with_moves(*, made: bool = False) -> list[Redistribution]:
-    """The last twenty that have moves, newest first. With ``made``, those that have made some."""
+    """The last twenty redistributions that have moves, newest first.
+
+    With ``made``, only moves that were carried out count.
+    """
     query = Redistribution.objects.filter(Q(moved__gt=0) if made else Q(total__gt=0))
     query = query.order_by("-started" if made else "-id").defer(*LARGE_FIELDS)
     return await store.read(lambda: list(query[:20]))
 
 
 async def newest_planner_pictures(incarnation: int | None, count: int) -> list[bytes | None]:
-    """Those of the last plans that have brought groups together, newest first."""
+    """The pictures of the last ``count`` plans that moved accounts in ``incarnation``, newest first."""
     query = Redistribution.objects.filter(purpose=PLAN, undoes="", moved__gt=0, incarnation=incarnation)
     return await store.read(lambda: list(query.order_by("-id").values_list("picture", flat=True)[:count]))
 
@@ -231,7 +234,10 @@ def _save_clips(clips: list[Clip]) -> list[None]:
 
 
 async def clips_of(row: Redistribution) -> list[BatchClip]:
-    """One that was the slowest only until a batch without a clip outlasted it is left out."""
+    """The batch number and the role of each clip of ``row``.
+
+    The clip of the slowest batch is left out if a batch without a clip has since been slower.
+    """
 
     def read() -> list[BatchClip]:
         parts = Part.objects.filter(redistribution=row, phase__in=("flipped", "rolled_back"))

@@ -59,7 +59,7 @@ class Resizing:
             self._task = start(self._carry_on())
 
     async def end(self, cluster: ClusterId) -> None:
-        """Leave both clusters as they are, if ``cluster`` is being resized."""
+        """Stop resizing ``cluster``, if it is being resized. The old and the new cluster stay as they are."""
         await processes.refresh()
         if heir_of(cluster):
             await processes.ask_supervisor("end-resize", cluster=cluster)

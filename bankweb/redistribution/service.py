@@ -361,7 +361,10 @@ class Redistributions:
 
     @contextmanager
     def without_compiling(self) -> Iterator[None]:
-        """For a measurement that begins before its redistribution, and ends after it."""
+        """Keep the partitioner from being compiled in the background within the ``with`` block.
+
+        This is for a measurement that begins before its redistribution, and ends after it.
+        """
         self._is_compiler_held = True
         self._compiler.cancel(None)
         try:
@@ -421,7 +424,10 @@ def new_row(options: dict[str, Any], actor: str, origin: str = "hand") -> Redist
 
 
 def _needs_dropped_cluster(row: Redistribution) -> bool:
-    """Then the bank has started over, which shows before any node has reported."""
+    """Whether the moves of ``row`` name a cluster that the bank no longer has.
+
+    That shows that the bank has started over, even before any node has reported.
+    """
     clusters = {cluster for move in records.unpacked(row.plan)["moves"] for cluster in move[1:3]}
     return not clusters <= topology().cluster_by_id.keys()
 
@@ -429,7 +435,7 @@ def _needs_dropped_cluster(row: Redistribution) -> bool:
 def _figures_of_few(
     transfers: list[list[int]], moves: list[list[int]]
 ) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Those under the present owners, and those after ``moves``."""
+    """The figures of ``transfers`` under the present owners, and their figures after ``moves``."""
     from consensus.redistribution.partitioner.traffic import Sample  # it needs NumPy
 
     placement = gatherer().serving()

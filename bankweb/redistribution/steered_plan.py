@@ -72,7 +72,11 @@ class _Planner:
         taken_ms: float,
         expected_pct: float | None,
     ) -> list[list[int]]:
-        """``expected_pct`` is the share for new transfers, if the owners were fitted to ``sample``."""
+        """Set the row's plan, figures and picture from the traffic ``sample``, and return the moves.
+
+        ``expected_pct`` is the share across for new transfers, if the present owners were fitted to
+        ``sample``.
+        """
         row, current, clusters = self._row, self._placement.blocks, self._placement.clusters
         name_of = names()
         picture = Picture(sample, current, clusters, names=name_of)
@@ -123,15 +127,19 @@ class _Planner:
         return place(sample, groups, self._placement.blocks, self._block, self._is_open)
 
     def _with_earlier_groups(self, sample: Sample, groups: Ints) -> Ints:
-        """Where ``sample`` says too little, the groups that the last plan has brought together stay whole.
+        """``groups``, plus the groups of earlier plans for accounts about which ``sample`` says too little.
 
-        A restart of the bank forgets the traffic, and a few transfers after a load begin a new window.
+        A sample can be thin because a restart of the bank forgets the traffic, and because a few transfers
+        after a load begin a new window.
         """
         is_told = (groups >= 0) | ((sample.uses() > 0) & coverage_of(sample).is_enough)
         return np.where(is_told | (self._earlier_groups < 0), groups, self._earlier_groups + groups.max() + 1)
 
     def _trial(self, sample: Sample) -> tuple[float, float]:
-        """The shares across before and after, on the newest transactions. A placement overfits the others."""
+        """The share across before and after a trial plan, on the newest transactions of ``sample``.
+
+        The trial is planned from the older transactions, on which it would look too good.
+        """
         shown, held_back = sample.shown_and_held_back()
         groups = find_groups(shown) if coverage_of(shown).is_enough else np.full(shown.vertices, -1)
         trial = self._place(shown, self._with_earlier_groups(shown, groups))
@@ -142,10 +150,11 @@ class _Planner:
 def _after_earlier_fit(
     sample: Sample, target: Ids, trial_pct: float, fit_points: float, *, has_groups: bool
 ) -> float:
-    """A trial is too kind if earlier moves have seen its held-back transfers, and gained ``fit_points``.
+    """Correct the trial's share across, ``trial_pct``, for the overfitting of earlier moves.
 
-    Whole groups move much as they are, so the two errors overlap. Without groups they add up, but no further
-    than to the share that partners drawn by chance would have.
+    The trial is too optimistic if earlier moves were fitted to its held-back transfers, and gained
+    ``fit_points`` by that. Whole groups move much as they are, so the two errors overlap. Without groups they
+    add up, but no further than to the share that partners drawn by chance would have.
     """
     if has_groups:
         return max(trial_pct, sample.cross_shard_pct(target) + fit_points)
@@ -154,6 +163,9 @@ def _after_earlier_fit(
 
 
 def _figures(sample: Sample, blocks: Ids, is_open: Mask) -> dict[str, Any]:
-    """A closed cluster that owns nothing does not count for the imbalances."""
+    """The figures of ``sample`` under the owners ``blocks``.
+
+    A closed cluster that owns nothing does not count for the imbalances.
+    """
     is_counted = is_open | (np.bincount(blocks, minlength=len(is_open)) > 0)
     return sample.figures((is_counted.cumsum(dtype=np.int32) - 1)[blocks], int(is_counted.sum()))

@@ -177,7 +177,7 @@ async def move_effect(request: HttpRequest) -> HttpResponse:
 
 
 def _whose(subject: map_now.Subject) -> str:
-    """The transfers as the map's headline calls them; "" if there are none."""
+    """The words for the transfers of ``subject`` in the map's headline; "" if there are no transfers."""
     if subject.kind == "last_traffic" and subject.last is not None:
         return map_now.LAST_TRANSFERS[subject.last.origin]
     count = subject.sample.count

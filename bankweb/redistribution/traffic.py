@@ -113,7 +113,10 @@ class Gatherer(Listener):
             raise Problem("not_found", f"the bank has accounts 1 to {self.placement.accounts}, not {account}")
 
     def _notice_other_traffic(self) -> None:
-        """A program that sends after the own load has ended announces no load, yet it begins a new window."""
+        """Begin a new window if other transfers have come since a redistribution's own load ended.
+
+        The program that sends them does not announce a load, so only the transfers show that one has begun.
+        """
         last = loads()
         if last.is_own and last.has_ended and self.since(last.stragglers_until_ms).count > FEW_MAX:
             last.began_ms, last.is_own = last.stragglers_until_ms, False
@@ -206,7 +209,7 @@ class Gatherer(Listener):
         }
 
     def serving(self) -> Placement:
-        """A frozen copy of the placement, among the other clusters."""
+        """A frozen copy of the placement, without the clusters that are :meth:`emptied`."""
         return self.placement.without(self.emptied())
 
     async def window(self, seed: int = 0) -> Sample:
