@@ -114,7 +114,10 @@ async def _owners_context(now: AccountReplicas) -> dict[str, Any]:
 
 
 async def _statement_context(now: AccountReplicas, dates: DatesForm, cursor: str | None) -> dict[str, Any]:
-    """With ``may_improve``, the page asks again after a while."""
+    """The template context of an account's statement.
+
+    ``may_improve`` says that a later try may show more, so the page asks again after a while.
+    """
     context = {"account": now.account, "now": now, "dates": dates, "lines_shown": BULK_LINES_SHOWN}
     if not dates.is_valid():
         return context | {"trouble": " ".join(dates.non_field_errors()) or "A date must be like 2027-01-31."}

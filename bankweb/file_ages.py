@@ -12,7 +12,10 @@ SKEW_S: Final = 60.0
 
 
 def own_files(folder: Path, pattern: str) -> list[Path]:
-    """Those whose whole name matches a regular expression. A user's files beside them must not be deleted."""
+    """The files in ``folder`` whose whole name matches the regular expression ``pattern``.
+
+    The match is strict, because files that a user has put in the same folder must not be deleted.
+    """
     return [path for path in folder.glob("*") if re.fullmatch(pattern, path.name, re.ASCII)]
 
 

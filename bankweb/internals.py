@@ -60,7 +60,10 @@ class _TokenHandler(ASGIHandler):
     """For REST requests with a token. They need no cookies, and so only ``settings.TOKEN_MIDDLEWARE``."""
 
     def load_middleware(self, is_async: bool = True) -> None:
-        """Django's own reads ``settings.MIDDLEWARE``. Of the hooks, these middlewares use only one."""
+        """Build the chain of ``settings.TOKEN_MIDDLEWARE``, where Django would use ``settings.MIDDLEWARE``.
+
+        Only the hook ``process_view`` is registered, because these middlewares use no other.
+        """
         self._view_middleware: list[Any] = []
         self._template_response_middleware: list[Any] = []
         self._exception_middleware: list[Any] = []
@@ -92,7 +95,10 @@ _resolve = lru_cache(maxsize=64)(resolve)
 
 
 def _is_api_call_with_token(scope: Scope) -> bool:
-    """The token need not be valid. The path and the header are those that Django's request will have."""
+    """Whether a request goes to ``/api/`` and carries a token, valid or not.
+
+    The path and the header are read in the same way as Django will read them.
+    """
     if not scope["path"].removeprefix(get_script_prefix(scope)).startswith("/api/"):
         return False
     header = b",".join([value for name, value in scope["headers"] if name == b"authorization"])

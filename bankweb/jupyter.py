@@ -24,7 +24,7 @@ START_TIMEOUT_S: Final = 180.0
 
 
 def server() -> dict[str, Any]:
-    """The proxy fills in the names in braces."""
+    """The configuration for ``jupyter-server-proxy``, which fills in the placeholders in braces."""
     return {
         "command": [sys.executable, "-P", "-m", __name__, "{unix_socket}"],
         "environment": {"PAXOS_BANK_PREFIX": "{base_url}" + NAME},
@@ -45,7 +45,11 @@ def _data_folder() -> DataFolder:
 
 
 def _sign_in_header() -> dict[str, str]:
-    """Not ``Authorization``: that needs no CSRF token, so any site could send forms in the user's name."""
+    """The header with the bank's token, which the proxy adds to every request to sign the user in.
+
+    It is not ``Authorization``. A request with that header needs no CSRF token, so any website could send
+    forms in the user's name.
+    """
     token = os.environ.get("PAXOS_BANK_TOKEN") or _data_folder().secret("token")
     return {"Bank-Sign-In": token.replace("{", "{{").replace("}", "}}")}
 

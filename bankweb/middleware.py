@@ -181,7 +181,11 @@ def _read_file(static_file: StaticFile, method: str | None, headers: dict[str, A
 
 
 def _wants_gzip(request: HttpRequest) -> bool:
-    """A range is one of the plain file. So a client that resumes a gzipped file gets all of it again."""
+    """Whether to answer with the gzipped file.
+
+    A byte range always refers to the uncompressed file. So a client that resumes the download of a gzipped
+    file gets the whole file again.
+    """
     wants_plain_range = "HTTP_RANGE" in request.META and "HTTP_IF_RANGE" not in request.META
     accepts_gzip = re_accepts_gzip.search(request.META.get("HTTP_ACCEPT_ENCODING", ""))
     return request.method in ("GET", "HEAD") and bool(accepts_gzip) and not wants_plain_range

@@ -37,7 +37,10 @@ def path_of(request: HttpRequest) -> str:
 
 
 def _as_configured(address: str) -> str:
-    """With the prefix encoded as in the setting. Django decodes a request's path, and encodes it anew."""
+    """``address`` with its prefix percent-encoded exactly as in the setting.
+
+    Django decodes a request's path and encodes it anew, which may spell the prefix differently.
+    """
     prefix: str = settings.BANK_PREFIX
     start = re.match("/[^/?#]*" * prefix.count("/"), address)
     return prefix + address[start.end() :] if start and is_inside(start[0]) else address
@@ -71,7 +74,7 @@ def _paths(patterns: Iterable[Any], start: str) -> Iterator[str]:
 
 
 class UnderPrefix:
-    """ASGI middleware."""
+    """ASGI middleware that puts the prefix before the path of each request that lacks it."""
 
     def __init__(self, application: Any) -> None:
         self._application = application

@@ -229,7 +229,7 @@ class Channel(http.HTTPChannel):
         return super().getHost()  # a system call
 
     def setTimeout(self, period: int | None) -> int | None:
-        """Twisted would cancel the idle timer for each request, and start a new one. Here it runs on."""
+        """Keep the idle timer running, where Twisted would cancel it and start a new one for each request."""
         self._may_time_out = period is not None
         return super().setTimeout(period) if self._may_time_out else self.timeOut
 
@@ -242,7 +242,7 @@ class Channel(http.HTTPChannel):
         super().connectionLost(reason)
 
     def writeHeaders(self, version: bytes, code: bytes, reason: bytes, headers: Any) -> None:
-        """They leave together with the first piece of the body."""
+        """Hold the headers back, so that they are sent together with the first piece of the body."""
         lines = [b"%b: %b" % (name, value) for name, values in headers.getAllRawHeaders() for value in values]
         self._unsent_head = b"\r\n".join([b"%b %b %b" % (version, code, reason), *lines, b"\r\n"])
 
@@ -251,7 +251,10 @@ class Channel(http.HTTPChannel):
         write_now(self.transport, head + data)
 
     def writeSequence(self, iovec: Iterable[bytes]) -> None:
-        """For a stream. It must fill Twisted's buffer, since only then it waits and lets others run."""
+        """Write a piece of a streamed response through Twisted's buffer.
+
+        A stream must fill that buffer, since only then does it wait and let other tasks run.
+        """
         head, self._unsent_head = self._unsent_head, b""
         super().writeSequence([head, *iovec])
 
@@ -292,7 +295,7 @@ class Factory(http_protocol.HTTPFactory):
     protocol: Any = Channel
 
     def buildProtocol(self, addr: Any) -> Any:
-        """Daphne would put its own class of requests into the channel."""
+        """Build the channel as Twisted does. Daphne would give the channel its own request class."""
         return http.HTTPFactory.buildProtocol(self, addr)
 
     def acceptableProtocols(self) -> list[bytes]:
@@ -300,7 +303,7 @@ class Factory(http_protocol.HTTPFactory):
         return [b"http/1.1"]
 
     def log(self, request: Any) -> None:
-        """Twisted would format a line for an access log that Daphne discards."""
+        """Do nothing. Twisted would format a line for an access log that Daphne discards."""
 
 
 class Server(server.Server):
@@ -361,7 +364,10 @@ class Server(server.Server):
         return queue
 
     def _forget(self, protocol: Any, task: asyncio.Task[None]) -> None:
-        """Daphne keeps answered requests for up to a second. So many objects set off garbage collections."""
+        """Remove an answered request from Daphne's table of connections at once.
+
+        Daphne would keep it for up to a second, and that many live objects set off garbage collections.
+        """
         is_answered = isinstance(protocol, BoundedRequest) and protocol.finished
         if is_answered and not task.cancelled() and task.exception() is None:  # Daphne logs an exception
             self.connections.pop(protocol, None)
@@ -381,7 +387,7 @@ class CommandLine(cli.CommandLineInterface):
     """Why the server has stopped by itself."""
 
     def stop_once_deleted(self, folder: Path) -> None:
-        """Call this before ``run``."""
+        """Make the server stop when ``folder`` is deleted. Call this before ``run``."""
         held = bank_folder.HeldFolder(folder)
 
         async def watch() -> None:

@@ -97,7 +97,11 @@ class Writer:
         return write.future
 
     def _wake(self) -> None:
-        """Runs after the tasks that were ready together with the first write, so that theirs join it."""
+        """Wake the writer thread.
+
+        This runs after the other tasks that were ready at the first write, so that their writes share its
+        commit.
+        """
         with self._queue_changed:
             self._is_due = bool(self._waiting)
             self._queue_changed.notify()

@@ -23,7 +23,10 @@ PAGES_MAX: Final = 1_000
 
 
 class Checkpoints:
-    """For the connection that writes most. Asking the file for its size would slow each commit."""
+    """Decides when a checkpoint is due, for the connection that writes most.
+
+    It counts commits, rows and time, because asking the file for its size would slow each commit.
+    """
 
     def __init__(self) -> None:
         self._rows_then = self._commits = self._pages = 0
@@ -40,7 +43,10 @@ class Checkpoints:
 
 
 def checkpoint(database: sqlite3.Connection, path: Path) -> int:
-    """Returns the pages in the WAL. While another connection writes, does nothing and returns 0."""
+    """Checkpoint the WAL while holding the write lock, and return the number of pages in the WAL.
+
+    If another connection is writing, this does nothing and returns 0.
+    """
     # A connection cannot checkpoint inside its own transaction. The mode FULL would take the lock by itself,
     # but goes on without it if it is busy.
     with closing(sqlite3.connect(f"{path.absolute().as_uri()}?mode=rw", timeout=0, uri=True)) as lock:

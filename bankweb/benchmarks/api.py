@@ -123,7 +123,10 @@ def validate_request(body: dict[str, Any]) -> tuple[dict[str, Any], str]:
 
 
 def _require_possible_load(parameters: dict[str, Any], bank: str) -> None:
-    """Otherwise a bank would be started, only for the run to fail. A file is checked when it is stored."""
+    """Raise a Problem if the load does not suit the bank, so that no bank is started for a run that fails.
+
+    A file to replay is not checked here, but when it is stored.
+    """
     if "replay" in parameters or "redistribute" in parameters:
         return
     sizes = {name: parameters.get(name, default) for name, default in DEFAULT_BANK_SIZES.items()}
@@ -177,7 +180,7 @@ async def queue_benchmark(body: dict[str, Any], actor: str) -> Benchmark:
 
 
 async def queue_with_cautions(body: dict[str, Any], actor: str) -> tuple[Benchmark, outlook.Cautions]:
-    """The run, and what was foreseen before it could begin."""
+    """Validate and queue a run. Returns its row, and the cautions about its load on the live bank."""
     parameters, bank = await asyncio.to_thread(validate_request, body)
     if "replay" in parameters:
         parameters["replay"] = await asyncio.to_thread(
@@ -217,7 +220,10 @@ def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
 
 
 def plain_name(row: Mapping[str, Any]) -> str:
-    """A run's name. One that the site made up has the labels of the form, and the measured share across."""
+    """A run's name for display. A name that a user chose is returned unchanged.
+
+    A generated name is reworded with the labels of the form, and with the measured share across.
+    """
     name, parameters = str(row["name"]), row["parameters"]
     if name != name_of({}, parameters):
         return name

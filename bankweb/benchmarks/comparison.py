@@ -25,7 +25,7 @@ SET_BY_FILE: Final = (*WHO_PAYS, "duration_s", "warmup_s", "rate", "read_pct", "
 
 
 class Run:
-    """``row`` is the REST body of a run that has a rate."""
+    """One of the compared runs. ``row`` is its REST body, which must have a measured throughput."""
 
     def __init__(self, row: dict[str, Any]) -> None:
         self.id: int = row["id"]
@@ -42,7 +42,7 @@ class Run:
 
     @property
     def settings_without_effect(self) -> tuple[str, ...]:
-        """A result has a value for every parameter, also for those that its load has ignored."""
+        """The names of the parameters that this run's load ignored, although its result lists them."""
         if self.figures.replayed:
             return SET_BY_FILE
         length = ("duration_s",) if self.parameters.get("transactions") else ()
@@ -58,7 +58,10 @@ class Run:
 
     @property
     def answered_rate(self) -> float:
-        """Derived from the run's own rate if it can be, because the duration in its result is rounded."""
+        """The answered operations per second, including those that did not succeed.
+
+        It is derived from the throughput if possible, because the duration in the result is rounded.
+        """
         figures = self.figures
         succeeded = figures.committed + figures.reads
         return figures.throughput * (figures.answered / succeeded) if succeeded else figures.achieved_rate
@@ -93,7 +96,10 @@ def bank_name(bank: str) -> str:
 
 
 def unasked(rows: Sequence[dict[str, Any]]) -> list[int]:
-    """Of runs that are listed newest first, the first and the next few that had the same load."""
+    """The ids of the runs to compare while the user has selected none.
+
+    These are the newest run, and the next few that had the same load. ``rows`` must be newest first.
+    """
 
     def load_of(row: dict[str, Any]) -> dict[str, Any]:
         given = row["parameters"]
@@ -106,7 +112,7 @@ def unasked(rows: Sequence[dict[str, Any]]) -> list[int]:
 
 
 def is_comparable(run: Run, other: Run) -> bool:
-    """Whether the two did like work. Of two that were held to a rate, the waits can be compared."""
+    """Whether two runs did the same kind of work. Two runs at a fixed rate can be compared by latency."""
     if run.figures.was_held_back != other.figures.was_held_back:
         return False
     own_obstacles = {*_obstacles([run]), *_obstacles([other])}
@@ -115,7 +121,7 @@ def is_comparable(run: Run, other: Run) -> bool:
 
 
 def finding(runs: Sequence[Run]) -> Finding:
-    """What the ticked runs come to. A ratio is that of the fastest and the slowest."""
+    """The conclusion of comparing ``runs``: the ratio of the fastest to the slowest, or why none is given."""
     queues = tuple(
         f"Run {run.id} fell behind its {number(run.figures.requested_rate)} a second, "
         "so its waits include the time queued."
@@ -157,7 +163,7 @@ def _obstacles(runs: Sequence[Run]) -> Iterator[str]:
 
 
 def _ratio(fastest: Run, slowest: Run) -> tuple[str, ...]:
-    """A headline, and any notes on it."""
+    """A headline that compares the throughput of two runs, followed by any notes on it."""
     high, low = fastest.figures.throughput, slowest.figures.throughput
     if high <= low * NOISE_FACTOR:
         return (f"All did about {number(high)} operations a second",)

@@ -17,7 +17,7 @@ INTERVAL_MIN_S: Final = 0.3
 
 
 class Totals(NamedTuple):
-    """The counts in a report of progress, or between two."""
+    """The counts in a benchmark's report of progress, or the difference between two such reports."""
 
     seconds: float = 0.0
     succeeded: int = 0

@@ -22,14 +22,17 @@ EPOCHS: Final = 10
 
 
 async def begin_epochs(data: bytes, file_name: str, actor: str, **parameters: Any) -> Benchmark:
-    """Queue a replay of the file as it comes, on a private bank. A short file gets fewer epochs."""
+    """Store the uploaded file ``data``, and queue its replay in epochs on a private bank.
+
+    A short file gets fewer epochs.
+    """
     stored_name, trace = await asyncio.to_thread(replays.store_data, data, parameters)
     body = {"name": file_name[:NAME_MAX], "epochs": min(EPOCHS, trace.transfers), **parameters}
     return await queue_benchmark(body | {"replay": stored_name}, actor)
 
 
 def record_of(benchmark: int) -> Record | None:
-    """None until the run's first epoch is over. This function does blocking I/O."""
+    """The record of a replay in epochs; None until its first epoch is over. This does blocking I/O."""
     from consensus.benchmark.epochs.record import Record  # loads NumPy
 
     path = replays.record_path(benchmark)

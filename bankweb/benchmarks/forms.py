@@ -184,7 +184,7 @@ class BenchmarkForm(forms.Form):
 
     @property
     def load(self) -> list[Any]:
-        """The delay between clusters stands among the fields of a file instead."""
+        """The fields that define the load. The delay between clusters is shown with a file's fields."""
         return [self[name] for name in site_parameter_names(LOAD) if name != "cluster_delay"]
 
     @property
@@ -193,7 +193,7 @@ class BenchmarkForm(forms.Form):
 
     @property
     def epoch_terms(self) -> list[Any]:
-        """The fields of a replay in epochs, but for their number."""
+        """The fields of a replay in epochs, except the field for the number of epochs."""
         return self.group(site_parameter_names(EPOCHS)[1:])
 
     @property

@@ -33,7 +33,7 @@ class Marked(Protocol):
 
 @dataclass
 class Fault:
-    """Of a node, or of the link between two. The times are UNIX times.
+    """A fault of a node, or of the link between two nodes. The times are UNIX times.
 
     ``last_sign`` is when the node was last known to work, if the fault may have begun as early as that.
     """
@@ -53,7 +53,10 @@ class _Timeout(NamedTuple):
 
 
 class Marker(Listener):
-    """With ``marks_present``, it begins with the faults that the bank already has."""
+    """Marks the live bank's faults, elections and redistributions on the time series ``course``.
+
+    With ``marks_present``, it begins by marking the faults that the bank already has.
+    """
 
     def __init__(self, course: Marked, *, marks_plans: bool = True, marks_present: bool = True) -> None:
         self._course = course
@@ -132,7 +135,10 @@ class Marker(Listener):
             self._explain_timeout(node)
 
     def _explain_timeout(self, node: NodeId) -> None:
-        """The timeout and the fault come over different connections, and so in either order."""
+        """Date the fault of ``node`` back, if another node timed out on it before the site noticed the fault.
+
+        The site hears of the timeout and the fault over different connections, and so in either order.
+        """
         fault, timeout = self._newest_fault((node,)), self._timeouts.get(node)
         if fault and timeout and fault.last_sign <= timeout.at < fault.began:
             self._date_back(fault, max(fault.last_sign, timeout.silent_since))
@@ -141,7 +147,7 @@ class Marker(Listener):
         return next((fault for fault in reversed(self.faults) if fault.nodes == nodes), None)
 
     def _end_fault(self, nodes: tuple[NodeId, ...], at: float) -> bool:
-        """Returns whether there was one."""
+        """End the ongoing fault of a node or a link. Returns whether there was such a fault."""
         fault = self._newest_fault(nodes)
         if fault is None or fault.ended < math.inf:
             return False
@@ -154,7 +160,7 @@ class Marker(Listener):
         self._course.mark(at, "fault", fault.text)
 
     def _mark(self, subject: object, kind: MarkKind, text: str, at: float) -> bool:
-        """Returns whether it is news."""
+        """Add a mark, unless ``text`` repeats the last mark of ``subject``. Returns whether it was added."""
         if self._latest.get(subject) == text:
             return False
         self._latest[subject] = text
@@ -163,7 +169,10 @@ class Marker(Listener):
 
 
 def _time_of(event: dict[str, Any]) -> float:
-    """By the site's clock. A node's clock is corrected only if it is certain to differ."""
+    """The UNIX time of ``event`` by the site's clock.
+
+    A node's timestamp is corrected only if the node's clock is certain to differ from the site's.
+    """
     now, at_us = time.time(), event.get("ts")
     if at_us is None:
         return now

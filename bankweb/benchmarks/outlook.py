@@ -25,7 +25,11 @@ if TYPE_CHECKING:
 
 
 class Cautions(NamedTuple):
-    """In the options of the command: that many transfers will abort, and that another share will cross."""
+    """What to tell the user before a run, in sentences that name the options of ``manage.py bench``.
+
+    ``warning`` says that many transfers will abort. ``notice`` says that the share of transfers across
+    clusters will differ from the requested one.
+    """
 
     warning: str = ""
     notice: str = ""
@@ -41,7 +45,7 @@ async def cautions_for(parameters: Mapping[str, Any]) -> Cautions:
 
 
 async def on_live_bank(plan: Plan, parameters: Mapping[str, Any]) -> Plan:
-    """Correct ``plan``, which is that of a private bank."""
+    """Adapt the preview ``plan``, which was made for a private bank, to the live bank."""
     bank, load = topology(), build_options(parameters)
     sizes = {
         "clusters": len(bank.clusters),
@@ -82,7 +86,10 @@ async def _forecast(parameters: Mapping[str, Any]) -> tuple[Forecast, Trace | No
 
 
 def _operations_of_file(parameters: Mapping[str, Any]) -> tuple[list[Operation], Trace]:
-    """With the accounts that its names will get. This function does blocking I/O."""
+    """The operations of the file to replay, and its summary. This function does blocking I/O.
+
+    The names in the file are replaced by the accounts that they will get on the live bank.
+    """
     from consensus.benchmark.replay.trace import ParseOptions, prepare  # it imports NumPy
 
     accounts, book = topology().accounts, NameBook()  # without a folder, it stores nothing

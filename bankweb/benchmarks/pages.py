@@ -190,12 +190,18 @@ async def _runs_context(request: HttpRequest) -> dict[str, Any]:
 
 
 def _has_rate(row: dict[str, Any]) -> bool:
-    """A dry run has none, and that of a run with a redistribution would mix its phases."""
+    """Whether a run has a throughput that can be compared.
+
+    A dry run has none, and the throughput of a run with a redistribution would mix its phases.
+    """
     return row["throughput_tps"] is not None and not row["parameters"].get("redistribute")
 
 
 def _payoff_context(compared: Sequence[dict[str, Any]], tints: dict[int, int]) -> dict[str, Any]:
-    """The newest comparison of placements among these runs. On the live bank, runs affect each other."""
+    """The template context for the newest comparison of placements among the runs ``compared``.
+
+    Runs on the live bank are left out, because they affect each other.
+    """
     found = payoff.comparisons(
         row["result"] | {"tint": tints[row["id"]]} for row in compared if row["bank"] != SHOWN
     )
@@ -366,7 +372,7 @@ def _load_as_run(row: dict[str, Any]) -> Plan | None:
 
 
 def _version_of(row: dict[str, Any]) -> str:
-    """The release, and in a checkout the commit."""
+    """The release that a benchmark ran on, and the commit if it ran in a checkout."""
     release = (row["result"] or {}).get("about", {}).get("version")
     return ", commit ".join(filter(None, (release, row["commit"])))
 
@@ -418,7 +424,10 @@ async def compare(request: HttpRequest) -> HttpResponse:
 
 
 def shared_settings(rows: Sequence[dict[str, Any]]) -> set[str]:
-    """The phrases that all made-up names have in common, unless they are all that one of them has."""
+    """The phrases that all generated names of these runs have in common.
+
+    The result is empty if one of the names consists of nothing but these phrases.
+    """
     names = [set(plain_name(row).split(", ")) for row in rows if plain_name(row) != row["name"]]
     shared = set.intersection(*names) if names else set()
     return set() if shared in names else shared
@@ -439,7 +448,7 @@ def title(row: dict[str, Any], left_out: Collection[str] = ()) -> str:
 
 
 def _short_title(row: dict[str, Any]) -> str:
-    """For a column's head and a legend. The list above them has the whole title."""
+    """A run's title for a column's head or a legend: "Run 7" if the whole title is too long."""
     whole = title(row)
     return whole if len(whole) <= SHORT_TITLE_MAX else f"Run {row['id']}"
 

@@ -79,7 +79,7 @@ def store_and_parse(text: str, parameters: dict[str, Any] | None = None) -> tupl
 
 
 def store_data(data: bytes, parameters: dict[str, Any]) -> tuple[str, Trace]:
-    """:func:`store_and_parse` for a file as it comes."""
+    """Like :func:`store_and_parse`, but takes the file's bytes as they were uploaded."""
     name = f"{hashlib.sha256(data).hexdigest()[:16]}.csv"
     stored_path = path(name)
     stored_path.parent.mkdir(parents=True, exist_ok=True)

@@ -51,7 +51,7 @@ class Conductor(Protocol):
     async def require_possible(self) -> None: ...
 
     async def conduct(self, course: Course) -> Gain:
-        """The load may end when this returns."""
+        """Redistribute while the load runs, and return what that gained. The load may then end."""
 
     def on_progress(self, progress: Mapping[str, Any]) -> dict[str, Any]:
         """Returns the member ``redistribute`` of the run's progress."""
@@ -188,7 +188,7 @@ def _add_gain(result: dict[str, Any], gain: Gain) -> None:
 
 
 def places_accounts(row: Benchmark) -> bool:
-    """A replay in epochs moves accounts by itself, among all clusters."""
+    """Whether a run moves accounts of the live bank, as a replay in epochs does among all clusters."""
     return row.bank == SHOWN and bool(row.parameters.get("epochs"))
 
 

@@ -38,7 +38,10 @@ _DEEDS: Final = {
 
 
 def deed_of(action: Action) -> str:
-    """What follows the actor's name. A rarer command stands as it is logged; the admin has its arguments."""
+    """What an action did, as a phrase that follows the actor's name.
+
+    A rare command is shown under its logged name, without its arguments. The Django admin shows those.
+    """
     if action.command in NODE_ACTIONS:
         return f"used “{action.command}” on n{action.arguments.get('node', '?')}"
     deed = _DEEDS.get(action.command, f"used “{action.command}”")
@@ -46,6 +49,9 @@ def deed_of(action: Action) -> str:
 
 
 def remark_on(action: Action) -> str:
-    """The result, unless the deed implies it. An action that was cut off halfway keeps the result "begun"."""
+    """The result of an action, or "" if the phrase of :func:`deed_of` implies it.
+
+    An action that was cut off halfway keeps the result "begun".
+    """
     implied = {"ok", "planned", "begun"} if deed_of(action).startswith("began") else {"ok", "planned"}
     return "" if action.result in implied else action.result

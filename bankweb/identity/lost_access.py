@@ -31,7 +31,10 @@ def watch() -> None:
 
 
 def _before_change(update_fields: frozenset[str] | None, **_: Any) -> None:
-    """Catch a role that was lost unnoticed, under an earlier release or in the database itself."""
+    """Before a change that may give a role, end the tokens and sessions of people who have none.
+
+    A role may have been lost unnoticed, under an earlier release or by an edit in the database itself.
+    """
     if update_fields != frozenset({"last_login"}):
         _end_access_without_role()
 

@@ -68,7 +68,7 @@ async def sign_out(request: HttpRequest) -> HttpResponse:
 
 
 def _without_token(path: str) -> tuple[str, bool]:
-    """Also whether it had one."""
+    """``path`` without the query parameter ``token``, and whether it had that parameter."""
     url = urlsplit(path)
     query = QueryDict(url.query, mutable=True)
     if query.pop("token", None) is None:

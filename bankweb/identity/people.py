@@ -72,7 +72,7 @@ class ChangeForm(forms.Form):
 
 
 def _awaits_password(user: Any) -> bool:
-    """As a user does who has come back with a restore."""
+    """Whether ``user`` is inactive and has no password, like a user whom a restore has brought back."""
     return not user.is_active and not user.has_usable_password()
 
 

@@ -42,7 +42,11 @@ class Submission(NamedTuple):
     answer: asyncio.Task[Answer]
 
     def is_repeated_with(self, cookie: str) -> bool:
-        """An error may be over by now, and a view that forbids storing its answer knows repeats by itself."""
+        """Whether the same form, sent again with ``cookie``, is a repeat that gets this submission's answer.
+
+        An error is not reused, because its cause may be over by now. Nor is an answer marked ``no-store``,
+        because such a view recognises repeats by itself.
+        """
         if not self.answer.done():
             return True
         if cookie != self.cookie or self.answer.cancelled() or self.answer.exception():
@@ -106,7 +110,10 @@ def _is_redirect(response: HttpResponse) -> bool:
 
 
 def _digest(request: HttpRequest) -> bytes:
-    """Who sends what. The CSRF token is left out, since it differs each time that a form is drawn."""
+    """A hash of a request's sender, URL, fields and files.
+
+    The CSRF token is left out, since it differs each time that a form is drawn.
+    """
     fields = [field for field in request.POST.lists() if field[0] != "csrfmiddlewaretoken"]
     parts = [request.session.session_key, request.actor, request.get_full_path(), fields]
     digest = hashlib.sha256(repr([*parts, "HX-Request" in request.headers]).encode())
@@ -120,7 +127,10 @@ def _digest(request: HttpRequest) -> bytes:
 
 
 def _copy(response: HttpResponse, nonce: str, request: HttpRequest) -> HttpResponse:
-    """The outer middlewares change a response, so each request gets its own."""
+    """A copy of ``response`` for ``request``, with that request's nonce in place of ``nonce``.
+
+    Each request needs its own copy, because the outer middlewares change a response.
+    """
     copy = deepcopy(response)
     if nonce:
         copy.content = copy.content.replace(nonce.encode(), str(get_nonce(request)).encode())

@@ -21,7 +21,11 @@ _QUOTED: Final = re.compile(rf'({_STRING})(?:; *[a-z*][a-z0-9_.*-]*(?:=(?:{_STRI
 
 
 def header_of(request: ASGIRequest) -> str | None:
-    """Django would join a doubled header into another key, and a similar header would protect nothing."""
+    """The value of the request's Idempotency-Key header, or None.
+
+    A doubled header is refused, because Django would join its values into a different key. A header with a
+    similar name in its place is refused too, because it would not prevent a second payment.
+    """
     similar = [(name, value) for name, value in request.scope["headers"] if SIMILAR_NAME in name]
     values: list[bytes] = [value for name, value in similar if name == b"idempotency-key"]
     if len(values) > 1:

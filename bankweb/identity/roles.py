@@ -90,7 +90,7 @@ def changed_by_admins(view: Any) -> Any:
 
 
 def is_admin(request: Any) -> bool:
-    """For a view in which the data decides whether an operator will do."""
+    """Whether the request's user is an admin. For views whose required role depends on the request's data."""
     return bool(request.role == Role.ADMIN)
 
 

@@ -23,7 +23,7 @@ class Cell(NamedTuple):
 
     @property
     def values(self) -> tuple[int | str, int | str | None]:
-        """Neighbouring replicas in which these are equal are drawn as one."""
+        """The required and the found value. Neighbouring replicas with equal values are drawn as one."""
         return self.required, self.found
 
 
@@ -35,7 +35,10 @@ class Line(NamedTuple):
 
 
 def blank(test_set: TestSet, still: Still) -> tuple[Line, ...]:
-    """The lines for the transfer of ``still`` and for its two accounts."""
+    """The lines of a case that has not run yet, with only the required values.
+
+    One line is for the transfer that ``still`` pictures, and one for each of its two accounts.
+    """
     topology, _ = Sizes().topology_for(test_set)
     sizes = Sizes.of(topology)
     oracle = Oracle(sizes.clusters, sizes.nodes, sizes.accounts, topology.initial_balance)
@@ -49,7 +52,10 @@ def blank(test_set: TestSet, still: Still) -> tuple[Line, ...]:
 
 
 def filled(lines: tuple[Line, ...], step: Step | None, balances: Mapping[str, Any]) -> tuple[Line, ...]:
-    """``step`` is how the transfer ended, and ``balances`` are those of the set's report."""
+    """``lines`` with the values that the run found.
+
+    ``step`` says how the transfer ended, and ``balances`` come from the test set's report.
+    """
 
     def fill(account: int, cell: Cell) -> Cell:
         if account:

@@ -56,7 +56,10 @@ def _of_verification(result: dict[str, Any]) -> list[Finding]:
 
 
 def _of_simulation(result: dict[str, Any]) -> list[Finding]:
-    """A seed stops at its first violation, so nothing is known then about the other invariants."""
+    """The findings of a simulation: its violated invariants if there are any, otherwise those that held.
+
+    A seed stops at its first violation, so nothing is known then about the other invariants.
+    """
     if broken := Counter(failure["invariant"] for failure in result["failures"]):
         return [
             Finding(name.capitalize(), f"in {count:,} of {result['seeds']:,} runs", False)
@@ -99,7 +102,7 @@ def fault_count(run: VerdictDetail) -> int:
 
 
 def simulated_faults(run: VerdictDetail) -> Counter[str]:
-    """The faults of all seeds, by the look of their family."""
+    """Counts the faults of all seeds by family. The keys are the families' names in the style sheet."""
     counts: Counter[str] = Counter()
     for seed in (run.result or {}).get("runs", ()):
         for kind, count in seed["coverage"]["faults"].items():

@@ -161,7 +161,7 @@ def _percent_done(run: VerdictDetail) -> int | None:
 
 
 async def _checked(run: VerdictDetail) -> dict[str, Any]:
-    """What was checked, and under which faults."""
+    """The template context that shows what a run has checked, and under which faults."""
     layout = findings.fault_layout(run)
     if layout and run.kind == VERIFY:
         counts = {family.look: count for family, count in layout["legend"]}

@@ -26,10 +26,11 @@ _KINDS: Final = (
 
 
 def shelf() -> dict[str, Any]:
-    """A story's ``scenario`` is the address of its counterpart on real processes.
+    """The chapters, stories, exercises and puzzles of Learn.
 
-    One with a ``graph``, which is JSON for its card, plays on the page of the partitioner by hand.
-    An exercise that ``shows_disks`` opens with memory beside disk, and not in *Messages*.
+    A story's ``scenario`` is the address of its counterpart on real processes. A story with a ``graph``
+    (JSON, for its card) plays on the page where the partitioner is stepped by hand. An exercise with
+    ``shows_disks`` opens in the view of memory and disk, and not in *Messages*.
     """
     listed: list[dict[str, Any]] = [
         msgspec.to_builtins(story, str_keys=True)
@@ -81,7 +82,7 @@ def _chapter_of(exercise: Exercise) -> str:
 
 
 def with_leads(offered: dict[str, Any]) -> dict[str, Any]:
-    """Give each story, exercise and puzzle the ``lead`` to the next: a button's words, and a link."""
+    """Give each story, exercise and puzzle a ``lead``: the label and link of a button to the next one."""
     path = [
         (entry, kind, entry.get("query", "") + (entry.get("link") or f"#{field}={entry['name']}"))
         for chapter in offered["chapters"]

@@ -88,7 +88,7 @@ async def beats(request: HttpRequest) -> HttpResponse:
 
 @require_safe
 async def board_beats(request: HttpRequest) -> HttpResponse:
-    """``/lab/step/board/``: the same for a board, which has a beat for each move from ``first`` on."""
+    """``/lab/step/board/``: the beats of a board as JSON, one for each move from ``first`` on."""
     board, moves = _parse_board(request.GET), _parse_moves(request.GET)[:MOVES_MAX]
     first = request.GET.get("first", "")[:3]
     answer: dict[str, Any] = {"beats": []}

@@ -106,7 +106,10 @@ class Player:
             return self._new_child()
 
     def _new_child(self) -> socket.socket:
-        """A subprocess that has gone is replaced. If it goes just now, the connection is a closed one."""
+        """Ask the subprocess for a new child, and return a socket that is connected to the child.
+
+        A subprocess that has exited is replaced. If it exits just now, the returned connection is closed.
+        """
         ours, theirs = socket.socketpair()
         ours.settimeout(TIMEOUT_S)
         with theirs, self._lock:

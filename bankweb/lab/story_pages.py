@@ -62,7 +62,10 @@ async def scenario(request: HttpRequest, name: str) -> HttpResponse:
 
 
 def _still(definition: Scenario, bank: Topology) -> dict[str, Any]:
-    """The first victims, and the first transfer if they are in its clusters and no account moves."""
+    """The context of a scenario's preview picture: the nodes that fail first, and the first transfer.
+
+    The transfer is left out if accounts move, or if one of those nodes is outside the transfer's clusters.
+    """
     down = dict.fromkeys(_first_victims(definition), "will fail")
     transfer = next((step.transfer for step in definition.steps if step.transfer), None)
     if not transfer or any(step.move or step.reshard for step in definition.steps):

@@ -81,7 +81,10 @@ def layout_of_schedule(
 def layout_of_verify_run(
     faults: Iterable[dict[str, Any]], now_s: float, commits: Commits = ((), 0.0)
 ) -> dict[str, Any]:
-    """``faults`` has an entry for each beginning and each end. One that has not ended lasts to ``now_s``."""
+    """Lay out the faults of a verification. A fault that has not ended lasts to ``now_s``.
+
+    ``faults`` has one entry for the beginning of each fault, and one for its end.
+    """
     begun: dict[tuple[str, str], float] = {}
     bars = []
     besides: Counter[str] = Counter()
@@ -107,7 +110,10 @@ def _lane_of(fault: dict[str, Any]) -> str:
 def _layout(
     bars: list[Bar], clusters: Sequence[Sequence[int]], commits: Commits = ((), 0.0)
 ) -> dict[str, Any]:
-    """``groups`` has each cluster's number and lanes. Lanes outside the clusters have the number 0."""
+    """The template context of a time line with the faults ``bars``.
+
+    Its key ``groups`` has each cluster's number and lanes. Lanes outside the clusters have the number 0.
+    """
     bars = sorted(bars, key=lambda bar: bar.begin)
     counts, counted_s = commits
     end_s = max([counted_s, *(bar.end for bar in bars)]) or 1.0
@@ -188,7 +194,10 @@ def _disjoint(bars: list[Bar]) -> list[Bar]:
 
 
 def _lane(overlapping: list[Bar], end_s: float, is_crowded: bool) -> list[dict[str, Any]]:
-    """A label stands in its bar, or else after it. It is left out where the next bar leaves no room."""
+    """The positions and labels of the bars in one lane.
+
+    A label stands in its bar, or else after it. It is left out where the next bar leaves no room.
+    """
     bars = _disjoint(overlapping)
     starts = [round(min(100 - BAR_WIDTH_MIN, 100 * bar.begin / end_s), 2) for bar in bars]
     drawn = []

@@ -9,5 +9,8 @@ FOLDER: Final = "images/diagrams"
 
 
 def picture_of(source: str) -> str:
-    """Its path in ``docs/``. The name is a digest, so a changed diagram never gets an old picture."""
+    """The path in ``docs/`` of the picture of the Mermaid diagram ``source``.
+
+    The file's name is a digest of ``source``, so a changed diagram never gets an old picture.
+    """
     return f"{FOLDER}/{sha256(source.encode()).hexdigest()[:12]}.svg"

@@ -217,7 +217,10 @@ class Atomic:
 
 
 def with_next_convoys(outcomes: Sequence[dict[str, Any]]) -> Iterator[dict[str, Any]]:
-    """Give each of a participant's outcomes the ``number`` of its coordinator's next committed convoy."""
+    """Add ``next_convoy`` to each of a participant's outcomes.
+
+    It is the ``number`` of the next committed convoy that has the same coordinator, or None.
+    """
     next_convoys: dict[ClusterId, int] = {}
     for row in sorted(outcomes, key=itemgetter("number"), reverse=True):
         yield row | {"next_convoy": next_convoys.get(row["coordinator"])}

@@ -30,7 +30,7 @@ class Link(NamedTuple):
 
 
 class Entry(NamedTuple):
-    """An entry of the bar. It opens the first of its links."""
+    """An entry of the navigation bar. It opens the first of its links."""
 
     words: str
     links: tuple[Link, ...]
@@ -77,7 +77,10 @@ _PLACES: Final = {
 
 
 def place_of(page: str) -> dict[str, Any]:
-    """``here`` and ``here_link`` for a URL name. A view may pass those of another page."""
+    """The entry (``here``) and link (``here_link``) of the navigation that belong to the URL name ``page``.
+
+    A view may put those of another page into its context.
+    """
     entry, link = _PLACES.get(page, (None, None))
     return {"here": entry, "here_link": link}
 

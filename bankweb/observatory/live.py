@@ -257,7 +257,7 @@ class LiveFeed(Listener):
 
     @contextmanager
     def followed_by(self, follower: Callable[[list[dict[str, Any]]], None]) -> Iterator[None]:
-        """Meanwhile, ``follower`` gets the events that lead on from the present ``state``."""
+        """Within the ``with`` block, pass ``follower`` all events that come after the present ``state``."""
         self._followers.append(follower)
         try:
             yield

@@ -49,7 +49,10 @@ def _to_datetime(time_us: int) -> datetime:
 
 
 def drawn_as_hit(label: labels.Label) -> list[int]:
-    """Many nodes that were down in turn would look like a dead bank, so each cluster shows one."""
+    """The nodes to draw as down in a recording's picture.
+
+    Many nodes that were down in turn would look like a dead bank, so then each cluster shows at most one.
+    """
     if len(label.hit) <= len(label.clusters):
         return label.hit
     return [min(hit) for nodes in label.clusters if (hit := set(nodes).intersection(label.hit))]
@@ -206,7 +209,7 @@ async def delete(request: HttpRequest, recording: str) -> HttpResponse:
 
 
 def _name_of(recording: str) -> str:
-    """As the list shows it. A recording that cannot be read has no name."""
+    """A recording's name as the list shows it, in quotes; "The recording" if it cannot be read."""
     with contextlib.suppress(TraceError):
         if path := recordings.find(recording):
             return f"“{without_ids(recording_summaries.read_summary(path).name)}”"

@@ -241,7 +241,10 @@ async def _claim_and_reset(actor: str, scenario: str, forget_keys: ForgetKeys | 
 
 
 async def _revive_processes() -> None:
-    """A node that does not come back in time misses the reset, as one on another host would."""
+    """Bring back the killed and paused nodes before a reset, and wait for them to connect.
+
+    A node that does not come back in time misses the reset, as one on another host would.
+    """
     endings = {
         node: ENDING[state] for node in connections().nodes if (state := processes.state(node)) in ENDING
     }
@@ -254,7 +257,10 @@ async def _revive_processes() -> None:
 
 
 def _should_connect(node: NodeId) -> bool:
-    """A process that is down for no reason has just been restarted."""
+    """Whether the node's process runs or is starting, so that the node can be expected to connect.
+
+    A process that is ``down`` without a recorded reason has just been restarted.
+    """
     state = processes.state(node)
     return state == "running" or (state == "down" and not processes.reason(node))
 
@@ -285,7 +291,10 @@ async def _confirm_reset(begin: Callable[[], Awaitable[None]]) -> None:
 
 
 class SealsLeftBehind(Listener):
-    """Finishes a reset that the site has not, and frees the nodes of any command that came to nothing."""
+    """Deals with nodes that stay sealed after a reset or a restore was interrupted.
+
+    It completes a reset that the site left unfinished, and unseals the nodes if the command had no effect.
+    """
 
     def __init__(self) -> None:
         self._task: asyncio.Task[None] | None = None

@@ -16,7 +16,10 @@ from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId
 
 
 def reported() -> Births:
-    """Empty until the bank opens accounts. Every node's list is the beginning of the newest one."""
+    """The newest list of births that a node has reported; empty until the bank opens accounts.
+
+    The list of every other node is a prefix of the newest one.
+    """
     statuses, present = [view.status for view in connections().nodes.values()], connections().incarnation
     known = [births_in(status) for status in statuses if status.get("incarnation") == present]
     return max(known, key=lambda births: births[-1:], default=())
@@ -28,7 +31,10 @@ def last_account() -> AccountId:
 
 
 async def fresh_last_account(at_least: AccountId = ACCOUNTS_MAX) -> AccountId:
-    """Unless the reports have ``at_least`` accounts already, a node of each cluster is asked first."""
+    """The bank's highest account.
+
+    If the reports show fewer than ``at_least``, each cluster is asked first.
+    """
     if last_account() < at_least:
         await asyncio.gather(*map(_ask, topology().cluster_by_id))
     return last_account()

@@ -152,7 +152,10 @@ def _handshake_refusal(headers: dict[bytes, bytes]) -> str:
 
 
 def _bank_in(message: object) -> str:
-    """A report names the bank too, because the node or the site may learn the identity after the hello."""
+    """The identity of the bank that a node's hello or report names; otherwise "".
+
+    Reports count too, because the node or the site may learn the identity after the hello.
+    """
     if isinstance(message, Hello):
         return message.affiliation.bank
     return str(message.status.get("bank", "")) if isinstance(message, Telemetry) else ""

@@ -50,7 +50,10 @@ def troubles() -> list[Trouble]:
 
 
 def history_warnings() -> list[str]:
-    """These stop nothing, so readiness and :data:`CHECK` leave them out."""
+    """Warnings about nodes that cannot store their whole history of transfers.
+
+    Payments go on regardless, so the readiness check and :data:`CHECK` leave these warnings out.
+    """
     views = connections().nodes.items()
     histories = {node: view.status.get("history", {}) for node, view in views if connections().is_up(node)}
     warnings = [

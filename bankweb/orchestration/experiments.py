@@ -183,7 +183,10 @@ class Experiments:
             _emit_event("begin", experiment)
 
     async def watch_commands(self) -> None:
-        """Shell commands do not tell the site. Runs until cancelled."""
+        """Poll for shell commands that take or release the bank, since they do not tell the site.
+
+        Runs until cancelled.
+        """
         while True:
             self.look_for_commands()
             await asyncio.sleep(2 * POLL_S)

@@ -43,7 +43,7 @@ def links() -> list[FaultyLink]:
 
 
 def links_of(cluster: ClusterId) -> list[FaultyLink]:
-    """Those from or to one of its nodes."""
+    """The faulty links from or to a node of ``cluster``."""
     members = topology().cluster_by_id[cluster].members
     return [link for link in links() if link.source in members or link.target in members]
 

@@ -55,7 +55,7 @@ def can_add() -> bool:
 
 
 def progress() -> str | None:
-    """What the adding does, as of the last ``processes.refresh``; None if none is at work."""
+    """The current step of adding a cluster, as of the last ``processes.refresh``; None if there is none."""
     status = processes.growth()
     return (status and status.step) or None
 

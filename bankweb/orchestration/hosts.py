@@ -52,7 +52,7 @@ def sealed_nodes() -> dict[NodeId, str]:
 
 
 def unfinished_change() -> str:
-    """What the supervisor does to the clusters, or why that has stopped; otherwise ""."""
+    """The supervisor's current step in adding a cluster, or why it has stopped; otherwise ""."""
     status = processes.growth()
     if status is None or not status.cluster:
         return ""

@@ -129,7 +129,10 @@ class NodeConnections:
                 listener.on_topology()
 
     def follow_topology_soon(self) -> None:
-        """A node has said something that the site's topology does not explain."""
+        """Run :meth:`follow_topology` in the background, unless it is running or has just run.
+
+        Call this when a node has said something that does not fit the site's topology.
+        """
 
         async def follow() -> None:
             await self.follow_topology()
@@ -167,7 +170,7 @@ class NodeConnections:
 
     @property
     def incarnation(self) -> int:
-        """The highest one that a node has reported."""
+        """The highest incarnation that a node has reported."""
         return max(int(view.status.get("incarnation") or 0) for view in self.nodes.values())
 
     def is_up(self, node: NodeId) -> bool:

@@ -81,7 +81,10 @@ def cluster_row(cluster: Cluster) -> schemas.Cluster:
 
 
 def bank_identity() -> str | None:
-    """The site's client may not have dialled a node yet, and then the nodes' reports must tell."""
+    """The bank's identity; "" if it has none, and None if no node has reported yet.
+
+    Until the site's client has dialled a node, the identity is taken from the nodes' reports.
+    """
     if connections().identity.name:
         return connections().identity.name
     reported = [str(view.status.get("bank", "")) for view in connections().nodes.values() if view.status]

@@ -75,7 +75,10 @@ async def reset(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 async def start_over(request: HttpRequest) -> HttpResponse:
-    """The site stops after this answer, so it cannot redirect. The page reloads when the site is back."""
+    """Replace the live bank by a new one, and show a page that reloads when the site is back.
+
+    The site stops after this answer, so it cannot redirect.
+    """
     is_from_htmx = bool(request.headers.get("HX-Request"))
     try:
         await starting_over.start_over(actor_of(request), request.POST.get("start_over", ""))

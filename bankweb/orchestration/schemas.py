@@ -24,7 +24,7 @@ class _NodeInBrief(Body):
 if TYPE_CHECKING:
 
     class _NodeWithFigures(_NodeInBrief):
-        """mypy cannot read ``FIGURES``. These are the ones that the site's code uses by name."""
+        """For mypy, which cannot read ``FIGURES``: the figures that the site's code uses by name."""
 
         watermark: int
         applied: int

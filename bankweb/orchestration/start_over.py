@@ -35,7 +35,7 @@ def droppable() -> tuple[ClusterId, ...]:
 
 
 async def start_over(actor: str, bank: str) -> NewBank:
-    """``bank`` must be the present identity. When this returns, the nodes of that bank are dead."""
+    """Replace the live bank, whose identity must be ``bank``. When this returns, its nodes are dead."""
     if not processes.has_supervisor():
         raise Problem("conflict", _NO_SUPERVISOR)
     for title, is_in_progress in background_work.items():

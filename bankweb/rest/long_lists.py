@@ -27,7 +27,7 @@ class LongList:
         self._file.close()
 
     async def fill(self, pages: AsyncIterable[Sequence[Body]]) -> None:
-        """Replaces what it holds."""
+        """Write the items of ``pages`` to the temporary file, in place of any earlier items."""
         self._file.seek(0)
         self._file.truncate()
         async for page in pages:

@@ -175,7 +175,7 @@ def brief(value: Any) -> str:
 
 
 def to_response(problem: Problem, request: HttpRequest | None = None) -> HttpResponse:
-    """With ``request``, the error of a payment says how to retry."""
+    """The HTTP response for ``problem``. With ``request``, the error of a payment says how to retry."""
     document = problem.document()
     if request is not None and document.retry is UNSET:
         document.retry = retry.after_error(request, problem.status) or UNSET

@@ -37,7 +37,7 @@ _ENDS_OF_A_BULK: Final = NEVER_LEARNED | {RESTORED, RESET, OTHER_BANK, RESUMED, 
 
 
 def after_outcome(outcome: str, reason: str | None, *, has_key: bool, is_item: bool) -> Retry:
-    """For one transaction. ``is_item`` says that it is part of a batch."""
+    """The ``retry`` for the outcome of one transaction. ``is_item`` says that it is part of a batch."""
     if outcome == ABORTED:
         return NEW_KEY if reason in WORTH_ANOTHER_TRY else NO
     if outcome == REFUSED and is_item:  # its batch keeps the key, and would repeat the refusal
@@ -50,7 +50,10 @@ def after_outcome(outcome: str, reason: str | None, *, has_key: bool, is_item: b
 
 
 def after_batch(items: Iterable[Retry]) -> Retry:
-    """Never a new key, under which the committed items would be paid again."""
+    """The ``retry`` of a whole batch, from those of its items.
+
+    It is never a new key, under which the committed items would be paid again.
+    """
     return SAME_KEY if SAME_KEY in items else NO
 
 
@@ -60,7 +63,10 @@ def after_bulk(reason: str | None, *, is_running: bool, has_work_left: bool) -> 
 
 
 def after_error(request: HttpRequest, status: int) -> Retry | None:
-    """None for a request that cannot pay. Without a key, only a 503 proves that nothing was paid."""
+    """The ``retry`` of an error response; None for a request that cannot pay.
+
+    Without a key, only a 503 proves that nothing was paid.
+    """
     if request.method != "POST" or f"{request.path_info.rstrip('/')}/" not in settings.PAYING_PATHS:
         return None
     if status == HTTPStatus.SERVICE_UNAVAILABLE:

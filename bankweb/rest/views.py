@@ -38,7 +38,11 @@ class BankView(APIView):
 
     @property
     def head(self) -> Any:
-        """Django would store this on the view. That cycle leaves each request to the garbage collector."""
+        """Answer HEAD with the handler for GET.
+
+        Django would store that method on the view, a reference cycle that only the garbage collector can
+        free.
+        """
         return self.get
 
     async def dispatch(self, request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:

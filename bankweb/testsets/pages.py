@@ -243,13 +243,19 @@ async def _context(run: Run) -> dict[str, Any]:
 
 
 def _subject(course_set: TestSet, run: Run) -> str:
-    """The live bank keeps its size, so there a set that needs a larger one tests something else."""
+    """What one of the course's sets tests; "" if the live bank's size does not suit the set.
+
+    The live bank keeps its size, so a set that needs a larger bank tests something else on it.
+    """
     is_as_written = not run.on_show or stills.is_written_for(course_set, files.Sizes.at_first(run.topology))
     return stills.SUBJECTS[course_set.number] if is_as_written else ""
 
 
 def _outlines(run: Run, is_course: bool) -> list[tuple[FinishedSet, str, Outline, str, stills.Still | None]]:
-    """A still is drawn from the file, so only a set that went as planned gets one."""
+    """For each set that has run: the set, its state, its outline, its subject and its picture (still).
+
+    The picture is drawn from the file, so only a set that went as planned gets one.
+    """
     return [
         (
             finished,

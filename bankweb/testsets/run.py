@@ -113,14 +113,14 @@ class Run:
 
     @property
     def verdict(self) -> Verdict | None:
-        """None until the last set is over."""
+        """The verdict on all sets of the run; None until the last set is over."""
         if self.upcoming is not None:
             return None
         return Verdict.of((each.test_set.number, each.deviations) for each in self.finished_sets)
 
     @property
     def marks(self) -> list[tuple[int, str]]:
-        """The number and the state of each set, or of none if they are too many to show."""
+        """The number and the state of each set; an empty list if the sets are too many to show."""
         if len(self.sets) > MARKS_MAX:
             return []
         states = [

@@ -52,7 +52,10 @@ def _stalled(topology: Topology, up: set[int]) -> list[int]:
 
 
 def story(commands: Iterable[Command], report: SetReport, topology: Topology) -> Iterator[str]:
-    """The nodes absent at the start, then each command. Both say where a majority is lost or regained."""
+    """Yield a phrase for the nodes that are down at the start of a set, and then one for each command.
+
+    A phrase also says if a cluster loses or regains its majority.
+    """
     up = set(report.live)
     before = _stalled(topology, up)
     names = [f"n{node}" for node in topology.nodes if node not in up]

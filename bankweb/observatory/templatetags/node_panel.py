@@ -14,7 +14,7 @@ register = template.Library()
 
 @register.simple_tag
 def node_actions(state: str) -> list[NodeAction]:
-    """The action that brings back a node in this ``state`` is the first."""
+    """The actions to offer for a node in ``state``. The action that brings the node back comes first."""
     remedy = ENDING.get("killed" if state == "down" else state)
     offered = [action for name, action in NODE_ACTIONS.items() if processes.is_offered(name)]
     return sorted(offered, key=lambda action: (action != remedy, not action.begins))

@@ -51,7 +51,7 @@ def moment(at: datetime | str, form: str = "M j, H:i:s") -> SafeString:
 
 @register.simple_tag
 def dated(at: datetime) -> SafeString:
-    """A moment that may be years ago."""
+    """A time with its full date, for a moment that may be years ago."""
     return moment(at, "Y-m-d H:i:s")
 
 
@@ -119,7 +119,7 @@ def miniature(
 
 @register.filter
 def example_clusters(count: int) -> list[tuple[int, list[range]]]:
-    """So many clusters of three, as ``partials/still.html`` takes them."""
+    """``count`` clusters of three nodes each, in the form that ``partials/still.html`` takes."""
     return [(index + 1, [range(3 * index + 1, 3 * index + 4)]) for index in range(count)]
 
 

@@ -41,7 +41,10 @@ def rate(per_second: object) -> str:
 
 @register.filter
 def milliseconds(latency: object) -> str:
-    """Rounded as by the command and in reports. ``floatformat`` rounds 27.185 the other way."""
+    """A latency with two decimals, rounded as in the command's output and in reports.
+
+    Django's ``floatformat`` would round 27.185 the other way.
+    """
     return f"{latency:,.2f}" if isinstance(latency, int | float) else "\N{EN DASH}"
 
 

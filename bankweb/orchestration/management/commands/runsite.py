@@ -51,7 +51,10 @@ def is_migrated() -> bool:
 
 
 def migrate() -> None:
-    """All or nothing. Django may commit a migration before it records it, and then fails to repeat it."""
+    """Apply all migrations in one database transaction.
+
+    Otherwise Django may commit a migration and be killed before recording it, and then fail to repeat it.
+    """
     with connection.constraint_checks_disabled(), transaction.atomic():  # SQLite needs this order
         if connection.vendor == "postgresql":  # it alters no table whose checks are pending
             connection.cursor().execute("SET CONSTRAINTS ALL IMMEDIATE")
@@ -125,7 +128,10 @@ def _endpoint(host: str, port: int) -> str:
 
 
 def _socket_endpoint(path: str) -> str:
-    """Only for this user. By the lock file, Twisted knows that it may replace the socket of a killed site."""
+    """Twisted's description of a Unix socket at ``path`` that only this user can open.
+
+    By the lock file, Twisted knows that it may replace the socket of a killed site.
+    """
     from twisted.internet.endpoints import quoteStringArgument
 
     return f"unix:address={quoteStringArgument(path)}:mode=600:lockfile=1"
@@ -144,7 +150,10 @@ def _check_deployment() -> None:
 
 
 def _check_encoding() -> None:
-    """In another encoding, PostgreSQL refuses some references and names, or counts their length in bytes."""
+    """Raise ImproperlyConfigured if a PostgreSQL database is not encoded in UTF-8.
+
+    In another encoding, PostgreSQL refuses some references and names, or counts their length in bytes.
+    """
     if connection.vendor != "postgresql":
         return
     with connection.cursor() as cursor:
