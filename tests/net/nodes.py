@@ -102,8 +102,10 @@ class StubNode:
         nodes = tuple(Node(id, "127.0.0.1", 0) for id in (1, 2, 3, 4))
         self.owner = Owner()
         self.counters: Counter[str] = Counter()
-        topology = Topology((Cluster(9, nodes[:3], 1, 10), Cluster(10, nodes[3:], 11, 20)), 10)
-        self.server = Server(nodes[node - 1], topology, SECRET, self.owner, self.counters, queue_bytes_max)
+        self.topology = Topology((Cluster(9, nodes[:3], 1, 10), Cluster(10, nodes[3:], 11, 20)), 10)
+        self.server = Server(
+            nodes[node - 1], self.topology, SECRET, self.owner, self.counters, queue_bytes_max
+        )
         self.port = 0
 
 

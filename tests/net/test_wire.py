@@ -57,7 +57,8 @@ async def connect_as_peer(node: StubNode) -> tuple[Dialler, Wire]:
     wire = await dialler.dial(node)
     wire.incarnation = 3
     wire.send(HELLO)
-    await until(lambda: dialler.frames == [(3, [Welcome(PROTOCOL_VERSION, 1, 9, 3)])])
+    await until(lambda: dialler.frames)
+    assert dialler.frames == [(3, [Welcome(PROTOCOL_VERSION, 1, 9, 3, clusters=node.topology.clusters)])]
     return dialler, wire
 
 

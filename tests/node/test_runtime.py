@@ -247,7 +247,8 @@ async def test_frames_of_an_earlier_incarnation_have_no_effect(bank: Bank) -> No
             lambda _: None,
         )
         wire.incarnation = 1
-        wire.send(codec.encode(Hello(PROTOCOL_VERSION, role, node, 1, **greeting_of(bank, 1))))
+        affiliation = bank.nodes[1].node.membership.affiliation
+        wire.send(codec.encode(Hello(PROTOCOL_VERSION, role, node, 1, affiliation=affiliation)))
         wire.flush()
         wire.send(codec.encode(message))
         return wire
