@@ -22,7 +22,7 @@ from bankweb.orchestration.bank import topology
 from bankweb.orchestration.node_connections import connections
 from bankweb.rest.problems import Problem
 from consensus.protocol.types import ClusterId, NodeId
-from consensus.supervisor.growth import commands_for_hosts
+from consensus.supervisor.growth import NO_RESIZING_ON_HOSTS, commands_for_hosts
 
 POLL_S: Final = 0.2
 REPORTS_WAIT_S: Final = 5.0
@@ -46,6 +46,14 @@ def refusal() -> str:
         status = processes.growth()
         return status.refusal if status else ""
     return _ON_KUBERNETES if processes.is_on_kubernetes() else commands_for_hosts(topology())
+
+
+def why_no_resizing() -> str:
+    """Like :func:`refusal`, for changing a cluster's number of nodes."""
+    if not processes.has_supervisor():
+        return NO_RESIZING_ON_HOSTS
+    status = processes.growth()
+    return status.no_resizing if status else "the bank's supervisor does not answer"
 
 
 def can_add() -> bool:
@@ -93,7 +101,7 @@ async def add_in_place_of(cluster: ClusterId, size: int, actor: str) -> ClusterI
 
     async def add() -> None:
         if not processes.has_supervisor():
-            raise Problem("conflict", refusal())
+            raise Problem("conflict", why_no_resizing())
         arguments["into"] = await processes.ask_supervisor("resize", cluster=cluster, size=size)
         await _wait_until_complete(arguments["into"])
 

@@ -42,6 +42,10 @@ TITLE: Final = "Adding a cluster"
 START_OVER_TITLE: Final = "Starting over"
 WAIT_S: Final = 60.0
 """How long the adding waits for a node that has failed meanwhile."""
+NO_RESIZING_ON_HOSTS: Final = (
+    "this bank's nodes are started on their hosts, so a cluster is resized there: add one of the new size, "
+    "and retire the old one into it (see Operations in the manual)"
+)
 _NOT_RUNNING: Final = "the bank is starting or stopping; try again when it runs"
 _KEY_OF_FORMER_BANK: Final = (
     "this Idempotency-Key added a cluster before the bank started over, so nothing was done; "
@@ -68,6 +72,8 @@ class GrowthStatus(msgspec.Struct, frozen=True):
     """Whether the topology is the supervisor's to change, and not a user's file."""
     resizing: tuple[ClusterId, ClusterId] | None = None
     """A cluster that still serves, and the one that is to take its place. The site moves the accounts."""
+    no_resizing: str = ""
+    """Why no cluster of this bank can be resized in one action."""
 
 
 class Processes(Protocol):
@@ -94,7 +100,10 @@ class Growth:
 
     def status(self) -> GrowthStatus:
         status = GrowthStatus(
-            droppable=self._droppable(), owns_file=self._owns_file(), resizing=self._resizing()
+            droppable=self._droppable(),
+            owns_file=self._owns_file(),
+            resizing=self._resizing(),
+            no_resizing=self._why_no_resizing(),
         )
         unfinished = self._unfinished()
         if unfinished is None:
@@ -103,6 +112,16 @@ class Growth:
 
     def _owns_file(self) -> bool:
         return self._users_file is None and len(nodes_by_host(self._bank.topology)) == 1
+
+    def _why_no_resizing(self) -> str:
+        if len(nodes_by_host(self._bank.topology)) > 1:
+            return NO_RESIZING_ON_HOSTS
+        if self._users_file is None:
+            return ""
+        return (
+            f"resizing changes the topology, and the bank does not edit your file {self._users_file}. Stop "
+            "the bank, and start it without --topology; it then uses the copy in its data folder"
+        )
 
     def _resizing(self) -> tuple[ClusterId, ClusterId] | None:
         serving = self._bank.topology.cluster_by_id
@@ -217,6 +236,8 @@ class Growth:
             raise GrowthError(f"cluster {cluster} is retired")
         if len(serving[cluster].nodes) == size:
             raise GrowthError(f"cluster {cluster} has that number of nodes already")
+        if refusal := self._why_no_resizing():
+            raise GrowthError(refusal)
         if resizing := self._resizing():
             raise GrowthError(f"cluster {resizing[0]} is being resized; one at a time")
         if unfinished := self._unfinished():

@@ -6,6 +6,7 @@ from playwright.sync_api import expect
 from tests.browser.accessibility import serious_violations
 from tests.browser.bank import running_bank
 from tests.browser.conftest import Visitor
+from tests.browser.test_resizing import open_fold_in_place
 from tests.browser.test_steering import WAIT_MS, click, expect_caption
 
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(400)]
@@ -22,7 +23,7 @@ def test_a_cluster_is_drained_into_another_and_retired(browser, tmp_path, axe):
         click(menu, "Drain")
         expect_caption(page, "Cluster 1 is drained")
         click(page, "Cluster 1")
-        menu.get_by_text("Retire it…").click()
+        open_fold_in_place(menu.get_by_text("Retire it…"))
         menu.get_by_label("Its heir").select_option("3")
         assert serious_violations(page, axe) == []
         click(menu, "Retire it")

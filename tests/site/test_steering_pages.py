@@ -71,6 +71,13 @@ async def test_a_bank_that_the_site_cannot_grow_gets_the_commands_instead_of_a_b
     assert "<span>paxos-bank</span> <span>" in page and "Add it" not in page
 
 
+async def test_a_bank_that_the_site_cannot_resize_says_why_in_the_menu_and_over_rest(site_of):
+    menu = (await site_of.get("/shards/clusters/1/")).text
+    assert "so a cluster is resized there" in menu and "/resize/" not in menu
+    refusal = await site_of.post("/api/clusters/1/resize/", {"nodes": 5})
+    assert refusal.status == 409 and "so a cluster is resized there" in refusal.json["detail"]
+
+
 async def test_refreshing_the_parts_of_a_page_leaves_its_messages(site_of):
     await site_of.form("/shards/clusters/9/rejoin/")
     assert (

@@ -48,6 +48,22 @@ def test_a_bank_on_several_hosts_is_told_the_commands(tmp_path: Path) -> None:
     assert all(f"paxos-bank {command} --topology" in refusal for command in ("grow", "init"))
 
 
+@pytest.mark.process
+async def test_a_bank_from_a_users_file_says_how_to_make_it_resizable(tmp_path: Path) -> None:
+    topology, folder = small_topology(1, 1, 10, 10), DataFolder(tmp_path / "bank")
+    supervisor = Supervisor(LocalBank(topology, folder.path), topology_file=tmp_path / "mine.yaml")
+    await supervisor.start()
+    try:
+        with pytest.raises(ControlError, match=r"mine\.yaml.*start it without --topology") as refusal:
+            await control_socket.ask(folder.socket_path, "resize", cluster=1, size=3)
+        assert supervisor.status()["growth"]["no_resizing"] in str(refusal.value)
+    finally:
+        await supervisor.stop()
+    again = choice.choose(folder, None, choice.Sizes())
+    assert again.accounts == topology.accounts
+    assert Supervisor(LocalBank(again, folder.path)).status()["growth"]["no_resizing"] == ""
+
+
 def folder_of_grown_bank(path: Path) -> DataFolder:
     folder, small = DataFolder(path), small_topology(2, 1, 10, 10)
     folder.store_topology(small)

@@ -402,7 +402,7 @@ export class LiveMap extends EventTarget {
     if (form.dataset.steers !== "slowly") this.#form = { is: "sending" };
     attribute(find("#map-commands"), "data-under-way", "");
     this.#showControls();
-    this.map.player.say("The site is working on it…");
+    this.map.player.say(form.dataset.meanwhile ?? "The site is working on it…");
     const key = await this.#send(form, submitter?.getAttribute("formaction") ?? form.action);
     this.#form = key ? { is: "begun", key } : { is: "idle" };
     if (key) {

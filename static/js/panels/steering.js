@@ -20,6 +20,13 @@ export function placeAt(menu, opener) {
   menu.style.maxHeight = `${(isAbove ? top : innerHeight - bottom) - 2 * GAP_PX}px`;
 }
 
+/** From now on a popover grows downwards, so that a fold opens and closes without moving a button under the pointer. */
+function pinTop(menu) {
+  const { left, top } = menu.getBoundingClientRect();
+  menu.style.inset = `${top}px auto auto ${left}px`;
+  menu.style.maxHeight = `${innerHeight - top - GAP_PX}px`;
+}
+
 /** The form in an account's card. */
 export class MoveForm {
   /** @param {import("../map/card.js").AccountCard} card */
@@ -86,6 +93,7 @@ export class ClusterControls {
     this.menu.addEventListener("toggle", ({ newState }) => {
       if (newState === "closed" && document.activeElement === document.body) this.opener.focus({ preventScroll: true });
     });
+    this.menu.addEventListener("click", ({ target }) => target.closest("summary") && pinTop(this.menu));
     // The menu names the leader, so it is out of date once a fault has begun or ended.
     this.menu.addEventListener(
       "htmx:before:request",
