@@ -43,7 +43,7 @@ async def _save(options: dict[str, Any]) -> int:
 
     async with target_bank.connected(options, what="backup", title="A backup") as admin:
         try:
-            summary = await backup.save(
+            metadata, account_count = await backup.save(
                 admin,
                 options["file"],
                 to_stderr,
@@ -56,7 +56,7 @@ async def _save(options: dict[str, Any]) -> int:
     size_bytes = options["file"].stat().st_size
     size = f"{size_bytes / 1e6:.1f} MB" if size_bytes >= 1e6 else f"{size_bytes / 1e3:.1f} kB"
     sys.stdout.write(
-        f"{options['file']}: {summary.total:,} in {summary.accounts:,} accounts, {size}\n"
+        f"{options['file']}: {metadata.total:,} in {account_count:,} accounts, {size}\n"
         f"To go back to this state: {project.command('restore')} {project.shell_path(options['file'])} "
         f"{command.bank_option(options)}\n"
     )

@@ -12,7 +12,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from consensus import project
 from consensus.client import sealing
@@ -46,6 +46,12 @@ class UnconfirmedError(BackupError):
     """The end of a restore is unconfirmed: the bank is restored, or has the data but may be sealed."""
 
 
+class Saved(NamedTuple):
+    metadata: Backup
+    account_count: int
+    """With the accounts that were opened, which ``metadata.accounts`` leaves out."""
+
+
 async def save(
     fleet: AdminClient,
     path: Path,
@@ -53,7 +59,7 @@ async def save(
     *,
     history: bool = True,
     add_members: Callable[[Draft], Awaitable[None]] | None = None,
-) -> Backup:
+) -> Saved:
     """Write the state of the running bank into ``path``, which is replaced only by a proven backup.
 
     ``add_members`` is called after the cut, while no reset or restore can begin.
@@ -74,14 +80,14 @@ async def save(
             metadata = Backup(
                 made_at, accounts * balance, accounts, balance, _account_ranges(topology), heirs
             )
-            last_slots = await asyncio.to_thread(_prove, path, metadata, cut, streams)
+            last_slots, account_count = await asyncio.to_thread(_prove, path, metadata, cut, streams)
             backup_file.write(draft, metadata, cut, streams)
             del streams
             if history:
                 await backup_history.save(fleet, cut, last_slots, draft, report)
             if add_members is not None:
                 await add_members(draft)
-    return metadata
+    return Saved(metadata, account_count)
 
 
 async def _capture(
@@ -135,10 +141,12 @@ async def _request_snapshots(fleet: AdminClient, nodes: list[NodeId], cut_number
     await asyncio.gather(*map(request, nodes))
 
 
-def _prove(path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, bytes]) -> dict[ClusterId, Slot]:
+def _prove(
+    path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, bytes]
+) -> tuple[dict[ClusterId, Slot], int]:
     """Check that the states which the nodes sent are intact, and form a whole bank at one cut.
 
-    Returns the last slot of each cluster's log, also for the retired clusters.
+    Returns the last slot of each cluster's log, also for the retired clusters, and the number of accounts.
     """
     name, states = "the state that the nodes sent", {}
     for own, stream in streams.items():
@@ -147,11 +155,12 @@ def _prove(path: Path, metadata: Backup, cut: Cut, streams: dict[ClusterId, byte
             states[own] = backup_file.decode_state((stream[i : i + CHUNK_STREAM_BYTES] for i in starts), name)
         except ValueError as error:
             raise BackupError(f"{name} is damaged: {error}. {path} was not written") from error
-    if faults := Contents(metadata, cut, states).faults():
+    contents = Contents(metadata, cut, states)
+    if faults := contents.faults():
         raise TornError(
             f"{name} is not this topology's bank at one moment: {'; '.join(faults)}. {path} was not written"
         )
-    return {own: log.last_slot for own, log in folding.logs_in(states).items()}
+    return {own: log.last_slot for own, log in folding.logs_in(states).items()}, contents.last_account
 
 
 def _account_ranges(topology: Topology) -> dict[str, list[int]]:

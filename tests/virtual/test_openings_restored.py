@@ -28,6 +28,14 @@ async def restore(bank, **options):
     return " ".join(lines)
 
 
+@on_virtual_bank(SINGLES)
+async def test_a_backup_counts_the_opened_accounts(bank):
+    async with bank.client(raises=True) as client, bank.admin() as admin:
+        await client.open_accounts(3)
+        saved = await backup.save(admin, bank.folder / "backup", lambda line: None)
+    assert (saved.metadata.accounts, saved.account_count) == (N, N + 3)
+
+
 @pytest.mark.parametrize("saved", [0, 2])
 @on_virtual_bank(SINGLES)
 async def test_a_restore_keeps_the_ids_that_were_opened_after_its_backup(bank, saved):

@@ -151,8 +151,8 @@ def check_bank(trace: Trace | None, topology: Topology) -> None:
         return
     if trace.highest > topology.accounts:
         raise UsageError(
-            f"--replay: the trace has accounts up to {trace.highest:,}, the bank {topology.accounts:,}; "
-            "replay it on a private bank, without --bank"
+            f"--replay: the trace has accounts up to {trace.highest:,}, the bank {topology.accounts:,} "
+            "initial ones; replay it on a private bank, without --bank"
         )
     warn_of_balances(trace, topology)
 

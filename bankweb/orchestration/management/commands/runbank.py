@@ -160,8 +160,8 @@ class Command(LightCommand):
             self._report(
                 f"warning: {folder.url_path} cannot be written, so `make status` lacks the URL: {error}"
             )
-        node_count = len(topology.nodes)
-        self._report(f"{node_count} nodes in {len(topology.clusters)} clusters, {topology.accounts} accounts")
+        nodes = f"{len(topology.nodes)} nodes in {len(topology.clusters)} clusters"
+        self._report(f"{nodes}, {topology.accounts} initial accounts")
         self._report(f"data and logs: {folder.path}")
         self._report(f"\n  {url}\n\nCtrl-C stops the bank; nothing is lost.")
         has_display = (
