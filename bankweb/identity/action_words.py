@@ -22,7 +22,9 @@ _DEEDS: Final = {
     "reset": "reset the bank",
     "lost-keys-accept": "accepted the loss of keys",
     "start-over": "started over with a new bank",
-    "cluster-resize": "began to give cluster {cluster} {nodes} nodes",
+    "cluster-resize": "began to resize cluster {cluster} to {nodes} nodes",
+    "cluster-retire": "retired cluster {cluster} into cluster {into}",
+    "add-cluster": "added a cluster",
     "recording": "kept a recording",
     "benchmark": "started a benchmark",
     "partition": "partitioned a graph",
@@ -35,6 +37,17 @@ _DEEDS: Final = {
     "redistribution-apply": "began to move {moves} accounts",
     "redistribution-rollback": "began to take {moves} moves back",
 }
+_REQUESTS: Final = {
+    "link": "change links between nodes",
+    "heal": "heal everything",
+    "reset": "reset the bank",
+    "start-over": "start over with a new bank",
+    "reset-counters": "reset the counters",
+    "add-cluster": "add a cluster",
+    "cluster-retire": "retire cluster {cluster} into cluster {into}",
+    "cluster-resize": "resize cluster {cluster} to {nodes} nodes",
+} | {action: f"use “{action}” on n{{node}}" for action in NODE_ACTIONS}
+"""The actions that are logged before they run. Unless the result is "ok", they may not have happened."""
 
 
 def deed_of(action: Action) -> str:
@@ -42,9 +55,12 @@ def deed_of(action: Action) -> str:
 
     A rare command is shown under its logged name, without its arguments. The Django admin shows those.
     """
-    if action.command in NODE_ACTIONS:
-        return f"used “{action.command}” on n{action.arguments.get('node', '?')}"
-    deed = _DEEDS.get(action.command, f"used “{action.command}”")
+    if action.command in _REQUESTS and action.result != "ok":
+        deed = f"asked to {_REQUESTS[action.command]}"
+    elif action.command in NODE_ACTIONS:
+        deed = f"used “{action.command}” on n{{node}}"
+    else:
+        deed = _DEEDS.get(action.command, f"used “{action.command}”")
     return deed.format_map(defaultdict(lambda: "?", action.arguments))
 
 

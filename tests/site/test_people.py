@@ -325,6 +325,16 @@ async def test_people_page_does_not_tell_an_unfinished_action_as_done(site: Site
     assert page.count(">begun</span>") == 1
 
 
+async def test_people_page_does_not_tell_a_refused_action_as_done(site: Site) -> None:
+    from bankweb.identity import action_log
+
+    await site.sign_in()
+    assert (await site.post("/api/clusters/1/resize/", {"nodes": 5})).status == 409
+    await action_log.record("ann", "kill", {"node": 2}, "n2 does not run")
+    page = (await site.get("/people/", token=None)).text
+    assert "asked to resize cluster 1 to 5 nodes" in page and "asked to use “kill” on n2" in page
+
+
 async def test_people_page_adds_a_person_and_changes_role_and_password(site: Site) -> None:
     from django.contrib.auth.models import User
 
