@@ -8,13 +8,16 @@ start processes.
 import os
 import re
 import shlex
+import sys
 from pathlib import Path
 from typing import Final
 
 _PACKAGE_PARENT: Final = Path(__file__).resolve().parents[1]
 _IS_CHECKOUT: Final = (_PACKAGE_PARENT / "manage.py").exists()
+_HAS_PROGRAM: Final = not _IS_CHECKOUT or Path(sys.argv[0]).name == "paxos-bank"
+"""A checkout need not be installed, but it is if the user has typed ``paxos-bank``."""
 
-START_COMMAND: Final = "make run" if _IS_CHECKOUT else "paxos-bank"
+START_COMMAND: Final = "paxos-bank" if _HAS_PROGRAM else "make run"
 """The command that starts a bank."""
 
 
@@ -36,10 +39,10 @@ def version() -> str:
 def command(words: str = "") -> str:
     """The command line that a user types to run a subcommand. ``words`` is the subcommand with its arguments.
 
-    ``command("verify")`` returns ``paxos-bank verify``. In a checkout, where the package may not be
-    installed, it returns ``python manage.py verify``.
+    ``command("verify")`` returns ``paxos-bank verify``. In a checkout, unless this process was started as
+    ``paxos-bank``, it returns ``python manage.py verify``.
     """
-    program = "python manage.py" if _IS_CHECKOUT else "paxos-bank"
+    program = "paxos-bank" if _HAS_PROGRAM else "python manage.py"
     return f"{program} {words}".rstrip()
 
 

@@ -44,7 +44,7 @@ def running_bank(folder: str) -> tuple[Topology, str]:
     require_running(data_folder.path)
     topology = data_folder.stored_topology() if data_folder.path.is_dir() else None
     if topology is None:
-        raise UsageError(f"--bank: there is no bank in {folder}")
+        raise UsageError(f"there is no bank in {folder}; start one, or name another data folder with --bank")
     return topology, data_folder.secret()
 
 
