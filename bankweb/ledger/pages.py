@@ -242,7 +242,11 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
         except FileNotFoundError:
             return HttpResponse(status=204)
         return HttpResponse(clip, "application/json", headers={"Content-Encoding": "gzip"})
-    is_unreported = details.outcome == REFUSED and not (await steps().find(details.id)).steps
+    # Nodes do not report a transaction from before the present recording any more, such as a restored one.
+    is_earlier = details.created.timestamp() * 1e6 < live_feed().header["t0"]
+    is_unreported = (details.outcome == REFUSED or is_earlier) and not (
+        (await steps().find(details.id)).steps or await asyncio.to_thread(clips.path_of(details.id).exists)
+    )
     context = {
         "transaction": details,
         "has_steps": details.is_traced and not is_unreported,

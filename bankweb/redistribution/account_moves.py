@@ -14,6 +14,8 @@ from django.urls import reverse
 from bankweb import store
 from bankweb.identity.models import Action
 from bankweb.ledger.gateway import incarnation
+from bankweb.ledger.lookup.replicas import home_of
+from bankweb.ledger.lookup.undone import lineage
 from bankweb.redistribution import records
 from bankweb.redistribution.models import Redistribution
 from bankweb.redistribution.reasons import cross_cluster_counts, explain_staying
@@ -121,14 +123,16 @@ def _reason_text(
         return f"An earlier move was undone, returning it to cluster {target}."
     if redistribution.purpose != records.PLAN:
         return CAUSES[redistribution.purpose].format(source=source, target=target)
+    fewer = "one fewer crosses" if tx_saved == 1 else f"{tx_saved:,} fewer cross"
     effect = (
-        f"After the move, {tx_saved:,} fewer transactions cross clusters."
+        f"After the move, {fewer} clusters."
         if tx_saved > 0
         else "The move saves nothing by itself: it goes ahead of its partners, or evens out the clusters."
     )
+    trial = ", including the site's trial transfers of 0" if redistribution.own_traffic else ""
     return (
-        f"{tx_with_target:,} of its transactions were with accounts of cluster {target},"
-        f" {tx_with_source:,} with those of cluster {source}, where it was. {effect}"
+        f"The plan counted its transactions{trial}: {tx_with_target:,} with cluster {target}"
+        f" and {tx_with_source:,} with cluster {source}, where it was. {effect}"
     )
 
 
@@ -148,10 +152,10 @@ async def describe_placement(account: AccountId) -> str:
     savings = ""
     if times_moved:
         how_often = "once" if times_moved == 1 else f"{times_moved:,} times"
-        initial_cluster, initial_count, current_count = await cross_cluster_counts(account)
+        initial_count, current_count = await cross_cluster_counts(account)
         opening = (
             f"Account {account} has moved {how_often}. The site lists only its own recent plans, and not"
-            f" those of scenarios and commands. It began in cluster {initial_cluster}."
+            f" those of scenarios and commands. It began in cluster {await home_of(account)}."
         )
         savings = _savings_text(initial_count, current_count)
     sentences = [opening]
@@ -164,7 +168,7 @@ async def describe_placement(account: AccountId) -> str:
             savings,
         ]
     else:
-        sentences.append(f"{location}, and has no recent transactions.")
+        sentences.append(f"{location}. The next plan would count none of its transfers.")
     return " ".join(filter(None, [*sentences, await reset_in_words()]))
 
 
@@ -176,14 +180,18 @@ def _savings_text(initial_count: int, current_count: int) -> str:
     )
     if current_count < initial_count:
         tx_saved = initial_count - current_count
-        return f"That is why it moved. {comparison}, so {tx_saved:,} fewer need two-phase commit."
+        fewer = "one fewer needs" if tx_saved == 1 else f"{tx_saved:,} fewer need"
+        return f"That is why it moved. {comparison}, so {fewer} two-phase commit."
     return f"{comparison}: its partners have changed since it moved, or it moved to even out the load."
 
 
 async def reset_in_words() -> str:
-    """A sentence that describes the last reset; "" if none is recorded."""
+    """A sentence that describes the last reset or restore; "" if none is recorded."""
     if loads().reset_at == NEVER:
         return ""
+    when = f"{loads().reset_at:%b %-d, %H:%M:%S} UTC"
+    if len(await lineage()) > 1:
+        return f"The bank was restored from a backup on {when}, and earlier moves are not listed."
     last_reset_action = await store.read(Action.objects.filter(command__in=("reset", "start-over")).first)
     scenario = last_reset_action.arguments.get("scenario") if last_reset_action is not None else None
     by_whom = ""
@@ -192,6 +200,6 @@ async def reset_in_words() -> str:
     elif last_reset_action is not None and last_reset_action.actor not in UNNAMED_ACTORS:
         by_whom = f" by {last_reset_action.actor}"
     return (
-        f"The bank was reset on {loads().reset_at:%b %-d, %H:%M:%S} UTC{by_whom}: every account went back"
+        f"The bank was reset on {when}{by_whom}: every account went back"
         " to its first cluster, and earlier moves are not listed."
     )

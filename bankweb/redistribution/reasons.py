@@ -95,12 +95,8 @@ async def explain_staying(row: Redistribution, account: AccountId) -> dict[str, 
     }
 
 
-async def cross_cluster_counts(account: AccountId) -> tuple[ClusterId, int, int]:
-    """The initial cluster of ``account``, and how many of its recent transactions cross clusters.
-
-    Returns:
-        Its initial cluster, the count under the initial placement, and the count under the current one.
-    """
+async def cross_cluster_counts(account: AccountId) -> tuple[int, int]:
+    """How many recent transactions of ``account`` cross clusters, in the initial and current placement."""
     traffic = gatherer()
     await traffic.gather_for(account)
     sample = await traffic.recent_transactions()
@@ -111,7 +107,7 @@ async def cross_cluster_counts(account: AccountId) -> tuple[ClusterId, int, int]
     current_count = sum(
         count for partner, count in partners if traffic.placement.owner(partner + 1) != current_cluster
     )
-    return initial_cluster, initial_count, current_count
+    return initial_count, current_count
 
 
 async def _describe_partners(plan: dict[str, Any], moves: list[Move], index: int) -> list[dict[str, Any]]:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from asgiref.sync import sync_to_async
+from msgspec.structs import replace
 
 from consensus.client import Gap, HistoryError, Line, Statement
 from consensus.client.statement import time_of
@@ -337,3 +338,62 @@ async def test_page_renders_when_no_node_is_connected(site: Site) -> None:
     page = await site.get("/accounts/1/")
     assert page.status == 200 and "No node reports its balance now" in page.text
     assert "once cluster 1 answers again" in page.text
+
+
+async def test_a_restore_is_not_called_a_reset(site: Site, nodes: Workers, bank: FakeBank) -> None:
+    from bankweb.redistribution.account_moves import reset_in_words
+    from bankweb.redistribution.traffic import loads
+
+    loads.cache_clear()
+    restore_to(bank, nodes, (1, 5, 5))
+    loads().reset_at = datetime.now(UTC)
+    said = await reset_in_words()
+    loads.cache_clear()
+    assert "restored from a backup" in said and "reset" not in said
+
+
+@pytest.mark.parametrize(("ancestors", "home"), [([(1, 5, 5)], 1), ([], 2)], ids=["restored", "reset"])
+async def test_an_account_began_in_a_retired_cluster_unless_a_reset_came_later(
+    site: Site, nodes: Workers, bank: FakeBank, monkeypatch: pytest.MonkeyPatch, ancestors: Any, home: int
+) -> None:
+    from bankweb.ledger.lookup import replicas
+
+    first, second = replicas.topology().listed
+    later = replicas.topology().with_clusters([replace(first, retired_into=2, retired_in=1), second])
+    monkeypatch.setattr(replicas, "topology", lambda: later)
+    await send_transfer(site, 3, 4, 1)  # the site's client learns the incarnation
+    bank.incarnation = 1
+    restore_to(bank, nodes, *ancestors)
+    bank.moved[1] = 2
+    api_body = (await site.get("/api/accounts/1/replicas/")).json
+    assert (api_body["home"], api_body["cluster"]) == (home, 2)
+
+
+async def test_an_earlier_payment_without_steps_offers_no_play(
+    site: Site, nodes: Workers, bank: FakeBank, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from bankweb.ledger.storage.unstored import unstored
+    from bankweb.observatory.live import live_feed
+
+    header = live_feed().header
+    bank.session = KEPT_PREFIX + bytes(12)
+    paid = await send_transfer(site, 3, 4, 1)
+    await until(lambda: unstored().find(paid) is None)
+    assert 'id="play-' in (await site.get("/accounts/3/")).text
+    monkeypatch.setitem(header, "t0", header["t0"] + 3_600e6)  # as on the site of a restored bank
+    assert 'id="play-' not in (await site.get("/accounts/3/")).text
+    page = (await site.get(f"/transactions/{paid}/")).text
+    assert "no record of its steps" in page and "Step forward" not in page
+
+
+async def test_the_waiting_picture_colours_a_cluster_by_its_number(
+    site: Site, nodes: Workers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from django.template import Context, Template
+
+    from bankweb.observatory.templatetags import parts
+
+    rows = parts.cluster_rows()[1:]  # cluster 1 is retired
+    monkeypatch.setattr(parts, "cluster_rows", lambda: rows)
+    picture = Template("{% load parts %}{% miniature %}").render(Context())
+    assert re.findall(r'data-hue="(\d+)"', picture) == ["2"]

@@ -491,7 +491,7 @@ async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: Fa
     assert (reason["moved"], reason["phase"], reason["together"]) == (True, "flipped", 3)
     (move,) = await moves_of(11)
     assert (move["source"], move["target"], move["phase"]) == (1, 2, "done")
-    assert move["text"].startswith("12 of its transactions were with accounts of cluster 2, 3 with")
+    assert move["text"].startswith("The plan counted its transactions: 12 with cluster 2 and 3 with")
     assert move["url"] == f"/redistributions/{PLAN_KEY}/?account=11#why"
     assert "-5" not in (await moves_of(13))[0]["text"], "a move that costs saves nothing"
     assert await moves_of(14) == []
@@ -518,6 +518,16 @@ async def test_api_and_pages_explain_why_an_account_moved(site: Site, leader: Fa
     assert "It has had no transactions lately" in staying_page
     unknown_account_page = (await site.get(f"/redistributions/{PLAN_KEY}/?account=99999999", token=None)).text
     assert "the bank has accounts 1 to" in unknown_account_page
+
+
+def test_a_move_says_that_trial_transfers_were_counted() -> None:
+    from bankweb.redistribution.account_moves import _reason_text
+    from bankweb.redistribution.models import Redistribution
+
+    assert _reason_text(Redistribution(own_traffic=True), 4, 1, 1, 4, 5) == (
+        "The plan counted its transactions, including the site's trial transfers of 0: 5 with cluster 1 and "
+        "4 with cluster 4, where it was. After the move, one fewer crosses clusters."
+    )
 
 
 async def test_moves_that_a_stopped_plan_did_not_make_are_not_told(site: Site, leader: FakeLeader) -> None:
@@ -605,7 +615,7 @@ async def test_recent_transactions_are_all_counted_until_the_bank_is_reset(
     loads().on_report(1, {"incarnation": 2}, [], 0)
     description = await describe_placement(1)
     assert description.startswith(
-        "Account 1 has not moved. It lives in cluster 1, and has no recent transactions."
+        "Account 1 has not moved. It lives in cluster 1. The next plan would count none of its transfers."
     )
     assert re.search(
         r"The bank was reset on .* UTC: every account went back to its first cluster", description

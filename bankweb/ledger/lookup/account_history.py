@@ -55,7 +55,8 @@ async def rows_of(page: Statement) -> list[Row]:
         if ran_in == incarnation()
     }
     ids = {line.id for line in page.results}
-    stored: set[str] = await read(set, Kept.objects.filter(tx__in=ids).values_list("tx", flat=True))
+    with_steps = Kept.objects.filter(tx__in=ids, steps__isnull=False)
+    stored: set[str] = await read(set, with_steps.values_list("tx", flat=True))
 
     def payment_of(entry: Line | Gap) -> object:
         return requests.get(entry.version, entry.version) if isinstance(entry, Line) else entry
@@ -78,7 +79,7 @@ async def rows_of(page: Statement) -> list[Row]:
 def _can_play(line: Line, stored: set[str]) -> bool:
     """Whether the stage can play the transfer of ``line``.
 
-    The transfers of scenarios and test sets are not stored, but the site's present recording has them.
+    ``stored`` has the ids whose steps are stored. The site's present recording has the steps of newer lines.
     """
     if not line.id.startswith(KEPT_PREFIX.hex()):  # the nodes have not reported its steps
         return False

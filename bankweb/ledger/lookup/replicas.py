@@ -4,6 +4,7 @@ import asyncio
 from typing import Final
 
 from bankweb.ledger.gateway import gateway
+from bankweb.ledger.lookup.undone import lineage
 from bankweb.ledger.schemas import AccountReplica, AccountReplicas
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration import births, hosts, processes
@@ -30,14 +31,21 @@ async def require_account(account: AccountId) -> None:
         raise Problem("not_found", f"there is no account {account}; they are 1..{last_account}", "account")
 
 
-async def home_of(account: AccountId) -> Cluster:
-    """The cluster in which an account began. Raises like :func:`require_account`."""
+async def home_of(account: AccountId) -> ClusterId:
+    """The cluster in which an account began, which may be retired by now.
+
+    Raises like :func:`require_account`.
+    """
     homes = ShardMap(topology())
     homes.learn_births(births.reported())
     if homes.owner(account) is None:
         await require_account(account)
         homes.learn_births(gateway().births)
-    return topology().cluster_by_id[homes.owner(account) or topology().clusters[0].id]
+    first = homes.first_owner(account) or topology().clusters[0].id
+    if first in topology().cluster_by_id:
+        return first
+    # A reset gives the range of a retired cluster to its heir, whereas a restore keeps the account's past.
+    return topology().heir_of(first, before=(await lineage())[-1])
 
 
 def _owner_of(account: AccountId, home: Cluster) -> Cluster:
@@ -55,7 +63,7 @@ def _owner_of(account: AccountId, home: Cluster) -> Cluster:
 
 async def replicas_of(account: AccountId) -> AccountReplicas:
     home = await home_of(account)
-    owner = _owner_of(account, home)
+    owner = _owner_of(account, topology().cluster_by_id[topology().heir_of(home)])
     await processes.refresh()
     # The nodes' reports may not show the account's latest move yet. So if no running node of the reported
     # owner has the account, try the other clusters.
@@ -77,7 +85,7 @@ async def replicas_of(account: AccountId) -> AccountReplicas:
     return AccountReplicas(
         account=account,
         cluster=owner.id,
-        home=home.id,
+        home=home,
         balance=newest.balance,
         version=newest.version,
         epoch=newest.epoch,

@@ -1,8 +1,9 @@
 """Template tags for the small parts that pages share. ``static/css/pages.css`` has their looks."""
 
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
+from itertools import count
 from typing import Any, Final
 
 from django import template
@@ -97,8 +98,10 @@ def miniature(
     ``first`` is the number of the first cluster.
     """
     leaders = None
+    ids: Iterable[int] = count(first)
     if not clusters:
         rows = cluster_rows()
+        ids = [row.id for row in rows]
         clusters = [[node.id for node in row.nodes] for row in rows]
         if hit is None:
             leaders = {row.leader for row in rows}
@@ -108,11 +111,10 @@ def miniature(
     drawn = clusters[:CLUSTERS_DRAWN_MAX]
     return {
         "width": GROUND_WIDTH * len(drawn),
-        "first": first,
         "is_live": leaders is not None,
         "grounds": [
-            (GROUND_WIDTH * index, _ring(members, leaders or members[:1], hit or (), notes or {}))
-            for index, members in enumerate(drawn)
+            (GROUND_WIDTH * index, id, _ring(members, leaders or members[:1], hit or (), notes or {}))
+            for index, (id, members) in enumerate(zip(ids, drawn, strict=False))
         ],
     }
 

@@ -47,7 +47,9 @@ export class Steps {
     const note = find("[data-steps-note]", this.root);
     text(note, message);
     show(note, message !== "");
-    show(find("[data-steps-body]", this.root), message === "");
+    for (const part of ["steps-body", "waterfall-back", "waterfall-on"]) {
+      show(find(`[data-${part}]`, this.root), message === "");
+    }
   }
 
   /** Redraw after the texts' level of detail has changed. */
