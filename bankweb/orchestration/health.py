@@ -8,7 +8,6 @@ from pathlib import Path
 from django.conf import settings
 from django.db import Error as DatabaseError
 from django.db import connection
-from django.dispatch import Signal
 from django.http import HttpRequest, HttpResponse
 from drf_spectacular.types import OpenApiTypes
 from prometheus_client import CollectorRegistry, generate_latest
@@ -24,6 +23,7 @@ from bankweb.identity.action_log import actor_of
 from bankweb.orchestration import disks, processes, schemas
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import cluster_rows, node_rows
+from bankweb.orchestration.signals import measuring
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented
 from bankweb.rest.views import BankView
@@ -31,9 +31,6 @@ from consensus.protocol.messages.node_status import FIGURES
 from consensus.protocol.types import majority
 
 _log = logging.getLogger(__name__)
-
-measuring = Signal()
-"""Sent for each request for the metrics. A receiver in a higher app returns a list of its own."""
 
 _GAUGE_FIELDS = (*(figure.name for figure in FIGURES if figure.is_gauge), "uptime_s")
 _HISTORY_GAUGES = {

@@ -12,9 +12,9 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from bankweb.ledger.gateway import has_any_account_moved
 from bankweb.orchestration import births, schemas
 from bankweb.orchestration.bank import topology
-from bankweb.orchestration.health import measuring
 from bankweb.orchestration.node_connections import connections
 from bankweb.orchestration.nodes import cluster_row
+from bankweb.orchestration.signals import measuring
 from bankweb.redistribution.drains import drains
 from bankweb.redistribution.outage import outage
 from bankweb.redistribution.service import redistributions

@@ -13,7 +13,6 @@ import msgspec
 
 from consensus.client.admin_client import AdminClient
 from consensus.client.errors import OperatorError
-from consensus.client.history import copies_filled
 from consensus.protocol import seals
 from consensus.protocol.topology import Topology
 from consensus.protocol.types import ClusterId
@@ -89,6 +88,8 @@ async def until_needless(admin: AdminClient, cluster: ClusterId, report: Report 
             standings = msgspec.convert(replies, dict[int, seals.Standing])
             if not standings or not seals.counts(topology.listed_by_id[cluster], each.members, standings):
                 return f"too few nodes of cluster {each.id} have stored that cluster {cluster} is retired"
+        from consensus.client.history import copies_filled  # it loads NumPy, which most starts need not
+
         return await copies_filled(admin.ask_one, topology, heir)
 
     await _repeat(what_is_missing, report)

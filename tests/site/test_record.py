@@ -20,6 +20,8 @@ EXAMPLE = {
     field.encode_name: field.type.extra_json_schema["example"]
     for field in msgspec.inspect.type_info(schemas.Transfer).fields
 }
+ONLY_SENT = {"conditions"}
+"""The fields that the bank needs, and that no answer repeats."""
 ONLY_LEGS = {"sender", "receiver", "amount"}
 """The fields that become the legs. The form has only these."""
 WITH_LEGS = {name: value for name, value in EXAMPLE.items() if name not in ONLY_LEGS} | {
@@ -37,14 +39,17 @@ async def send(site, path, transfer):
 async def lost_fields(site, tx):
     found = (await site.get(f"{URL}{tx}/")).json
     assert found["outcome"] == "committed"
-    return {name for name, value in EXAMPLE.items() if found.get(name) != value}
+    return {name for name, value in EXAMPLE.items() if found.get(name) != value} - ONLY_SENT
 
 
 @ROUTES
 @pytest.mark.parametrize("name", EXAMPLE)
 async def test_each_field_is_in_the_hash_of_a_key(site, path, name):
-    await send(site, path, EXAMPLE)
-    assert (await send(site, path, {**EXAMPLE, name: EXAMPLE[name] * 3})).get("code") == "key_reused"
+    body = EXAMPLE | {"conditions": [{"account": EXAMPLE["receiver"], "version": 0}]}
+    if name == "receiver":
+        body = EXAMPLE  # a condition must name one of the transfer's accounts
+    await send(site, path, body)
+    assert (await send(site, path, {**body, name: body[name] * 3})).get("code") == "key_reused"
 
 
 @ROUTES
@@ -95,7 +100,7 @@ async def test_no_field_is_lost_in_the_form(site):
         assert f'name="{name}"' in blank.text
         assert f'name="{name}" value="{value}"' in sent.text, "the next form repeats it"
     await drain_store()
-    assert await lost_fields(site, (await Kept.objects.aget()).tx) == EXAMPLE.keys() - ONLY_LEGS
+    assert await lost_fields(site, (await Kept.objects.aget()).tx) == EXAMPLE.keys() - ONLY_LEGS - ONLY_SENT
 
 
 @pytest.mark.parametrize(

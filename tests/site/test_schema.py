@@ -55,7 +55,9 @@ async def test_every_operation_documents_its_errors_as_problem_json(document: An
         for method, operation in operations.items():
             responses = operation["responses"]
             operation_name = f"{method} {path}"
-            assert {"400", "401"} <= responses.keys() and {"200", "201"} & responses.keys(), operation_name
+            assert {"400", "401"} <= responses.keys() and {"200", "201", "202"} & responses.keys(), (
+                operation_name
+            )
             for status, response in responses.items():
                 if int(status) >= 400:
                     assert list(response["content"]) == ["application/problem+json"], operation_name

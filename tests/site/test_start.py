@@ -25,9 +25,9 @@ def junk_file(tmp_path: Path) -> Path:
         (
             "PAXOS_BANK_DATA",
             "{file}/bank",
-            "spectacular: data folder {file}/bank cannot be used: a part of the path is a file; ",
+            "runsite: data folder {file}/bank cannot be used: a part of the path is a file; ",
         ),
-        ("PAXOS_BANK_TOPOLOGY", "{file}", "spectacular: topology {file}: "),
+        ("PAXOS_BANK_TOPOLOGY", "{file}", "runsite: topology {file}: "),
     ],
 )
 def test_invalid_setting_is_reported_in_one_line(
@@ -39,7 +39,7 @@ def test_invalid_setting_is_reported_in_one_line(
         "PAXOS_BANK_DATA": str(tmp_path / "data"),
         variable: value.format(file=junk_file),
     }
-    command = [sys.executable, "manage.py", "spectacular", "--file", os.devnull]
+    command = [sys.executable, "manage.py", "runsite"]
     result = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
     assert result.returncode == 2
     assert result.stderr.startswith(expected_error.format(file=junk_file))

@@ -14,7 +14,7 @@ from bankweb.decisions import carry_out_decision
 from bankweb.identity.action_log import actor_of
 from bankweb.ledger.paying import scope
 from bankweb.ledger.paying.lost_keys import watch
-from bankweb.orchestration.health import measuring
+from bankweb.orchestration.signals import measuring
 from bankweb.rest.bodies import Body, about
 from bankweb.rest.problems import Problem
 from bankweb.rest.schema import documented

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from bankweb.ledger.models import Batch, Claim, Kept, Span
 from bankweb.ledger.storage import references
 from bankweb.ledger.storage.batch_rows import changing_results, complete_items
-from bankweb.ledger.storage.pruning import PRUNE_EVERY, prune_if_due
+from bankweb.ledger.storage.pruning import prune_if_due
 from bankweb.ledger.storage.records import (
     REFERENCE_JSON,
     UNKNOWN_OUTCOME_JSON,
@@ -140,7 +140,7 @@ def store_batches(ended: list[BatchEnded]) -> list[None]:
                 batch=batch_id
             )
         _conclude_references(batch)
-    prune_if_due(PRUNE_EVERY, len(ended))
+    prune_if_due(0, len(ended))
     return [None] * len(ended)
 
 

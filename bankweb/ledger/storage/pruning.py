@@ -24,13 +24,13 @@ _rows_since_prune = 0
 
 
 def prune_if_due(written_row_count: int, written_batch_count: int = 0) -> None:
-    """Count the written rows. After every ``PRUNE_EVERY`` of them, delete expired and surplus rows.
+    """Count the written rows. After ``PRUNE_EVERY`` of them or any batch, delete expired and surplus rows.
 
     Payments wait while this runs, and the keys of a whole day may expire during a pause. So it deletes only a
     portion, which is larger than what was written, so that a backlog shrinks.
     """
     global _rows_since_prune  # noqa: PLW0603  (only the writer thread runs this)
-    _rows_since_prune += written_row_count
+    _rows_since_prune += written_row_count + (PRUNE_EVERY if written_batch_count else 0)
     if _rows_since_prune < PRUNE_EVERY:
         return
     row_portion, batch_portion = 2 * _rows_since_prune, BATCHES_PER_PRUNE + written_batch_count
