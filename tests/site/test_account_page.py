@@ -352,14 +352,24 @@ async def test_a_restore_is_not_called_a_reset(site: Site, nodes: Workers, bank:
     assert "restored from a backup" in said and "reset" not in said
 
 
-@pytest.mark.parametrize(("ancestors", "home"), [([(1, 5, 5)], 1), ([], 2)], ids=["restored", "reset"])
+@pytest.mark.parametrize(
+    ("retired_in", "ancestors", "home"),
+    [(1, [(1, 5, 5)], 1), (0, [(1, 5, 5)], 1), (1, [], 2)],
+    ids=["restored", "restored on a new machine", "reset"],
+)
 async def test_an_account_began_in_a_retired_cluster_unless_a_reset_came_later(
-    site: Site, nodes: Workers, bank: FakeBank, monkeypatch: pytest.MonkeyPatch, ancestors: Any, home: int
+    site: Site,
+    nodes: Workers,
+    bank: FakeBank,
+    monkeypatch: pytest.MonkeyPatch,
+    retired_in: int,
+    ancestors: Any,
+    home: int,
 ) -> None:
     from bankweb.ledger.lookup import replicas
 
     first, second = replicas.topology().listed
-    later = replicas.topology().with_clusters([replace(first, retired_into=2, retired_in=1), second])
+    later = replicas.topology().with_clusters([replace(first, retired_into=2, retired_in=retired_in), second])
     monkeypatch.setattr(replicas, "topology", lambda: later)
     await send_transfer(site, 3, 4, 1)  # the site's client learns the incarnation
     bank.incarnation = 1

@@ -42,10 +42,12 @@ async def home_of(account: AccountId) -> ClusterId:
         await require_account(account)
         homes.learn_births(gateway().births)
     first = homes.first_owner(account) or topology().clusters[0].id
-    if first in topology().cluster_by_id:
+    if first in topology().cluster_by_id or account > homes.last_initial:
         return first
     # A reset gives the range of a retired cluster to its heir, whereas a restore keeps the account's past.
-    return topology().heir_of(first, before=(await lineage())[-1])
+    *restores, began_in = await lineage()
+    was_never_reset = bool(restores) and began_in == 1  # a topology file does not say when a cluster retired
+    return first if was_never_reset else topology().heir_of(first, before=began_in)
 
 
 def _owner_of(account: AccountId, home: Cluster) -> Cluster:
