@@ -277,7 +277,8 @@ async def kill_at(world, command, step):
     is_decided = "seal" in admin.steps[:step]
     if is_decided and "begin" not in admin.steps[:step]:
         await world.unclaimed()
-        assert "repeat it" in (await world.admin.call(1, "status"))["note"]
+        note = (await world.admin.call(1, "status"))["note"]
+        assert "keeps its data" in note and "unseal` frees the node" in note
         assert await world.start(command)[1] == DONE
     await world.check(*([{"restore": SAVED, "reset": INITIAL}[command]] if is_decided else []))
     return True
