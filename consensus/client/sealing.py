@@ -52,6 +52,11 @@ class Answer(Standing, frozen=True, kw_only=True):
     members: str
     shape: dict[str, str]
     lease_ms: float
+    node: NodeId | None = None
+
+    def is_from(self, node: NodeId) -> bool:
+        """False if another node has answered at the address of ``node``."""
+        return self.node in (None, node)
 
 
 type Answers = Mapping[NodeId, Answer]
@@ -85,6 +90,11 @@ class Sealing:
         Raises OperatorError if a node's topology differs, or if the nodes are of two banks.
         """
         answers = await self._ask_until_nothing_is_new()
+        if asked := next((node for node, answer in answers.items() if not answer.is_from(node)), None):
+            raise OperatorError(  # a restore would give that node the state of another cluster
+                f"node {answers[asked].node} answers at the address that this command's topology has for "
+                f"node {asked}; use the bank's present file"
+            )
         shape = shape_of(self._file) | shape_of(self.topology)  # the file may have clusters to add
         if misfits := [node for node, answer in answers.items() if difference(answer.shape, shape)]:
             raise OperatorError(
@@ -119,7 +129,9 @@ class Sealing:
                     self.topology = self._heard.topology
             nodes = [node for node in self.topology.nodes if node not in self._asked]
             self._asked.update(nodes)
-        retired = {node for cluster in self.topology.retired for node in cluster.members} - self._witnesses
+        retired = {node for cluster in self.topology.retired for node in cluster.members}
+        # Another node may have been given the address of a retired one.
+        retired -= {node for node in self._witnesses & answers.keys() if answers[node].is_from(node)}
         return {node: answer for node, answer in answers.items() if node not in retired}
 
     def _life_of(self, node: NodeId) -> int:

@@ -470,6 +470,7 @@ class CommandHandler:
         node.ticket = secrets.token_hex(8)
         return {
             **msgspec.to_builtins(node.standing),
+            "node": node.me,
             "ticket": node.ticket,
             "lives": {str(member): life for member, life in node.replica.lives.known.items()},
             "bank": node.folder.label.bank,

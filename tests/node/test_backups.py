@@ -7,6 +7,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from consensus.client.admin_client import AdminClient
 from consensus.client.bank import BankClient
@@ -153,16 +154,42 @@ async def test_any_flipped_bit_is_reported_or_harmless(admin, tmp_path):
     assert refused > len(data) / 2
 
 
-async def test_topology_from_before_a_growth_is_refused_before_the_bank_is_touched(admin, tmp_path):
+def with_addresses_of(topology, others):
+    """``topology``, in which each node of ``others`` has the address of the node given for it."""
+    nodes = {id: replace(topology.nodes[others.get(id, id)], id=id) for id in topology.nodes}
+    return topology.with_clusters(
+        replace(each, nodes=tuple(nodes[id] for id in each.members)) for each in topology.clusters
+    )
+
+
+async def test_misleading_topology_is_refused_before_the_bank_is_touched(admin, tmp_path):
     await backup.save(admin, tmp_path / "b.zip", quiet)
     await pay(admin, 1, 2, 6)
-    answering = msgspec.structs.replace(admin.topology.nodes[6], id=7)
-    larger = admin.topology.with_cluster(3, (answering,))
-    for wrong in (larger, msgspec.structs.replace(admin.topology, lease=True)):
+    right = admin.topology
+    for wrong, reason in (
+        (replace(right, initial_balance=99), "began with"),
+        (right.with_clusters(right.clusters[:1]), "began with"),
+        (with_addresses_of(right, {3: 6, 6: 3}), "node 6 answers at the address .* for node 3"),
+        (with_addresses_of(right, {1: 4, 2: 5, 3: 6, 4: 1, 5: 2, 6: 3}), "node 4 answers at the address"),
+    ):
         async with AdminClient(wrong, SECRET) as mistaken:
-            with pytest.raises(BackupError, match="topology"):
+            with pytest.raises(BackupError, match=reason):
                 await backup.restore(mistaken, tmp_path / "b.zip", quiet)
     assert await balance(admin, 1) == 94
+
+
+async def test_restore_is_whole_where_the_bank_corrects_the_topology(admin, tmp_path):
+    await pay(admin, 1, 31, 6)
+    await backup.save(admin, tmp_path / "b.zip", quiet)
+    saved = (await audit(admin)).accounts
+    larger = admin.topology.with_cluster(3, (replace(admin.topology.nodes[6], id=7),))
+    turned = admin.topology.with_clusters(replace(c, nodes=c.nodes[::-1]) for c in admin.topology.clusters)
+    for other in (larger, turned, replace(admin.topology, lease=True)):
+        await pay(admin, 1, 31, 1)
+        async with AdminClient(other, SECRET) as mistaken:
+            await backup.restore(mistaken, tmp_path / "b.zip", quiet)
+        assert (await audit(admin)).accounts == saved
+        assert [each["serving"] for each in (await admin.statuses()).values()] == [[1, 2]] * 6
 
 
 async def test_reset_after_an_abandoned_restore_does_not_start_from_its_upload(admin, tmp_path, monkeypatch):
