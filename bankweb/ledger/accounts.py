@@ -91,7 +91,7 @@ class Accounts(BankView):
         statuses=(200, 202),
     )
     async def post(self, request: HttpRequest) -> Answer[schemas.Transaction]:
-        """Their ids follow the bank's last one, and their balance is 0. `opened` has the first and the last.
+        """New accounts get the bank's next ids, and a balance of 0. `opened` has the first and last id.
 
         An opening is a transaction, so its key, `retry` and statuses are as for `POST /api/transactions/`.
         """

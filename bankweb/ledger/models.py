@@ -289,7 +289,7 @@ class BulkTransfers(models.Model):
     columns = models.BinaryField()
     """``[senders, receivers, amounts]`` as MessagePack, compressed with zlib."""
     file = models.BinaryField(null=True)
-    """The :class:`bankweb.ledger.files.bulk_files.Sheet` that they came from, stored in the same way."""
+    """The :class:`consensus.files.paid_sheet.Sheet` that they came from, stored in the same way."""
 
     def __str__(self) -> str:
         return f"transfers of {self.bulk_id}"

@@ -117,7 +117,11 @@ async def _tables() -> dict[str, Any]:
 
 
 def _effect(summary: schemas.Redistribution) -> list[tuple[str, float]]:
-    """The shares across that the map shows, if they are those of the last traffic."""
+    """The percentages of transactions across clusters before and after a plan, with their labels.
+
+    They describe the traffic that was seen last before the plan. Without such figures, or once the effect has
+    been observed, the list is empty.
+    """
     if summary.last_traffic is None or summary.observed:
         return []
     if expected := summary.last_traffic.expected_pcts:

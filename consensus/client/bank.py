@@ -418,6 +418,7 @@ class BankClient:
         conditions: tuple[int, ...] = (),
         deadline_s: float | None = None,
         tx_id: TxId | None = None,
+        age_us: int = 0,
     ) -> TxId:
         """Submit a transaction; ``on_done`` is called once with its :class:`TxResult`, on the loop.
 
@@ -430,6 +431,7 @@ class BankClient:
             conditions: a flat tuple of (account, kind, value) triples (see ``messages.entries.Condition``).
             deadline_s: seconds until the client gives up; None for the topology's client deadline.
             tx_id: an unused id from :meth:`new_tx_id`; None for a fresh one.
+            age_us: has no effect, as in :meth:`submit`.
 
         Raises:
             ValueError: an argument is not of the kind described.

@@ -211,7 +211,7 @@ class Bank(ManualCluster):
         return {slot: value for slot, value in values.items() if value}
 
     def with_effect(self, cluster: ClusterId, slot: Slot, deed: Mark) -> Mark:
-        """Returns the mark ``deed``, flagged ``isVoid`` if its entry was applied and did nothing.
+        """Adds ``isVoid`` to ``deed``, the picture of a log entry, if the entry was applied and did nothing.
 
         An entry can be chosen and yet do nothing: for lack of money, or because of a migration or a lock.
         """

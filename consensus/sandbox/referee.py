@@ -80,9 +80,10 @@ class Referee:
         self.path.append(move)
 
     def met(self) -> list[list[bool]]:
-        """For each condition whose turn has come, and each of its claims: is it met at this beat?
+        """For each step of the goal that the student has got to, whether each of its parts holds now.
 
-        A trigger stays met once it has fired. A state may have ceased to hold, although its tick stays.
+        A part that demands an event holds for good once the event has happened. A part that demands a state
+        of the bank is False while the bank is in another state, even if its step was completed earlier.
         """
         state, ticked = self._state, len(self.ticks)
 

@@ -502,7 +502,7 @@ class Bank(ModelState):
             self._record_outcome(row.session, session, row.number, Verdict(row.status, self.slot, states))
 
     def _may_end_zero(self, tx: TxId, payer: AccountId) -> bool:
-        """Whether a zero transfer may end here: it has no outcome yet, and its payer is here, unfrozen."""
+        """Whether a zero transfer still lacks an outcome, and its payer is here and not migrating."""
         session = self.sessions.get(tx.session)
         if session is None or tx.number in session.verdicts or not session.accepts(tx.number):
             return False
