@@ -23,7 +23,7 @@ from consensus.storage.files import Files
 from consensus.storage.history import HistoryFiles
 
 PATIENCE_S: Final = 30.0
-"""How long a copy waits for a silent minority of the retired cluster, which may have what the others lack."""
+"""How long a copy waits for slots that no node offers, but that a retired node may still have."""
 
 type Connect = Callable[[ClusterId, Sequence[NodeId]], Replicas | None]
 
@@ -58,7 +58,7 @@ class Copy(StoredHistory):
 class _Copying(Filling):
     def __init__(self, copy: Copy, cluster: ClusterId, replica: Replica, connect: Connect) -> None:
         self._copy, self._authors = copy, tuple[NodeId, ...]()
-        self._patient_until_s: float | None = None
+        self._hopeless_since_s: float | None = None
 
         def connect_to_all() -> Replicas | None:
             ctx = replica.ctx
@@ -73,13 +73,16 @@ class _Copying(Filling):
         return not self._copy.is_filled or super().is_active
 
     async def _fill_from(self, peers: Replicas) -> None:
+        copy, gaps = self._copy, self._copy.gaps()
         await super()._fill_from(peers)
-        copy = self._copy
+        if copy.gaps() != gaps:
+            self._hopeless_since_s = None
         if not copy.is_filled and self._has_all_that_exists(peers):
             await self._write(partial(copy.files.write, [], copy.excuses | {"lost": copy.applied}))
 
     def _has_all_that_exists(self, peers: Replicas) -> bool:
         gaps, last_slot, heard = self._copy.gaps(), self._copy.applied, peers.holdings
+        since_s, self._hopeless_since_s = self._hopeless_since_s, None  # only an unbroken wait counts
         if any(common(gaps, each.spans) for each in heard.values()):
             return False
         if not gaps or any(is_filled(each.excuses, last_slot) for each in heard.values()):
@@ -88,8 +91,10 @@ class _Copying(Filling):
         count = sum(node in heard and heard[node].applied >= last_slot for node in self._authors)
         if count < majority(len(self._authors)):
             return False
-        self._patient_until_s = self._patient_until_s or time.monotonic() + PATIENCE_S
-        return count == len(self._authors) or time.monotonic() > self._patient_until_s
+        if count == len(self._authors) and not any(common(gaps, each.aside) for each in heard.values()):
+            return True
+        self._hopeless_since_s = since_s or time.monotonic()
+        return time.monotonic() - self._hopeless_since_s > PATIENCE_S
 
     async def _store(self, blocks: list[Sealed]) -> bool:
         """Store ``blocks``, or return False if the disk is nearly full.

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from unittest import mock
 
+import msgspec
 import pytest
 
 from consensus.client import formation
@@ -16,6 +17,7 @@ from consensus.client.history import copies_filled
 from consensus.core.bank.sessions import FORGETFUL
 from consensus.core.migration.destination import Destination
 from consensus.core.step_io import Retire
+from consensus.node import inheritance
 from consensus.protocol.messages.entries import LastActivate
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.redistribution.mover import AccountMove, Mover
@@ -150,6 +152,53 @@ async def test_a_dead_donor_does_not_keep_a_copy_with_a_gap_from_being_filled(ba
     kill(bank, 1, 2)
     rows, gaps = await export(bank)
     assert rows and [(gap.cluster, gap.cause) for gap in gaps] == [(1, "retention")]
+
+
+def hide(bank, nodes, *, is_aside=False):
+    """These nodes say that they lack their whole history, until the function that is returned is called."""
+    histories = [bank.nodes[node].engine.history for node in nodes]
+    for history in histories:
+        history.holdings = lambda whole=history.holdings: msgspec.structs.replace(
+            whole(), spans=[], aside=whole().spans if is_aside else []
+        )
+    return lambda: [delattr(history, "holdings") for history in histories]
+
+
+@on_virtual_bank(TRIOS)
+async def test_a_copy_waits_for_slots_that_a_donor_is_about_to_take_back(bank):
+    await pay(bank)
+    hide(bank, [1, 2])
+    take_back = hide(bank, [3], is_aside=True)
+    await retire(bank, 1, 2)
+    await asyncio.sleep(2)
+    assert await what_is_missing(bank, 2)
+    take_back()
+    await asyncio.sleep(2)
+    kill(bank, 1, 2, 3)
+    await books(bank)
+
+
+@on_virtual_bank(TRIOS)
+async def test_a_copy_waits_anew_for_a_donor_that_has_answered_meanwhile(bank, monkeypatch):
+    monkeypatch.setattr(inheritance, "PATIENCE_S", 4)
+    await pay(bank)
+    hide(bank, [1, 2])
+    disks = [bank.nodes[node].folder.files for node in (4, 5, 6)]
+    for disk in disks:  # the copying takes long
+        disk.free_bytes = lambda path: 3 << 20
+    await retire(bank, 1, 2)
+    bank.kill(3)
+    await asyncio.sleep(2)
+    bank.start(3)
+    await asyncio.sleep(5)
+    bank.kill(3)
+    for disk in disks:
+        del disk.free_bytes
+    await asyncio.sleep(2.5)
+    bank.start(3)
+    await asyncio.sleep(3)
+    kill(bank, 1, 2, 3)
+    await books(bank)
 
 
 @on_virtual_bank(TRIOS)
