@@ -8,10 +8,13 @@ import sys
 from pathlib import Path
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from consensus.cli.common import command, target_bank, topology_edit
 from consensus.client import retirement
 from consensus.protocol.cluster_list import merged
 from consensus.protocol.topology import Topology
+from consensus.protocol.types import ClusterId
 from consensus.redistribution import retiring
 from consensus.supervisor.temporary_bank import to_stderr
 
@@ -38,17 +41,22 @@ async def _run(options: dict[str, Any]) -> int:
     is_local = target_bank.folder_of(options) is not None
     sys.stdout.write(f"{retirement.in_words(cluster, heir, is_local=is_local)}\n")
     if options["topology"] and not is_local:
-        _record(options["topology"], admin.topology)
+        _record(options["topology"], admin.topology, cluster)
     return 0
 
 
-def _record(path: Path, bank: Topology) -> None:
+def _record(path: Path, bank: Topology, cluster: ClusterId) -> None:
     """Record the retirement in the topology file ``path``. If that cannot be written, only warn.
 
     The file only helps programs to find the bank, so the retirement stands without it.
+    The file gets no other retirement, since the machines of that cluster may still be needed.
     """
     try:
-        listed = [each for each in bank.listed if each.nodes]
+        listed = [
+            each if each.id == cluster else replace(each, retired_into=0, retired_in=0)
+            for each in bank.listed
+            if each.nodes
+        ]
         topology_edit.edit(path, lambda file: file.with_list(merged(file.listed, listed)))
     except OSError as error:
         to_stderr(f"{NAME}: {path} still lists the cluster as serving: {error.strerror}")
