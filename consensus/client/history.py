@@ -361,7 +361,8 @@ async def copies_filled(ask: Ask, topology: Topology, heir: ClusterId) -> str:
             return f"node {node} does not answer, and may lack the history of {numbered('cluster', wanted)}"
         if lacking := wanted.difference(status["history"].get("copied", ())):
             copying = f"node {node} is copying the history of {numbered('cluster', lacking)}"
-            return ": ".join(filter(None, (copying, status["history"]["trouble"])))
+            progress = f"{status['history']['missing_slots']:,} slots are missing"
+            return f"{copying}: {status['history']['trouble'] or progress}"
     return ""
 
 

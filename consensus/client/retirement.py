@@ -19,6 +19,7 @@ from consensus.protocol.types import ClusterId
 
 POLL_S: Final = 0.05
 STALL_S: Final = 30.0
+REPORT_S: Final = 1.0
 
 type Report = Callable[[str], None]
 
@@ -64,6 +65,8 @@ async def retire_drained(
             raise NotDrainedError(f"cluster {cluster} owns accounts; drain it first")
         if leader["obstacle"]:
             return f"cluster {cluster} cannot close yet, since {leader['obstacle']}"
+        if leader["chunks"]:
+            return f"cluster {heir} has copied only {leader['chunks']:,} chunks of the last batch"
         await _ask_members(admin, heir, "clock")  # a connection to the heir brings the news
         return f"cluster {heir} has yet to take over the last batch"
 
@@ -100,12 +103,22 @@ async def _ask_members(admin: AdminClient, cluster: ClusterId, command: str, **a
 
 
 async def _repeat(step: Callable[[], Awaitable[str]], report: Report) -> None:
-    """Call ``step`` until it returns "". Any other result says what it waits for, and is reported."""
-    since_s: dict[str, float] = {}
+    """Call ``step`` until it returns "". Any other result says what it waits for, and is reported.
+
+    A result that is new counts as progress.
+    """
+    seen: set[str] = set()
+    advanced_s = next_report_s = 0.0
+    reported = ""
     while awaited := await step():
-        if awaited not in since_s:
+        now_s = time.monotonic()
+        if awaited != reported and now_s >= next_report_s:
             report(awaited)
-        if time.monotonic() - since_s.setdefault(awaited, time.monotonic()) > STALL_S:
+            reported, next_report_s = awaited, now_s + REPORT_S
+        if awaited not in seen:
+            seen.add(awaited)
+            advanced_s = now_s
+        if now_s - advanced_s > STALL_S:
             raise OperatorError(
                 f"after {STALL_S:g} s, {awaited}. Start any node that is down, and repeat this to go on"
             )

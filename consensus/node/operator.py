@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from consensus import project
 from consensus.core.bank import audit, last_batch
+from consensus.core.bank.migration_state import Phase
 from consensus.core.replica import inspect
 from consensus.core.replica.replica import Replica
 from consensus.core.replica.transfer import StateReader
@@ -614,11 +615,11 @@ class CommandHandler:
         """
         replica = self._node.replica
         machine = replica.machine
-        report = machine.audits.get(args.number)
+        report, last = machine.audits.get(args.number), machine.state.moves.last_batch
         return {
             "incarnation": replica.incarnation,
             "serving": list(self._node.topology.cluster_by_id),
-            "retired": [each.id for each in self._node.topology.retired],
+            "retired": last is not None and last.phase == Phase.FLIPPED,
             "last": machine.state.audit,
             "report": None if report is None else audit.to_document(report),
         }
@@ -649,7 +650,8 @@ class CommandHandler:
             self._node.engine.step(Retire(args.heir))
         state = replica.machine.state
         obstacle = "" if state.moves.last_batch else last_batch.obstacle(state)
-        return {"leads": leads, "accounts": len(state.accounts), "obstacle": obstacle}
+        chunks = replica.source.chunks_confirmed()
+        return {"leads": leads, "accounts": len(state.accounts), "obstacle": obstacle, "chunks": chunks}
 
     def _held(self, args: _HeldArgs, wire: Wire) -> dict[str, Any]:
         """One page of the held events of a migration's batch (``held_trace.py``).

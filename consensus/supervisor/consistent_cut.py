@@ -70,16 +70,18 @@ class _NodeReport(NamedTuple):
     incarnation: int
     report: AuditReport
     node: NodeId
-    serving: list[ClusterId]
-    retired: list[ClusterId]
-    """Both are by the node's list."""
 
 
 class _LastCut(NamedTuple):
+    """What a cluster's leader says, after a majority has confirmed it."""
+
     incarnation: int
     number: int
     opened: int
     """How many accounts the cluster knows to have been opened."""
+    serving: list[ClusterId]
+    is_retired: bool
+    """Whether the cluster has flipped its last batch."""
 
 
 async def take_cut(
@@ -118,8 +120,8 @@ async def take_cut(
                 node_reports = await _attempt_cut(
                     clusters, ask, nodes, before, pending_clusters, ahead, limit
                 )
-            if added := {id for each in node_reports for id in each.serving} - topology.listed_by_id.keys():
-                raise CutError(f"the bank has just gained {numbered('cluster', added)}; try again")
+                afterwards = await _last_cuts(clusters, ask, nodes, pending_clusters)
+            _require_same_clusters(topology, node_reports, afterwards)
             pages = _read_accounts(node_reports, ask, timeout_s)
             rows = [row async for page in pages for row in page] if accounts else None
             if receive is not None:
@@ -153,10 +155,7 @@ async def _attempt_cut(
     ``pending_clusters`` is updated in place, so that it always lists the clusters that have not answered yet.
     After a timeout, the caller names these clusters in its error message.
     """
-    pending_clusters[:] = [cluster.id for cluster in clusters]
-    last_cuts = await asyncio.gather(
-        *(_last_cut(cluster, ask, nodes_of, pending_clusters) for cluster in clusters)
-    )
+    last_cuts = await _last_cuts(clusters, ask, nodes_of, pending_clusters)
     limit.reschedule((limit.when() or 0) + max(last.opened for last in last_cuts) // ACCOUNTS_PER_SECOND)
     cut_number = 1 + ahead + max(last.number for last in last_cuts)
     if before_cut is not None:
@@ -175,13 +174,31 @@ async def _attempt_cut(
             cut.cancel()
     if len({node_report.incarnation for node_report in node_reports}) != 1:
         raise _AttemptFailed  # the bank was reset during the cut
-    # What others answer in a retired cluster's place carries no cut number. It fits only a cut that this
-    # cluster has taken after it flipped its last batch, which is the one without accounts.
-    retired = {id for each in node_reports for id in each.retired}
-    reports = (each.report for each in node_reports if each.report.cluster in retired)
-    if any(all(batch.accounts for batch in report.leaving) for report in reports):
-        raise _AttemptFailed
     return node_reports
+
+
+def _require_same_clusters(
+    topology: Topology, reports: list[_NodeReport], afterwards: list[_LastCut]
+) -> None:
+    """Any node may hear late that a cluster came or went, except the leader of the log that decided it."""
+    if added := {id for each in afterwards for id in each.serving} - topology.listed_by_id.keys():
+        raise CutError(f"the bank has just gained {numbered('cluster', added)}; try again")
+    for (incarnation, report, _), now in zip(reports, afterwards, strict=True):
+        # What others answer in a retired cluster's place carries no cut number. It fits only a cut that this
+        # cluster has taken after it flipped its last batch, which is the one without accounts.
+        was_retired = any(not batch.accounts for batch in report.leaving)
+        if (incarnation, was_retired) != (now.incarnation, now.is_retired):
+            raise _AttemptFailed
+
+
+async def _last_cuts(
+    clusters: list[Cluster],
+    ask: Ask,
+    nodes_of: Callable[[Cluster], Sequence[NodeId]],
+    pending_clusters: list[ClusterId],
+) -> list[_LastCut]:
+    pending_clusters[:] = [cluster.id for cluster in clusters]
+    return await asyncio.gather(*(_last_cut(each, ask, nodes_of, pending_clusters) for each in clusters))
 
 
 async def _last_cut(
@@ -203,7 +220,7 @@ async def _last_cut(
                 pending_clusters.remove(cluster.id)
                 births = births_in(leader)
                 opened = births[-1].last - births[0].last if births else 0
-                return _LastCut(leader["incarnation"], int(body["last"]), opened)
+                return _LastCut(leader["incarnation"], body["last"], opened, body["serving"], body["retired"])
         await asyncio.sleep(POLL_S)
 
 
@@ -256,7 +273,7 @@ async def _take_cluster_cut(
             if body["report"] is not None:
                 pending_clusters.remove(cluster.id)
                 report = audit.from_document(body["report"])
-                return _NodeReport(int(body["incarnation"]), report, node, body["serving"], body["retired"])
+                return _NodeReport(int(body["incarnation"]), report, node)
             if body["last"] > cut_number:
                 raise _AttemptFailed  # the node has discarded the report, and is at a later cut
         await asyncio.sleep(POLL_S)

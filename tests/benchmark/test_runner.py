@@ -57,7 +57,7 @@ class FakeAdminReplies:
             "audit": {
                 "incarnation": 1,
                 "serving": [],
-                "retired": [],
+                "retired": False,
                 "last": 0,
                 "report": self._audit_report(node, message),
             },

@@ -130,7 +130,7 @@ async def test_audit_started_at_the_leader_is_reported_by_every_node(bank: Bank)
     assert (await bank.call(leader, "audit", number=5)) == {
         "incarnation": 1,
         "serving": [1],
-        "retired": [],
+        "retired": False,
         "last": 0,
         "report": None,
     }

@@ -93,8 +93,8 @@ def test_a_closed_cluster_stores_and_prepares_nothing_until_a_rollback_reopens_i
     closed = BankState.restore(all_rows(state_of(bank, OLD).capture(everything=True)))
     assert closed.moves.last_batch.phase == Phase.MIGRATING
     assert not (closed.sessions[SESSION].outcomes or closed.cross.prepared or closed.accounts)
-    assert [each.reason for each in bank.refusals(OLD)] == [Refusal.MIGRATING] * 3
-    bank.run(500)
+    assert [each.reason for each in bank.refusals(OLD)] == [Refusal.WRONG_OWNER, *[Refusal.MIGRATING] * 2]
+    bank.run(3_200)
     assert state_of(bank, OLD).moves.last_batch is None
     bank.request(OLD, *requests, connection=OLD)
     bank.run(50)

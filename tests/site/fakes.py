@@ -561,7 +561,7 @@ class FakeWorker:
 
         def audit(number: int) -> dict[str, Any]:
             cut_report = {**report, "number": number} if number == self.last_cut else None
-            clusters = {"serving": [], "retired": []}
+            clusters = {"serving": [], "retired": False}
             return {"incarnation": 1, **clusters, "last": self.last_cut, "report": cut_report}
 
         def cut_accounts(number: int, after: int, limit: int) -> dict[str, Any]:

@@ -10,6 +10,8 @@ from consensus.protocol import topology_file
 from consensus.supervisor import consistent_cut
 from consensus.supervisor.consistent_cut import CutError, take_cut
 
+NO_REPORT = {"incarnation": 1, "report": None, "serving": [], "retired": False}
+
 
 def status(node: int, role: str, ballot_round: int = 1) -> dict[str, Any]:
     fields = {"role": role, "established": role == "leader", "ballot": [ballot_round, 1]}
@@ -21,7 +23,7 @@ async def test_failed_attempt_stops_asking_the_other_clusters() -> None:
         """Cluster 1 is always past the cut, and cluster 2 never reaches it."""
         if name == "status":
             return status(node, "leader")
-        return {"incarnation": 1, "report": None, "last": number + 1 if node == 1 else 0}
+        return NO_REPORT | {"last": number + 1 if node == 1 else 0}
 
     topology = topology_file.generate(clusters=2, nodes=1, accounts=4, balance=1)
     tasks_before = asyncio.all_tasks()
@@ -55,7 +57,7 @@ async def test_accounts_are_passed_on_in_order_while_they_are_read(monkeypatch) 
             "arriving": [],
             "repeated": [],
             "serving": list(owned),
-            "retired": [],
+            "retired": False,
         }
 
     async def receive(pages) -> None:
@@ -89,7 +91,7 @@ async def test_a_cut_waits_for_a_leader_that_a_majority_follows(past: dict[int, 
     async def ask(node: int, name: str, number: int = 0) -> Any:
         if name == "status":
             return next(statuses[node], status(node, "leader" if node == 3 else "follower", 2))
-        return {"incarnation": 1, "report": None, "last": 5 if node == 3 else 4}
+        return NO_REPORT | {"last": 5 if node == 3 else 4}
 
     async def stop(number: int) -> None:
         raise Numbered(number)

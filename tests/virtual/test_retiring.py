@@ -4,17 +4,21 @@ import asyncio
 
 import pytest
 
+from consensus.cli import retire as command
 from consensus.client import formation, retirement
 from consensus.client.errors import OperatorError
 from consensus.client.inquiries import Inquiries
 from consensus.client.results import SESSION_EXPIRED
 from consensus.client.resuming import check_fences
+from consensus.core.bank.migration_state import Forward
 from consensus.core.step_io import Retire
+from consensus.protocol import topology_file
 from consensus.protocol.messages.entries import EvictSessions, OpenSession
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.redistribution import retiring
+from consensus.redistribution.idle_pace import IdlePace
 from consensus.simulation.small_limits import SESSION_LIMIT_NAMES
-from consensus.supervisor.consistent_cut import take_cut
+from consensus.supervisor.consistent_cut import CutError, take_cut
 from tests.mutations.retiring import a_client_takes_the_heir_for_the_cluster
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.test_history_backups import named
@@ -56,6 +60,14 @@ async def interrupted_call(bank, *, has_run):
         with pytest.raises(Crash):
             await client.transfer_many(SENDERS, RECEIVERS, AMOUNTS, save=save)
     return saved[0]
+
+
+def without_reports_of(nodes, admin):
+    async def ask(node, command, **arguments):
+        answer = await admin.ask_one(node, command, **arguments)
+        return answer | {"report": None} if node in nodes and command == "audit" else answer
+
+    return ask
 
 
 async def resume(bank, progress):
@@ -264,22 +276,26 @@ async def test_nothing_may_be_switched_off_while_a_cluster_knows_no_other_way_to
         assert (await client.transfer(11, 1, 5)).outcome == "committed"
 
 
-@on_virtual_bank(Setup(nodes=1, accounts=30))
+@on_virtual_bank(SMALL)
 async def test_an_audit_adds_up_although_a_cluster_retires_between_its_cut_and_another(bank):
-    """Cluster 1 is prepared at its cut. Cluster 3 then acknowledges in its place, and forgets the commit."""
-    has_retired = asyncio.Event()
+    """Cluster 1 is prepared at its cut. Cluster 3 then acknowledges in its place, and forgets the commit.
+
+    Its report comes from a follower, which has yet to hear of the retirement.
+    """
+    has_retired, first, third = asyncio.Event(), [1, 2, 3], [7, 8, 9]
+    bank.nodes[9].follow = lambda welcome: None
     async with bank.client() as client, bank.admin() as auditor, bank.admin() as admin:
 
         async def ask(node, command, **arguments):
-            if (node, command) == (3, "cut"):
+            if node in third and command == "cut":
                 await has_retired.wait()
-            return await auditor.ask_one(node, command, **arguments)
+            return await without_reports_of((7, 8), auditor)(node, command, **arguments)
 
         paying = asyncio.create_task(client.transfer(21, 1, 5))
         await until(lambda: bank.leader(3).replica.machine.state.cross.prepared)
-        bank.network.cut([3], [1], 0.3)
+        bank.network.cut(third, first, 0.3)
         await until(lambda: bank.leader(3).replica.machine.state.cross.unfinished)
-        bank.network.cut([1], [3], 2)
+        bank.network.cut(first, third, 2)
         assert (await paying).outcome == "committed"
         auditing = asyncio.create_task(take_cut(bank.topology, ask, lambda cluster: cluster.members))
         await asyncio.sleep(0.5)
@@ -287,6 +303,74 @@ async def test_an_audit_adds_up_although_a_cluster_retires_between_its_cut_and_a
         await until(lambda: not bank.leader(3).replica.machine.state.cross.unfinished)
         has_retired.set()
         assert (await auditing).total == 3_000
+
+
+@on_virtual_bank(Setup(clusters=1, accounts=20))
+async def test_an_audit_misses_no_added_cluster_although_its_follower_has_not_heard_of_it(bank):
+    await named(bank)
+    former = bank.topology
+    bank.nodes[3]._store_list = lambda clusters: None
+    bank.topology = with_new_cluster(bank.topology, ["127.0.0.1"])
+    bank.start(4)
+    await asyncio.sleep(0.5)
+    await formation.form(bank.topology, bank.secret)
+    async with bank.admin() as admin:
+        await retiring.drain(admin, 1, 2, lambda text: None)
+        await until(lambda: not bank.leader(1).replica.machine.state.moves.batches)
+        with pytest.raises(CutError, match="gained cluster 2"):
+            await take_cut(former, without_reports_of((1, 2), admin), lambda cluster: cluster.members)
+
+
+@on_virtual_bank(Setup(clusters=2, accounts=200))
+async def test_a_drain_does_not_wait_for_a_dead_member_in_each_batch(bank, monkeypatch):
+    monkeypatch.setattr(IdlePace, "size", lambda self: asyncio.sleep(0, 0))  # as under load
+    bank.kill(1)
+    await until(lambda: bank.leader(1), every_s=0.01)
+    async with bank.admin() as admin:
+        asked = []
+
+        def ask(node, command, ask_one=admin.ask_one, **arguments):
+            asked.append((node, command))
+            return ask_one(node, command, **arguments)
+
+        admin.ask_one = ask
+        await retiring.drain(admin, 1, 2, lambda text: None)
+    assert not bank.leader(1).replica.machine.state.accounts
+    assert asked.count((1, "move")) == 1
+
+
+@on_virtual_bank(Setup(nodes=1, accounts=30, far_s=0.05))
+async def test_a_last_batch_may_take_long_while_it_advances(bank, monkeypatch):
+    monkeypatch.setattr(retirement, "STALL_S", 1)
+    for account in range(1_000, 21_000):
+        bank.leader(1).replica.machine.state.moves.forward(account, Forward(3, 1))
+    await retire(bank)
+    assert len(bank.leader(2).replica.machine.state.moves.forwards) == 20_000
+
+
+@on_virtual_bank(Setup(nodes=1, accounts=30, far_s=0.05))
+async def test_a_last_batch_does_not_begin_again_after_each_hiccup(bank):
+    async def hiccup():
+        while True:
+            await asyncio.sleep(1)
+            bank.network.cut([2], [1], 0.4)
+
+    for account in range(1_000, 11_000):
+        bank.leader(1).replica.machine.state.moves.forward(account, Forward(3, 1))
+    hiccups = asyncio.create_task(hiccup())
+    await retire(bank)
+    hiccups.cancel()
+
+
+@on_virtual_bank(SMALL)
+async def test_the_file_gets_only_the_retirement_that_the_command_has_waited_for(bank, tmp_path, monkeypatch):
+    path = tmp_path / "topology.yaml"
+    path.write_text(topology_file.dump(bank.topology))
+    await retire(bank, 1, 2)  # as by another command, which may still be waiting for the history
+    monkeypatch.setattr(command.target_bank, "connected", lambda *_, **__: bank.admin())
+    monkeypatch.setattr(command.target_bank, "folder_of", lambda options: None)
+    await command._run({"cluster": 3, "into": 2, "topology": path})
+    assert [each.id for each in topology_file.load(path).retired] == [3]
 
 
 @pytest.mark.deep
