@@ -200,4 +200,5 @@ def main() -> None:
     The default data folder is ``var`` in the current folder.
     """
     os.environ.setdefault("PAXOS_BANK_DATA", str(Path.cwd() / "var"))
-    execute(["paxos-bank", *sys.argv[1:]], _run_own_command)
+    sys.argv[0] = "paxos-bank"  # also behind a checkout's wrapper; advice names this program
+    execute(sys.argv, _run_own_command)

@@ -10,15 +10,19 @@ from consensus.cli.common import target_bank
 from consensus.cli.common.command import UsageError
 
 
-@pytest.mark.parametrize(
-    ("typed", "advised"),
-    [("bin/paxos-bank", "paxos-bank restore"), ("manage.py", "python manage.py restore")],
-)
-def test_advice_names_the_program_that_was_started(typed, advised):
-    code = f"import sys; sys.argv[0] = {typed!r}\n"
-    code += "from consensus import project; print(project.command('restore'))"
-    printed = subprocess.check_output([sys.executable, "-c", code], cwd=project.folder(), text=True)
-    assert printed.strip() == advised
+def test_advice_names_the_program_that_was_started():
+    """A checkout's ``paxos-bank`` calls the entry point from ``python -c``."""
+    code = """
+from bankweb.program import main
+main()
+from consensus import project
+print(project.command("restore"))
+"""
+    printed = subprocess.check_output(
+        [sys.executable, "-c", code, "--version"], cwd=project.folder(), text=True
+    )
+    assert printed.splitlines()[-1] == "paxos-bank restore"
+    assert project.command("restore") == "python manage.py restore"
 
 
 def test_a_missing_bank_is_not_blamed_on_an_option(tmp_path):

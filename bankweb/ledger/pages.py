@@ -244,8 +244,10 @@ async def transaction(request: HttpRequest, tx_id: str) -> HttpResponse:
         return HttpResponse(clip, "application/json", headers={"Content-Encoding": "gzip"})
     # Nodes do not report a transaction from before the present recording any more, such as a restored one.
     is_earlier = details.created.timestamp() * 1e6 < live_feed().header["t0"]
-    is_unreported = (details.outcome == REFUSED or is_earlier) and not (
-        (await steps().find(details.id)).steps or await asyncio.to_thread(clips.path_of(details.id).exists)
+    is_unreported = (
+        (details.outcome == REFUSED or is_earlier)
+        and not (await steps().find(details.id)).steps
+        and not await asyncio.to_thread(clips.path_of(details.id).exists)
     )
     context = {
         "transaction": details,
