@@ -87,7 +87,7 @@ def test_every_example_of_the_guide(
 
     balance_before = int(run(PROGRAMS[1]))
     assert f"21: {balance_before - 2}," in run(PROGRAMS[0])
-    assert len(CALLS) == 8
+    assert len(CALLS) == 11
     *fragments, save_and_pay, recover = FRAGMENTS
     for fragment in (*CALLS, *fragments):
         run(as_program(fragment))
@@ -98,7 +98,7 @@ def test_every_example_of_the_guide(
     if by_url:  # sent again twice, it runs once
         for _ in range(2):
             run(as_program('await bank.transfer(21, 700, 7, tx_id=Path("payment.txt").read_text())'))
-    assert int(run(PROGRAMS[1])) == balance_before - (2 + 2 + 3 + 20 + 2 + 2) - 7 * by_url
+    assert int(run(PROGRAMS[1])) == balance_before - (2 + 2 + 3 + 2 + 20 + 2 + 2) - 7 * by_url
 
 
 async def test_the_first_example_and_an_opened_client_work_inside_an_event_loop(served, monkeypatch):
