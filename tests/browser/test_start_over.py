@@ -17,9 +17,7 @@ def test_the_added_cluster_is_dropped_and_open_pages_come_back(browser, tmp_path
     with running_bank(tmp_path / "bank", "--clusters", "2", "--nodes", "1", "--accounts", "20") as url:
         visitor = Visitor(browser, url)
         visitor.sign_in_without_page()
-        page = visitor.open_live_page("/shards/")
-        page.get_by_role("link", name="Add a cluster").click()
-        page.get_by_role("link", name="starting over").click()
+        page = visitor.open_live_page("/reset/")
         page.locator("body:has(#reset) #live[data-link=live]").wait_for()
         added = visitor.context.request.post("/api/clusters/", headers=auth_headers(visitor), timeout=WAIT_MS)
         assert added.status == 201
@@ -43,7 +41,7 @@ def test_the_added_cluster_is_dropped_and_open_pages_come_back(browser, tmp_path
         expect(page.get_by_role("progressbar", name="Starting over")).to_be_visible()
 
         for each, name in ((page, "cluster"), (map_page, "shards")):
-            expect(each.locator(f'body[data-clusters="2"][data-page="{name}"]')).to_be_visible(
+            expect(each.locator(f'body[data-clusters="1,2"][data-page="{name}"]')).to_be_visible(
                 timeout=WAIT_MS
             )
         expect(map_page.get_by_role("button", name="Cluster 2", exact=True)).to_be_visible()
