@@ -276,6 +276,6 @@ async def test_node_that_stops_sending_accounts_is_named(admin):
     async def silent(node, name, **arguments):
         return None
 
-    report = consistent_cut._NodeReport(1, (await audit(admin)).reports[0], 2, 2)
+    report = consistent_cut._NodeReport(1, (await audit(admin)).reports[0], 2)
     with pytest.raises(CutError, match="node 2"):
         await anext(consistent_cut._read_accounts([report], silent, timeout_s=0))
