@@ -57,7 +57,7 @@ def test_interpreter(tmp_path):
 async def test_backup_hints_at_its_own_bank(tmp_path, monkeypatch, capsys, flag):
     async def save(admin, file, say, **options):
         file.write_bytes(bytes(4_200))
-        return SimpleNamespace(total=1, accounts=1, made_at="")
+        return SimpleNamespace(total=1, accounts=1, made_at=""), 1
 
     monkeypatch.setattr(backup_command.target_bank, "connected", lambda *_, **__: contextlib.nullcontext())
     monkeypatch.setattr(backup_command.backup, "save", save)
