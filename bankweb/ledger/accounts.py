@@ -137,10 +137,11 @@ async def _from_owners[Part](
     read: Callable[[NodeId, Cluster, Bounds], Awaitable[Part]],
     is_whole: Callable[[list[Part]], bool],
 ) -> list[Part]:
-    """Each cluster's part of the accounts ``first`` to ``last``, read until the parts make up the whole.
+    """Read the accounts ``first`` to ``last`` from their owners, and return each cluster's part.
 
-    They may not: an account that is moving has no owner for a moment, and the site hears of a move late.
-    A cluster without a leader may own none of them, so it is asked only if the others lack some.
+    The reads are repeated until ``is_whole`` finds that the parts cover the range. Accounts can be missing at
+    first, because a moving account has no owner for a moment, and the site hears of a move late. A cluster
+    without a leader is asked only if the other clusters lack some of the accounts.
 
     Raises:
         Problem: a cluster cannot be reached, or a move does not end (503).
@@ -184,7 +185,10 @@ def _possible_owners(
 class AccountCount(BankView):
     @documented("The number of accounts", params=(AT_LEAST,), errors=(503,))
     async def get(self, request: HttpRequest) -> schemas.AccountCount:
-        """The accounts are numbered from 1 to `count`. It includes every opening that has been answered."""
+        """The accounts are numbered from 1 to `count`.
+
+        The count includes the new accounts of every request to open accounts that has been answered.
+        """
         return schemas.AccountCount(await gateway().count_accounts(read_query(request, AT_LEAST)["at_least"]))
 
 
@@ -224,7 +228,7 @@ class Balances(BankView):
         errors=(404, 409, 503),
     )
     async def get(self, request: HttpRequest) -> schemas.Balances:
-        """Each balance is as fresh as a read of its account would be.
+        """Each balance is as fresh as `consistency` guarantees, just as if its account were read alone.
 
         The clusters are read independently, so the result is not a consistent snapshot; `/api/audit/` is.
         """

@@ -116,7 +116,10 @@ def is_transfer(request: HttpRequest) -> bool:
 
 
 def resume_url(request: HttpRequest) -> str:
-    """Where a form that was refused because its session had ended is filled in again, with its key."""
+    """A URL that fills the transfer form in again, for a user whose login had expired when they sent it.
+
+    The URL includes the form's Idempotency-Key. It is empty if ``request`` is not a transfer.
+    """
     if not is_transfer(request):
         return ""
     values = {name: request.POST.get(name, "")[:KEY_BYTES_MAX] for name in TransferForm.base_fields}

@@ -94,7 +94,7 @@ class Reservation:
             _drop_tx_id(self._client, guard)
 
     def drop(self) -> None:
-        """Give up the ids; nothing was or will be submitted under them."""
+        """Give up the reserved transaction ids. Call this only if none of them was or will be submitted."""
         self.release()
         for tx_id in self.tx_ids:
             _drop_tx_id(self._client, tx_id)
@@ -150,9 +150,9 @@ class Gateway:
         return topology().accounts if self._client is None else self._client.last_account
 
     async def count_accounts(self, at_least: AccountId) -> AccountId:
-        """The number of accounts, or any number from ``at_least`` on that the bank is certain to have.
+        """The number of accounts; or a lower bound on it, if the bank is known to have ``at_least`` accounts.
 
-        Raises a Problem if no cluster can tell.
+        The lower bound is never less than ``at_least``. Raises a Problem if no cluster can tell.
         """
         if at_least <= self.last_account:
             return self.last_account
@@ -197,9 +197,10 @@ class Gateway:
             return await client.wait_open(reservation.tx_ids[0], payers, timeout_s=wait_s)
 
     async def keyed_sessions(self, cluster: ClusterId) -> KeyedSessions | None:
-        """Ask the leader of ``cluster`` which sessions have paid under keys; None if it does not answer.
+        """Ask the leader of ``cluster`` for the sessions in which sites have paid under Idempotency-Keys.
 
-        This does not start the client, whose session would be written to the logs of an unused bank.
+        Returns None if the leader does not answer. This does not start the bank client, because opening its
+        session would write to the logs of a bank that nobody has used yet.
         """
         return await (self._client or client_factory()).keyed_sessions(cluster)
 
@@ -379,7 +380,11 @@ def has_any_account_moved() -> bool:
 
 
 def incarnation() -> int:
-    """The bank's incarnation; 0 before the first contact. The client may hear of a reset first."""
+    """The bank's incarnation; 0 before the first contact with a node.
+
+    The site hears of it from the bank client and from the nodes' reports. Either may be first after a reset,
+    so the higher number counts.
+    """
     return max(gateway().incarnation, connections().incarnation)
 
 

@@ -191,7 +191,10 @@ class SpentKey(models.Model):
 
 
 class StoredSession(models.Model):
-    """How much this database has of a marked session's payments (:mod:`.storage.stored_sessions`)."""
+    """The highest transaction number that this database has stored for one client session of a site.
+
+    A cluster that knows a higher number proves that keys were lost (:mod:`.storage.stored_sessions`).
+    """
 
     id = models.CharField(max_length=32, primary_key=True)
     """The session's id in hex."""
@@ -214,10 +217,10 @@ class Database(models.Model):
 
 
 class FormerOwner(models.Model):
-    """A user's id in a database whose keys came with a backup (:mod:`.books.owners`).
+    """The id that a user had in another database, whose keys a backup has brought (:mod:`.books.owners`).
 
-    Each such database also has a row with empty owners. It stands for those that are no user, and so are the
-    same everywhere.
+    Each such database also has one row in which ``former`` and ``owner`` are empty. That row stands for the
+    owners of keys that are not users, whose names are the same in every database.
     """
 
     database = models.CharField(max_length=64)
@@ -283,7 +286,7 @@ class Bulk(models.Model):
 
 
 class BulkTransfers(models.Model):
-    """The transfers of a :class:`Bulk`. In its own row, they would be written again with every progress."""
+    """The transfers of a :class:`Bulk`, in a table apart so that saving a progress does not rewrite them."""
 
     bulk = models.OneToOneField(Bulk, models.CASCADE, primary_key=True)
     columns = models.BinaryField()

@@ -1,4 +1,4 @@
-"""The form that opens accounts. Like that of a transfer, it keeps its key until the outcome is final."""
+"""The form that opens accounts. It keeps its Idempotency-Key until the outcome is final."""
 
 from django.contrib import messages
 from django.http import HttpRequest, HttpResponse
@@ -17,7 +17,7 @@ OPEN = "No answer came in time, so the accounts may still be opened. Asking agai
 
 @never_cache
 async def open_accounts(request: HttpRequest) -> HttpResponse:
-    """Redirects to the first new account. Anything else shows the form again, with the status 422."""
+    """Open accounts, and redirect to the first new one. On failure, show the form again with status 422."""
     form = OpeningForm(request.POST)
     if not form.is_valid():
         return render(request, "unopened.html", {"opening_form": form}, status=422)

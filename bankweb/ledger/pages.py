@@ -76,7 +76,11 @@ async def cluster(request: HttpRequest) -> HttpResponse:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def transactions(request: HttpRequest) -> HttpResponse:
-    """``/transactions/``: the list. The stage's form posts here, and asks here for its ``part=outcome``."""
+    """``/transactions/``: the list of transactions.
+
+    The transfer form on the stage posts to this URL. With ``?part=outcome``, the view returns the outcome of
+    the transfer that this form has sent.
+    """
     if request.method == "POST":
         return await _send_transfer(request)
     if request.GET.get("part") == "outcome":
@@ -121,7 +125,10 @@ transactions.resume_url = resume_url  # for :mod:`bankweb.identity.gate`
 
 @never_cache
 async def _send_transfer(request: HttpRequest) -> HttpResponse:
-    """The form keeps its key until it is answered with a final outcome. Errors have the status 422."""
+    """Send the transfer of a posted form. Errors are shown with the status 422.
+
+    The form keeps its Idempotency-Key until it gets a final outcome, so sending it again cannot pay twice.
+    """
     form = TransferForm(request.POST)
     template = "partials/stage_transfer.html" if request.htmx else "unsent.html"
     if not form.is_valid():
@@ -157,7 +164,7 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
 
 
 async def _pay(request: HttpRequest, form: TransferForm) -> tuple[KeptTransaction, bool]:
-    """The transfer, and whether this form had sent it before."""
+    """Send the transfer of ``form``. Returns the transaction, and whether this form had sent it before."""
     (key, second_key), owner = form.idempotency_keys(), keys.owner_of(request)
     record = Record(form.transfer(), "form", actor_of(request), is_keyed=bool(key))
     first, second = await _found(request, key), await _found(request, second_key)
@@ -175,7 +182,10 @@ async def _pay(request: HttpRequest, form: TransferForm) -> tuple[KeptTransactio
 
 
 async def _did_nothing(owner: str, key: str) -> bool:
-    """Whether the request that used ``key`` had no effect. Only a refusal leaves a used key vacant."""
+    """Whether the earlier request with the Idempotency-Key ``key`` was refused, and so had no effect.
+
+    Any other request would be running, or have left its key or the key's hash in the database.
+    """
     with contextlib.suppress(DatabaseError):  # sending reports the error
         is_taken = keys.is_running(owner, key) or await keys.find(owner, key)
         return not is_taken and not await read(spent_keys.among, [(owner, key)])

@@ -104,7 +104,8 @@ async def _forget_keys(incarnation: int) -> None:
 def _forget_merges(calls: list[None]) -> list[None]:
     """Forget which rows of backups have been merged into this database.
 
-    A restore would otherwise skip the forgotten keys of its backup, as if they were deleted to make room.
+    A restore skips rows that were merged before, assuming that they were deleted to make room. After a reset
+    that forgets the keys, it must bring them back instead.
     """
     FormerOwner.objects.update(merged={})
     return calls

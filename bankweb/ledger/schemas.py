@@ -114,7 +114,10 @@ type _Rows = Annotated[list[Annotated[int, Meta(ge=0, le=BULK_MAX - 1)]], Meta(m
 
 
 class FilePart(RequestBody):
-    """With this, the shell's `load` records rows of a file. Such a request is never continued."""
+    """Marks a bulk request as one part of a file that the shell's `load` pays, and names its rows.
+
+    If such a request stops before its end, it is never continued.
+    """
 
     file: Annotated[str, Meta(pattern=r"^[0-9a-f]{64}$"), about("The digest of the file's transfers.")]
     name: Annotated[str, Meta(min_length=1, max_length=100, pattern=r"^[^\x00]*$")]
@@ -431,9 +434,10 @@ class StatementLine(Body):
 
 
 class StatementGap(Body):
-    """Consecutive changes of which only the net amount is known.
+    """Consecutive changes of an account of which only the net amount is known.
 
-    A period from before a reset has a gap without versions, from 1 to 0.
+    If the statement's period begins before a reset, that time is shown as a gap with no versions:
+    `first_version` is 1 and `last_version` is 0.
     """
 
     cause: Literal["upgrade", "restore", "retention", "unreachable", "lost"]

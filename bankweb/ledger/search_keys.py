@@ -1,4 +1,7 @@
-"""What the indexes of the Transactions page hold. Stored rows depend on it."""
+"""Builds the index keys by which transactions are searched and sorted.
+
+The keys are stored in the database, so their format must not change.
+"""
 
 import struct
 from typing import Any
@@ -19,12 +22,18 @@ def spelling_key(reference: str) -> bytes:
 
 
 def place_key(incarnation: int, version: int, is_change: bool) -> bytes:
-    """Sorts an account's transactions as they ran: the one that made a version, then those that saw it."""
+    """A key that sorts an account's transactions in the order in which they ran.
+
+    Among those with the same ``version``, the one that changed the account (``is_change``) comes first.
+    """
     return struct.pack(">QQ?", incarnation, version, not is_change)
 
 
 class Tail(Func):
-    """The last characters of a column. ``Right`` has a parameter, with which SQLite would use no index."""
+    """An SQL expression for the last ``length`` characters of a column.
+
+    Django's ``Right`` passes the length as a query parameter, which keeps SQLite from using an index.
+    """
 
     template = "right(%(expressions)s, %(length)d)"
     output_field = CharField()

@@ -1,1 +1,1 @@
-"""The transfers that the site sends by itself, and the accounts that their plans leave alone."""
+"""The site's own background transfers, and the accounts that a redistribution based on them leaves alone."""

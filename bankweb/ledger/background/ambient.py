@@ -125,7 +125,7 @@ class Ambient(Listener):
     # --- the switch --------------------------------------------------------------------
 
     async def begin(self) -> None:
-        """Set the switch at startup.
+        """Turn the ambient traffic on or off when the site starts.
 
         If the setting ``BANK_AMBIENT`` is ``on`` or ``off``, that value applies. Otherwise the value in the
         database applies. If the database has no value, the traffic is on only if the setting is ``fresh``.
@@ -158,7 +158,7 @@ class Ambient(Listener):
             self._set_switch(on)
 
     async def _apply_if_stored(self, on: bool) -> None:
-        """Wait until the database can be read, then apply ``on`` if that is the stored value."""
+        """After a write that may have failed, wait for the database, and apply ``on`` if it was stored."""
         while True:
             try:
                 stored_value = await read_switch(SWITCH_NAME)
@@ -235,7 +235,11 @@ class Ambient(Listener):
         return (self._all_traffic.total() - self._own_traffic.total()) / RATE_WINDOW_S
 
     def _available_accounts(self) -> list[list[AccountId]]:
-        """The ambient accounts of each cluster that answers, by their present owners; none if only one."""
+        """The accounts that ambient traffic can use now, grouped by the cluster that owns them.
+
+        Clusters that have recently failed to answer are left out. The list is empty if fewer than two
+        accounts remain, since a transfer needs two.
+        """
         now, owned = time.monotonic(), defaultdict(list)
         for accounts in ranges():
             for account in range(accounts.first, accounts.last + 1):

@@ -1,4 +1,7 @@
-"""The accounts that somebody has just used by hand. A plan for trial transfers does not move them."""
+"""Remembers the accounts that a person has used in the last hour.
+
+A redistribution that is planned from the site's own demonstration traffic does not move these accounts.
+"""
 
 import time
 from collections.abc import Iterable

@@ -1,4 +1,6 @@
-"""The stored form of the books: a :class:`Head`, and chunks, each of which is one line of JSON.
+"""The format in which a backup stores the site's *books*: Idempotency-Keys, references and bulk requests.
+
+The books consist of a :class:`Head` and of chunks, each of which is one line of JSON.
 
 Every later release must read this, whatever its tables are. So a field keeps its name and its meaning, and a
 new one needs a default. No field may hold a password, a token or a role.
@@ -13,7 +15,11 @@ FORMAT: Final = 1
 
 
 class Person(Struct):
-    """A user. ``owners`` maps the id of each database to the text under which it stores this user's keys."""
+    """A user of the site, as a backup records them.
+
+    A user can have different ids in different databases. ``owners`` maps the id of each database to the owner
+    string under which that database stores this user's Idempotency-Keys.
+    """
 
     name: str
     joined: datetime
@@ -118,7 +124,7 @@ class References(_Chunk, tag="references"):
 
 
 class Listed(_Chunk, tag="listed"):
-    """The site's list of transactions, in which a repeated form finds its payment."""
+    """Rows of the site's list of transactions. A form that is sent again finds its payment there."""
 
     rows: list[Transaction]
 
@@ -131,7 +137,11 @@ class SpentKeys(_Chunk, tag="spent keys"):
 
 
 class End(_Chunk, tag="end"):
-    """The chunk that marks the books as complete. It is read before all others, and merged after them."""
+    """The chunk that marks the books as complete. It has the highest stored transaction id of each session.
+
+    The site detects lost keys by these ids, so they must never be ahead of the keys. The chunk is therefore
+    read before all other chunks, and merged after them.
+    """
 
     sessions: list[tuple[str, int, int, int]]
     """Id, last number, and the first and last lost number (:mod:`bankweb.ledger.storage.stored_sessions`)."""

@@ -1,7 +1,8 @@
-"""Reads the books for a backup, one chunk at a time, while the site goes on paying.
+"""Reads the site's keys, references and bulk requests for a backup, in chunks, while payments continue.
 
-The chunks are not of one moment, and need not be. The backup reads them after its cut, and the site stores a
-key, a reference or a progress before it sends the payment. So they name every payment of the cut.
+The chunks are read at different times, which does no harm. The backup takes its snapshot of the bank first,
+and the site stores a key, a reference or a progress before it sends the payment. So the chunks name every
+payment that the snapshot contains.
 """
 
 from collections.abc import Callable, Iterable
@@ -34,7 +35,10 @@ type _Read = tuple[chunks.Chunk, Any]
 
 
 def chunk_at(cursor: str) -> tuple[chunks.Chunk, str]:
-    """The chunk at ``cursor``, and the next cursor. The first cursor is empty, and so is the last."""
+    """Return the chunk at ``cursor``, and the cursor of the next chunk.
+
+    Pass an empty cursor to get the first chunk. The returned cursor is empty after the last chunk.
+    """
     table, _, after = (cursor or "0:").partition(":")
     chunk, last = _READERS[int(table)](after)
     if last is not None:
@@ -51,7 +55,7 @@ def _after(rows: QuerySet[Any], after: str) -> QuerySet[Any]:
 
 
 def _plain(values: Iterable[Any]) -> list[Any]:
-    """PostgreSQL's driver may return bytes as a memoryview."""
+    """Convert each memoryview in ``values`` to bytes. PostgreSQL's driver may return those for bytes."""
     return [bytes(value) if isinstance(value, memoryview) else value for value in values]
 
 
@@ -69,9 +73,10 @@ def _keys(after: str) -> _Read:
 
 
 def _batch(batch_id: int) -> chunks.Batch | None:
-    """A stored batch in the form of the backup.
+    """Read a stored batch, and convert it to the backup's format.
 
-    Returns None if the batch has expired meanwhile. Its key is then among the spent ones.
+    Returns None if the batch has expired meanwhile. Its Idempotency-Key is then backed up as a spent key,
+    which is a hash without an answer.
     """
     spans = Span.objects.filter(batch=batch_id).order_by("offset")
     listed = list(spans.values_list("session", "first", "last", "offset"))
@@ -94,9 +99,10 @@ def _bulks(after: str) -> _Read:
 
 
 def _bulk(bulk_id: str) -> chunks.Bulk | None:
-    """A bulk request in the form of the backup; None if it has expired meanwhile.
+    """Read a bulk request, and convert it to the backup's format; None if it has expired meanwhile.
 
-    The request's row is read last, so that its progress names all the parts that were read.
+    The request may still be running. Its row is read last, so that the progress in the row covers all the
+    transactions (``parts``) that were read before it.
     """
     parts = list(BulkPart.objects.filter(bulk=bulk_id).values_list("tx", flat=True))
     changed = BulkChanges.objects.filter(bulk=bulk_id).order_by("pk").values_list("block", "changes")

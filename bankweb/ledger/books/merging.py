@@ -1,9 +1,11 @@
-"""Adds a chunk of a backup's books to the site's tables. Nothing is deleted, and no outcome is forgotten.
+"""Merges the Idempotency-Keys, references and bulk requests of a backup into the site's tables.
 
-A key is *disputed* if the site and the backup have it for different payments, as when a program has repeated
-it in the new bank before the restore. The restore undoes the site's payment, and the site would then advise a
-new key for one that the restored bank holds. So the backup's payment takes the key, but only once the bank is
-restored.
+Nothing is deleted, and no outcome is forgotten.
+
+A key is *disputed* if the site and the backup have it for different payments. That happens when a program
+repeats a key in a new bank, into which a backup is then restored. The restore undoes the site's payment and
+brings back the backup's. If the site kept its own record, it would advise paying again under a new key. So
+the backup's payment takes over the key, but only once the bank is restored.
 """
 
 import zlib
@@ -46,9 +48,9 @@ _NO_IDS: Final = "[]"
 
 
 class Merge(NamedTuple):
-    """A chunk to merge, with the head of its books.
+    """One chunk of a backup to merge. ``head`` names the backup's database and its users.
 
-    ``origins`` says which incarnations the restored bank has inherited. It is empty before the restore.
+    ``origins`` says from which incarnations the bank's state was restored. It is empty before the restore.
     """
 
     head: chunks.Head
@@ -56,11 +58,11 @@ class Merge(NamedTuple):
     origins: undone.Origins
 
     def awards(self, backed_up: chunks.Key | chunks.BulkRow, present: Claim | Bulk) -> bool:
-        """Whether a disputed key goes to the backup's payment."""
+        """Whether the backup's payment takes over a key that the site has for the payment ``present``."""
         return self.inherits(backed_up) and undone.is_past(present.incarnation, present.bank)
 
     def inherits(self, row: chunks.Key | chunks.BulkRow | Claim) -> bool:
-        """Whether the restored bank has inherited any of the incarnation in which ``row`` was sent."""
+        """Whether ``row`` was sent in an incarnation from which the bank's present state was restored."""
         return any(
             ancestor.incarnation == row.incarnation
             for origin in self.origins.values()
@@ -103,7 +105,10 @@ def _merge(merge: Merge) -> Merged:
 
 
 def _keys(merge: Merge, here: Owners, rows: list[chunks.Key]) -> list[str]:
-    """Add the backup's keys ``rows``, with their answers. Returns the keys that stay disputed."""
+    """Add the backup's Idempotency-Keys (``rows``) with their answers.
+
+    Returns the keys that the site has used for other payments, and that the backup could not take over.
+    """
     by_key = {(here.here(row.owner), row.key): row for row in rows}
     for key in spent_keys.among(by_key):
         del by_key[key]
@@ -134,9 +139,10 @@ def _keys(merge: Merge, here: Owners, rows: list[chunks.Key]) -> list[str]:
 
 
 def _takes_the_key(merge: Merge, row: chunks.Key, claim: Claim) -> bool:
-    """Whether the backup's ``row`` replaces the site's ``claim`` of the same key.
+    """Whether the backup's ``row`` replaces the site's record (``claim``) of the same Idempotency-Key.
 
-    If ``row`` has no answer, its request may have done nothing, and ``claim`` may be its repeat.
+    If ``row`` has no answer, its request may have done nothing, and ``claim`` may be the retry that paid.
+    Then ``claim`` stays if it was sent in an incarnation from which the bank was restored.
     """
     is_answered = row.answer is not None or row.batch is not None
     return merge.awards(row, claim) and (is_answered or not merge.inherits(claim))
@@ -163,9 +169,9 @@ def _spent_keys(here: Owners, chunk: chunks.SpentKeys) -> None:
 
 
 def _last_surplus(table: QuerySet[Any], rows_max: int, here: Owners, last_number: int) -> int:
-    """The number up to which the backup's rows must not be added to ``table``, which holds ``rows_max``.
+    """The row number up to which the backup's rows are skipped, because ``table`` has had them before.
 
-    Those rows were in the table before, and may have been deleted to make room. Adding them again would
+    The table keeps at most ``rows_max`` rows, and deletes its oldest to make room. Adding those again would
     displace newer rows. This function also records that the rows up to ``last_number`` are merged.
     """
     surplus = max(0, (table.aggregate(last=Max("pk"))["last"] or 0) - rows_max)
@@ -240,7 +246,8 @@ def _set_times(table: str, rows: Sequence[chunks.Transaction]) -> None:
 def _bulk(merge: Merge, here: Owners, bulk: chunks.Bulk) -> bool:
     """Add or update a bulk request of the backup.
 
-    Returns False if its key stays disputed. The request is then stored without the key.
+    Returns False if the site has used the request's Idempotency-Key for another request, which keeps the key.
+    The backup's request is then stored without a key.
     """
     row, stored = bulk.row, Bulk.objects.filter(pk=bulk.row.id)
     values = asdict(row) | {"is_draft": False, "runner": ""}

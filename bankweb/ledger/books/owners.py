@@ -1,10 +1,11 @@
-"""Gives the keys of a backup to the users who made them.
+"""Matches the users in a backup with this site's users, so that each Idempotency-Key keeps its owner.
 
-A database stores a key under its user's id, which may be somebody else's in another database. So each person
-of the backup is looked for among this site's users, and is added without access if the site lacks them.
+A database stores a key under its user's id, which may be somebody else's in another database. So each user of
+the backup is looked for among this site's users, and is added without access if the site lacks them.
 
-A spent key and a scope are hashes that include the id, and cannot be rewritten. For those, a
-:class:`FormerOwner` records what the user's id was in the other database.
+Expired keys (:mod:`..storage.spent_keys`) and scopes (:mod:`..paying.scope`) are stored as hashes that
+include the id, and so cannot be rewritten. For those, a :class:`FormerOwner` records what the user's id was
+in the other database.
 """
 
 import hashlib
@@ -87,7 +88,10 @@ def head() -> chunks.Head:
 
 
 def of(books: chunks.Head) -> Owners:
-    """Find or add the people of ``books``, and record their former ids. Call it in a transaction."""
+    """Find or add the users that a backup lists in ``books``, and record their ids in other databases.
+
+    Call this inside a database transaction.
+    """
     own = _own_database()
     users = _Users(own)
     found = users.find(books.people)
@@ -112,9 +116,10 @@ def of(books: chunks.Head) -> Owners:
 
 
 def _name_here(database: str, own: str, by_former: dict[str, str]) -> str:
-    """The name under which this database, ``own``, records the backup's ``database``.
+    """The name under which this database (``own``) records the user ids of a backup's ``database``.
 
-    An older copy of this database may have given an id to another user. The copy then gets a name of its own.
+    Usually that is ``database`` itself. But two copies of this database may have given the same id to
+    different users. The backup's copy then gets a name of its own, as if it were another database.
     """
     moved = sorted((former, owner) for former, owner in by_former.items() if former != owner)
     if database != own or not moved:
@@ -172,10 +177,10 @@ class _Users:
         return pk if user is None or user.username == person.name or _has_same_age(user, person) else None
 
     def _may_be(self, user: Any, person: chunks.Person) -> bool:
-        """Whether ``user``, who has the name of ``person``, may be that person.
+        """Whether this site's ``user`` may be the backup's ``person``, who has the same name.
 
-        False for the user of the bank's token, and for a user who was somebody else in a database of
-        ``person``.
+        The answer is no for the built-in user of the bank's token. It is also no if both have been users of
+        one database, where they were different people.
         """
         databases = self._databases_by_owner.get(_owner(user.pk), set())
         return user.username != settings.BANK_ACTOR and databases.isdisjoint(person.owners)

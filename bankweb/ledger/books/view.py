@@ -1,7 +1,7 @@
-"""``/books/``: where the commands ``backup`` and ``restore`` fetch and return the site's books.
+"""``/books/``: where ``backup`` fetches the site's keys and payment records, and ``restore`` returns them.
 
-The commands have no token of the site. Like a node, they show the bank's secret. The other end is
-:mod:`consensus.supervisor.site_books`.
+These commands have no API token of the site. They authenticate with the bank's secret, as a node does. Their
+side of the exchange is in :mod:`consensus.supervisor.site_books`.
 """
 
 import asyncio
@@ -29,15 +29,18 @@ ELECTION_WAIT_S: Final = 5.0
 
 
 class _RefusedError(Exception):
-    """Asking again would not help."""
+    """The site cannot read the posted chunk, and sending it again would not help."""
 
 
 @csrf_exempt
 async def books(request: HttpRequest) -> HttpResponse:
-    """A GET answers the ``head``, the ``end``, whether keys are ``lost``, or the chunk at ``cursor``.
+    """Return a chunk for a backup (GET), or merge a chunk of a backup (POST).
 
-    A POST has the head on its first line, and a chunk on its second. It names the ``incarnation`` of the
-    bank once that is restored.
+    A GET returns the chunk at the parameter ``cursor``. Three values are special: ``head`` returns the list
+    of users, ``end`` the final chunk, and ``lost`` whether the database has lost keys.
+
+    A POST has the backup's head on its first line, and a chunk on its second. Once the bank is restored, the
+    parameter ``incarnation`` names the bank's new incarnation.
     """
     if not has_bank_secret(request.META.get("HTTP_AUTHORIZATION", "")):
         return _text("the secret is missing, or is that of another bank", HTTPStatus.FORBIDDEN)

@@ -1,4 +1,4 @@
-"""The file behind a bulk request: its transfers, and its stored sheet."""
+"""Reads the uploaded file of a bulk request."""
 
 import msgspec
 
@@ -11,10 +11,10 @@ from consensus.files.transfer_table import TableError
 
 
 def read(data: bytes, choice: payable.Choice, *, has_preview: bool) -> tuple[Transfers, bytes]:
-    """Parse a file, and return its transfers and its encoded sheet.
+    """Parse a file, and return its transfers and its encoded :class:`paid_sheet.Sheet`, a copy of its rows.
 
-    Raises Problem (400) if the file is refused. A file that needs a decision by the user is refused too,
-    unless the caller has a preview on which to ask.
+    Raises Problem (400) if the file is refused. Some files need a decision by the user, such as which rows to
+    pay. They are refused too, unless the caller can ask the user on a preview page (``has_preview``).
     """
     try:
         table = transfer_table.read(data, schemas.BULK_MAX, is_whole=False)

@@ -1,8 +1,10 @@
-"""What the bank has paid of a file. The preview and the shell's ``load`` both go by this.
+"""Finds out which rows of a file the bank has already paid, so that no row is paid twice by accident.
 
-The file's *record* reads every request that is the file or a part of it, whether it was uploaded, loaded or
-sent over REST, and gives each row a status. Any other request can only be compared: a row that equals one
-of its transfers may be that payment, or a further one.
+The preview page and the shell's ``load`` both rely on this.
+
+The file's *record* gives each row a status. It is built from every request that sent this very file or a part
+of it, whether by upload, by ``load`` or over REST. Any other request can only be compared with the file: a
+row that equals one of its transfers may be that payment, or a further one.
 """
 
 import asyncio
@@ -61,7 +63,7 @@ class Record(NamedTuple):
 class Repeat(NamedTuple):
     """How many transfers of a file an earlier file or request has paid, may have paid, and has yet to send.
 
-    ``row`` is its newest request, or None if all have expired.
+    ``row`` is the newest bulk request that sent the earlier file, or None if all of them have expired.
     """
 
     row: Bulk | None
@@ -113,7 +115,7 @@ def _wholes_of(digest: str) -> Q:
 
 
 def _part_of(sent: Sent, place: Part) -> Part:
-    """``place`` with the statuses of the request ``sent``.
+    """Add the statuses of the request ``sent`` to ``place``, which says which rows of the file it covers.
 
     The rows that an unfinished request has yet to send count as unknown, so that nobody else pays them.
     """
@@ -141,7 +143,7 @@ async def _read(rows: Iterable[Bulk]) -> list[Sent]:
 
 
 async def _sharing(comparison: Comparison, among: Q) -> AsyncIterator[tuple[Sent, Transfers]]:
-    """The requests that have one of the compared transfers, newest first."""
+    """Yield the requests in ``among`` that have a transfer in common with ``comparison``, newest first."""
     for some in batched(await _candidates(among), READ_AT_ONCE, strict=False):
         stored = await bulks.transfers_by_id(some)
         shared = await asyncio.to_thread(set, compress(stored, map(comparison.meets, stored.values())))
@@ -163,8 +165,9 @@ async def _candidates(among: Q) -> list[Bulk]:
 async def overlaps(digest: str, transfers: Transfers, *, is_renewed: bool) -> list[schemas.Overlap]:
     """The other requests that have paid, or have yet to send, some of these ``transfers`` of a file.
 
-    Payments in the record of the file ``digest`` are left out. If ``load --again`` has renewed the rows
-    (``is_renewed``), all requests from before the renewal are left out too.
+    Payments that were made by sending this very file (``digest``) are left out. ``is_renewed`` means that the
+    user has asked with ``load --again`` to pay the rows anew. All requests from before that are then left out
+    too.
     """
     among = ~bulk_loads.parts_of(digest)
     if is_renewed and (renewals := await bulks.newest(bulk_loads.parts_of(digest) & Q(size=0), 1)):
@@ -180,7 +183,7 @@ async def overlaps(digest: str, transfers: Transfers, *, is_renewed: bool) -> li
 
 
 async def payer_of_rest(row: Bulk) -> Bulk | None:
-    """A later request that has paid transfers like those which ``row`` has yet to send."""
+    """A later request that may have paid some of the transfers that ``row`` has yet to send, or None."""
     is_left = [status == NOT_RUN for status in (await bulks.describe(row)).statuses]
     rest = [list(compress(column, is_left)) for column in await bulks.transfers_of(row)]
     comparison = await asyncio.to_thread(Comparison, rest)

@@ -1,6 +1,7 @@
 """Stores the parts in which the shell's ``load`` pays a file (:mod:`consensus.client.loaded_files`).
 
-Each part is a bulk request. Its key is the file's digest and its number, and belongs to all users together.
+Each part is a bulk request, whose Idempotency-Key consists of the file's digest and the part's number. All
+users share these keys, so a part is paid once even if two users load the file.
 """
 
 from collections.abc import Sequence
@@ -20,7 +21,7 @@ from consensus.files import paid_sheet
 
 
 class _Stored(msgspec.Struct):
-    """Which part of a file a request is. It is stored as further fields of the request's sheet.
+    """Which part of a file a bulk request pays. These fields are stored with the request's copy of its rows.
 
     ``sent_under`` is the Idempotency-Key that the caller itself sent.
     """
@@ -49,9 +50,9 @@ def first_unspent(digest: str, number: int) -> int:
 
 
 async def places_of(parts: Sequence[Bulk]) -> dict[str, Part]:
-    """For each part, by its id, the rows of the file that it pays or renews, without their statuses.
+    """For each part, by its id, the rows of the file that it pays, or that it marks to be paid again.
 
-    Parts that have expired meanwhile are missing.
+    The result has no statuses. Parts that have expired meanwhile are missing from it.
     """
     stored = await bulks.files_by_id(parts, _decoded)
     return {bulk_id: Part(each.part.rows, each.part.renews) for bulk_id, each in stored.items()}

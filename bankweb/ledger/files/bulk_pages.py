@@ -66,8 +66,9 @@ async def upload(request: HttpRequest) -> HttpResponse:
 async def _draft(request: HttpRequest, key: str, name: str, data: bytes, choice: Choice) -> Bulk:
     """Read an uploaded file, and store it as a draft: a bulk request that is not paid until confirmed.
 
-    After the browser's Back button, a form has its old key. So the key gets a hash of the file and the
-    choice: another file or choice makes a new request, while the same ones find the earlier request.
+    ``key`` is the form's hidden Idempotency-Key, which is unchanged after the browser's Back button. So a
+    hash of the file and of the chosen rows (``choice``) is added to it. Another file or choice then makes a
+    new request, while the same ones find the earlier request.
     """
     transfers, sheet = await asyncio.to_thread(bulk_files.read, data, choice, has_preview=True)
     key = f"{key}-{hashlib.sha256(data + repr(choice).encode()).hexdigest()[:32]}"
@@ -76,10 +77,13 @@ async def _draft(request: HttpRequest, key: str, name: str, data: bytes, choice:
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def bulk(request: HttpRequest, bulk_id: str) -> HttpResponse:
-    """``/transactions/bulk/<id>/``: the preview, and once that is confirmed, progress and result.
+    """``/transactions/bulk/<id>/``: a file's preview, and once that is confirmed, its progress and result.
 
-    ``?format=csv`` is the file with every status, and with ``&rows=unpaid`` only what did not run. A POST
-    sends what has not run, or with ``do=drop`` gives that up. ``offer`` answers a preview's question.
+    ``?format=csv`` downloads the file with the status of each row. With ``&rows=unpaid``, it has only the
+    rows that did not run.
+
+    A POST sends the rows that have not run, or with ``do=drop`` gives them up. If the preview has asked which
+    rows to pay, the field ``offer`` has the answer.
     """
     try:
         row = await bulks.find(bulk_id)
@@ -103,7 +107,7 @@ async def bulk(request: HttpRequest, bulk_id: str) -> HttpResponse:
 
 
 async def _act(request: HttpRequest, row: Bulk) -> Bulk:
-    """Returns the request to show next."""
+    """Carry out a POST on the page of the bulk request ``row``, and return the request to show next."""
     if request.POST.get("do") == "drop":
         await bulks.drop_rest(row, actor_of(request))
     elif row.is_draft:
@@ -129,9 +133,10 @@ async def _act(request: HttpRequest, row: Bulk) -> Bulk:
 
 
 async def _confirm(row: Bulk, actor: str, seen: str, shown_in: int) -> None:
-    """Pay the draft ``row``, in the incarnation ``shown_in`` that its preview showed.
+    """Pay the previewed file ``row``, provided that the bank is still in the incarnation ``shown_in``.
 
-    Raises a Problem (409) if the file repeats an earlier request that the preview did not show.
+    ``seen`` identifies the earlier payments of which the preview has warned. Raises a Problem (409) if the
+    file repeats an earlier request that the preview did not show.
     """
     verdict = await bulk_judge.verdict_on(row, await bulks.transfers_of(row))
     if verdict.mark in ("", seen):
@@ -242,9 +247,10 @@ def _counts(result: BulkResult) -> list[tuple[str, int]]:
 
 
 def _cells(statuses: list[str], is_running: bool, transfers: bulks.Transfers | None) -> list[tuple[str, str]]:
-    """A kind and a text for each transfer or, without ``transfers``, for each stretch of the file.
+    """The cells of the picture of a file's progress, each as a kind of status and a text.
 
-    A stretch has its worst kind, so that one abort among a thousand commits is seen.
+    With ``transfers``, a cell is one transfer. Otherwise it stands for several consecutive rows and shows the
+    worst of their statuses, so that one abort among a thousand commits is seen.
     """
     size = math.ceil(len(statuses) / CELLS_MAX)
     cells: list[tuple[str, str]] = []

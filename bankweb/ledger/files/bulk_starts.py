@@ -1,8 +1,9 @@
-"""Keeps two payments of one file, which were judged at the same time, from both going ahead.
+"""Keeps a file from being paid twice when two requests find it unpaid at the same time.
 
-Each start of a bulk request takes the next number. Whoever judges a file notes the last number first, and
-pays under a :class:`Guard` with that number. The transaction that starts the payment refuses it if a *rival*
-has started in between. These transactions run one at a time, also across sites, so exactly one rival wins.
+Each start of a bulk request takes the next number of a counter. A request reads the counter before it checks
+whether its file is unpaid, and keeps the number in a :class:`Guard`. The database transaction that starts the
+payment refuses it if a *rival*, a request with the same transfers, has started since. These transactions run
+one at a time, also across sites, so exactly one rival wins.
 """
 
 from typing import Final, NamedTuple
@@ -17,7 +18,11 @@ LOCK: Final = int.from_bytes(b"bulks")
 
 
 class Guard(NamedTuple):
-    """The file ``digest`` was judged after the start ``last_start``. ``own`` selects the payer's requests."""
+    """Lets the file ``digest`` be paid only if no other request has begun to pay it since it was checked.
+
+    ``last_start`` is the number of the latest bulk request to start before that check. ``own`` selects the
+    caller's own requests, which do not count.
+    """
 
     last_start: int
     digest: str
@@ -43,6 +48,6 @@ def add(row: Bulk) -> None:
 
 
 def since(guard: Guard) -> QuerySet[Bulk]:
-    """The requests of others that have started since."""
+    """The bulk requests that have started after ``guard.last_start``, except for the caller's own."""
     started = BulkStart.objects.filter(id__gt=guard.last_start).values("bulk")
     return Bulk.objects.filter(id__in=started).exclude(guard.own)

@@ -1,4 +1,7 @@
-"""What the site says about a bulk request: a status is what the bank holds now, or ``unknown``."""
+"""Describes a bulk request, with the status of each transfer in the bank as it is now.
+
+A restore can change a status. If the bank cannot be asked, the status is ``unknown``.
+"""
 
 import zlib
 from array import array
@@ -78,7 +81,7 @@ def is_outlived(row: Bulk) -> bool:
 
 
 async def _statuses(row: Bulk) -> tuple[int, list[str]]:
-    """The incarnation of the bank, and the statuses in it."""
+    """The bank's present incarnation, and the status that each transfer of ``row`` has in it."""
     saved, is_elsewhere = saved_codes(row), undone.is_other_bank(row.bank)
     if not is_elsewhere and (not row.incarnation or row.incarnation == incarnation()):
         return incarnation(), [STATUS_NAMES[code] for code in saved]
@@ -100,9 +103,9 @@ async def _statuses(row: Bulk) -> tuple[int, list[str]]:
 
 
 def may_rest_have_run(row: Bulk) -> bool:
-    """Whether transfers that ``row`` has as not run may have run, because the row may be out of date.
+    """Whether the transfers that ``row`` lists as not run may have run, because its progress is outdated.
 
-    Only the row's ``reason`` records this, so no other reason may replace it.
+    Only ``row.reason`` records this doubt, so callers must not overwrite that reason with another.
     """
     return row.reason in (RESUMED, FORGOTTEN, SESSION_EXPIRED)
 

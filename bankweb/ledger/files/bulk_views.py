@@ -156,7 +156,10 @@ class BulkDetail(BankView):
 
     @documented("Drop the rest of a bulk request", errors=(404, 409, 503))
     async def delete(self, request: HttpRequest, bulk_id: str) -> schemas.BulkResult:
-        """What has not run never will, and the request is no longer listed. Nothing is taken back."""
+        """The transfers that have not run yet will never run. Those that have committed stay committed.
+
+        The request no longer appears in the list of unfinished requests.
+        """
         row = await bulks.drop_rest(await _find_sent(bulk_id), actor_of(request))
         return await _with_remarks(row, await bulks.file_of(row))
 
@@ -164,7 +167,7 @@ class BulkDetail(BankView):
 class LoadedFile(BankView):
     @documented("What the bank has paid of a file", params=(SIZE,), errors=(409, 503))
     async def get(self, request: HttpRequest, digest: str) -> schemas.LoadedFile:
-        """The shell's `load` asks this before it pays. It counts the requests of all users."""
+        """Tells which rows of the file any user has paid. The shell's `load` asks this before it pays."""
         size = read_query(request, SIZE)["size"]
         if refusal := await lost_keys.refusal_of_files():  # this database would call a paid file unpaid
             raise refusal
@@ -174,7 +177,10 @@ class LoadedFile(BankView):
         "Find other requests with transfers of a file", body=schemas.Bulk, params=(RENEWED,), errors=(503,)
     )
     async def post(self, request: HttpRequest, digest: str) -> schemas.Overlaps:
-        """This changes nothing. A transfer is listed with the newest request that has an equal one."""
+        """Finds earlier requests with transfers equal to those in the body. This changes nothing.
+
+        Each transfer is listed under the newest request that has an equal one.
+        """
         is_renewed = read_query(request, RENEWED)["renewed"]
         transfers, _ = await asyncio.to_thread(from_json, read_bytes(request))
         return schemas.Overlaps(await bulk_judge.overlaps(digest, transfers, is_renewed=is_renewed))
@@ -183,7 +189,10 @@ class LoadedFile(BankView):
 class Renewals(BankView):
     @documented("Begin to pay a file anew", body=schemas.FilePart, errors=(409, 422, 503))
     async def post(self, request: HttpRequest, digest: str) -> schemas.LoadedPart:
-        """`load --again` stores this part, which has no `rows`, before it pays anything."""
+        """Records that rows of the file are to be paid again, so that their earlier payments no longer count.
+
+        `load --again` calls this before it pays anything. `renews` lists the rows, and `rows` must be empty.
+        """
         read_query(request)
         part = checked(decode(read_bytes(request)), schemas.FilePart)
         if part.file != digest:

@@ -75,7 +75,7 @@ class Transfers(NamedTuple):
 
 
 class _Request(NamedTuple):
-    """The row to insert if the key is new, with what :class:`BulkTransfers` stores, not yet compressed."""
+    """A bulk request to store if its Idempotency-Key is new. ``columns`` and ``file`` are uncompressed."""
 
     row: Bulk
     columns: bytes
@@ -84,11 +84,11 @@ class _Request(NamedTuple):
 
 
 class RivalError(Exception):
-    """Another request has begun to pay the file since it was judged. Nothing was stored or sent."""
+    """Another request has begun to pay the file since it was found unpaid. Nothing was stored or sent."""
 
 
 class _TakenOverError(Exception):
-    """Another runner has the row now."""
+    """Another task or site process has taken over the bulk request, so this task must stop sending it."""
 
 
 class _OtherBankError(Exception):
@@ -130,13 +130,14 @@ async def send(
 ) -> Bulk:
     """Start or continue the request with this Idempotency-Key, and return its row after at most ``wait_s``.
 
-    A draft pays nothing unless the bank is in the incarnation ``only_in``, if that is given. ``bulk_id``
-    names the stored request that is continued, which then does not expire.
+    ``only_in`` is for a previewed file: if it is not 0, nothing is paid unless the bank is in that
+    incarnation. ``bulk_id`` names the stored request that is continued, and keeps it from expiring during
+    this call.
 
     Raises:
-        Problem: the key belongs to another request (422), or the request could not be stored (503).
-            Nothing was done then.
-        RivalError: only with a ``guard``.
+        Problem: the key belongs to another request (422), or the request could not be stored (503). Nothing
+            was done then.
+        RivalError: a ``guard`` was given, and another request has begun to pay the same file.
     """
     request = _request_of(actor, owner, key, transfers, name, file)._replace(guard=guard)
     if not request.row.size:  # there is nothing to run
@@ -189,9 +190,10 @@ async def _claimed(request: _Request, token: str, actor: str) -> Bulk:
 
 
 async def _is_answered_despite(refusal: Problem, owner: str, key: str) -> bool:
-    """Whether the request under ``key`` is stored, and can be answered although new keys get ``refusal``.
+    """Whether the bulk request under ``key`` is already stored, and may be repeated despite ``refusal``.
 
-    If the database has lost keys, no unfinished request is continued, since its progress may be out of date.
+    ``refusal`` is the error with which the site refuses new keys at present. If its cause is that the
+    database has lost keys, an unfinished request is not continued, since its progress may be out of date.
     """
     if not (bulk_id := await id_under_key(owner, key)):
         await keys.refuse_if_spent(spent_keys.of_bulk(owner, key))
@@ -230,10 +232,11 @@ async def _run(row: Bulk, transfers: Transfers) -> Bulk:
 
 
 def _saver(row: Bulk) -> Save:
-    """The function with which the bank's client saves the progress of ``row``.
+    """Return the function with which the bank's client saves the progress of ``row``.
 
-    It also tells :mod:`..paying.lost_keys` the latest id in the database. Only a transaction that is new in
-    the progress counts for that, because an earlier one may stay in flight through many saves.
+    That function also reports the newest saved transaction id to :mod:`..paying.lost_keys`, which notices if
+    the database loses it. Only an id that is new in this save is reported, because an older transaction may
+    stay in flight through many saves.
     """
     earlier = progress_of(row)
     stored = {flight.id for flight in decode_progress(earlier).flights} if earlier else set()
@@ -277,10 +280,12 @@ async def _end(row: Bulk, result: BulkResult | None, reason: str, detail: str) -
 
 
 async def drop_rest(row: Bulk, actor: str) -> Bulk:
-    """End an unfinished request for good. What is in doubt is still settled.
+    """End an unfinished request for good, so that its remaining transfers are never sent.
+
+    The site still asks the bank for the outcomes of transfers that were sent but not answered.
 
     Raises:
-        Problem: it is running (409).
+        Problem: the request is running (409).
     """
     if row.ended is None:
         raise Problem("conflict", "it is still running; its rest can be dropped once it has stopped")
@@ -303,7 +308,10 @@ def forgotten_key(bulk_id: str) -> str:
 
 
 async def forget_keys(since_reset: Q) -> None:
-    """End all requests but those that ``since_reset`` selects, and free their keys."""
+    """End the bulk requests from before a reset, and free their Idempotency-Keys for new requests.
+
+    ``since_reset`` selects the requests that were made after the reset, which are kept.
+    """
     await store.writer().write(_forget_keys, since_reset)
     # A runner ends at its next save. Until then, a new request with its key would join it.
     ended = Bulk.objects.filter(id__in=list(_running), key__startswith=_FORGOTTEN)
@@ -339,10 +347,11 @@ def _settle_later(row: Bulk) -> None:
 
 
 def _is_worth_asking(row: Bulk) -> bool:
-    """Whether ``row`` has transfers in doubt whose outcomes the bank may still know.
+    """Whether ``row`` has transfers with unknown outcomes that the bank may still be able to tell.
 
-    The reason ``SESSION_EXPIRED`` rules that out, unless it comes from a fence: a row keeps the reason of a
-    fence, although it can be continued and then have other transactions in flight.
+    The reason ``SESSION_EXPIRED`` usually means that the bank has forgotten them. The exception is a request
+    that got this reason from a fence: it keeps the reason even if it is continued, and may then have other
+    transactions in flight.
     """
     is_lost = row.reason == SESSION_EXPIRED and row.detail != FENCED
     return not is_lost and IN_DOUBT in saved_codes(row) and not is_outlived(row)
@@ -374,7 +383,7 @@ async def _settle(row: Bulk) -> None:
 
 
 async def settle_inherited() -> None:
-    """Start to settle what earlier site processes left unfinished."""
+    """Start to ask the bank for the unknown outcomes of bulk requests that earlier site processes left."""
     unfinished: list[Bulk] = await store.read(list, Bulk.objects.exclude(reason="", ended__isnull=False))
     for row in unfinished:
         if (row.owner, row.key) not in _runners:
@@ -474,7 +483,7 @@ def is_running(row: Bulk) -> bool:
 
 
 def is_unfinished(row: Bulk) -> bool:
-    """Whether :data:`UNFINISHED` selects it."""
+    """Whether the request has started, and is neither complete nor dropped (as in :data:`UNFINISHED`)."""
     return not row.is_draft and not row.is_dropped and (row.ended is None or bool(row.reason))
 
 
@@ -491,9 +500,10 @@ async def describe(row: Bulk) -> schemas.BulkResult:
 
 
 def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | RivalError | None]:
-    """Find or insert the row under each request's key. An attempt is a request, a token and an actor.
+    """Find or insert the row of each bulk request, and take it over if it has transfers left to send.
 
-    If the row has work left, the token becomes its runner. The result for a spent key is None.
+    An attempt consists of the request, the token of the task that would run it, and the user's name. Taking
+    over writes the token into the row. The result is None for a key that has expired.
     """
     bulk_starts.wait_for_other_sites()
     expired = _expired().exclude(id__in=[request.row.id for request, _, _ in attempts])
@@ -531,10 +541,11 @@ def _claim(attempts: list[tuple[_Request, str, str]]) -> list[Bulk | RivalError 
 
 
 def _has_rival(guard: Guard, columns: bytes) -> bool:
-    """Whether a rival request has started since the file was judged.
+    """Whether another request has begun to pay the same transfers since the file was found unpaid.
 
-    A rival is the same file, or any other file that has one of the transfers in ``columns``. Other REST
-    requests are not compared. Nothing holds them back either, and programs send too many.
+    That is a request for the same file, or for any other file that has one of the transfers in ``columns``.
+    Other REST requests are not compared: they are not checked for repeats themselves, and programs send too
+    many of them.
     """
     started = bulk_starts.since(guard)
     if started.filter(Q(body_hash=guard.digest) & ~Q(owner=bulk_statuses.LOADS)).exists():
@@ -547,9 +558,10 @@ def _has_rival(guard: Guard, columns: bytes) -> bool:
 
 
 def _spend(expired: QuerySet[Bulk]) -> None:
-    """Delete expired requests, and remember their keys as spent.
+    """Delete expired bulk requests, but remember a hash of each key, so that it cannot pay again.
 
-    The hash of a request's transfers is remembered too, so that ``load`` does not take them for unpaid.
+    The hash of a request's transfers is remembered too, so that the shell's ``load`` does not take the same
+    file for unpaid.
     """
     if rows := list(expired.select_for_update().only("owner", "key", "is_draft", "body_hash")):
         sent = [row for row in rows if not row.is_draft and not row.key.startswith(_FORGOTTEN)]
@@ -588,7 +600,10 @@ def _forget_keys(resets: list[Q]) -> list[None]:
 
 
 def end_for_good(rows: QuerySet[Bulk]) -> None:
-    """Drop the rest of these requests. One that is running stops at its next save."""
+    """End these bulk requests, so that their remaining transfers are never sent.
+
+    A request that is running stops when it next saves its progress.
+    """
     running = rows.filter(ended__isnull=True)
     running.update(ended=now(), reason="interrupted", detail=INTERRUPTED, runner="")
     rows.filter(UNFINISHED).update(is_dropped=True, updated=now())

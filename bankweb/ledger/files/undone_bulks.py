@@ -24,9 +24,10 @@ _log = logging.getLogger(__name__)
 
 @cache
 def _questions() -> LRUCache[tuple[str, str, int], asyncio.Task[str]]:
-    """A cache of the tasks that ask the bank what is left of a request, by request, bank and incarnation.
+    """A cache of the tasks that ask the bank how many payments of a bulk request a reset or restore undid.
 
-    Such a task asks about every transfer, which is too much for each refresh of a list.
+    Its key is the request, the bank and the incarnation. Such a task asks about every transfer, which is too
+    slow to repeat at each refresh of a list.
     """
     return LRUCache(REMEMBERED_MAX)
 

@@ -1,7 +1,8 @@
-"""Finds the versions of an account that are missing around a page of its stored transactions.
+"""Finds the changes of an account for which the site has stored no transaction, by their missing versions.
 
-The transactions that the bank still holds are one *sequence* of versions, through every restore. Those that
-are *gone* form one for each incarnation, and where that began is not known.
+Versions are compared only within one *sequence*. All transactions that the bank still holds form one
+sequence, even across restores. Those that a reset or a restore has discarded (*gone*) form a separate
+sequence for each incarnation, whose first version is not known.
 """
 
 from collections.abc import Collection, Iterable
@@ -83,9 +84,9 @@ def _gaps_before(oldest_first: Iterable[Entry], gone: Collection[str]) -> dict[s
 
 
 async def _next_older(account: AccountId, below: Rank, must_be_held: bool) -> Entry | None:
-    """The account's next stored transaction under the rank ``below`` that has a version, or None.
+    """The account's newest stored transaction that is older than ``below`` and has a known version, or None.
 
-    With ``must_be_held``, it skips discarded transactions, and whole incarnations that the bank has lost.
+    With ``must_be_held``, it skips the transactions that a reset or a restore has discarded.
     """
     count = 1
     while entries := await read(stored_entries, account, below, count):

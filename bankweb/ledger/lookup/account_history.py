@@ -17,7 +17,11 @@ from consensus.protocol.types import AMBIENT_PREFIX, KEPT_PREFIX
 
 
 class Row(NamedTuple):
-    """A transfer, the ``lines`` of a bulk or of a bulk request, or a ``gap``; and the balance after it."""
+    """A row of the statement's table, with the account's ``balance`` after it.
+
+    A row shows a single transfer, the account's transfers in one bulk or bulk request (``lines``), or a
+    ``gap`` in the history.
+    """
 
     first_version: int
     last_version: int
@@ -34,7 +38,10 @@ class Row(NamedTuple):
 
     @property
     def has_versions(self) -> bool:
-        """Whether the row covers any version. The gap for a period from before a reset covers none."""
+        """Whether the row stands for at least one version of the account.
+
+        That is false only for the gap that a statement shows for a period from before a reset.
+        """
         return self.first_version <= self.last_version
 
     @property
@@ -48,7 +55,7 @@ class Row(NamedTuple):
 
 
 async def rows_of(page: Statement) -> list[Row]:
-    """Newest first."""
+    """Group the lines and gaps of a statement's page into the rows of its table, newest first."""
     requests = {
         version: source
         for (ran_in, version), (source, _) in (await known_changes(page.account)).items()
@@ -94,7 +101,10 @@ GAP_SHARE: Final = 1 / 5
 
 
 class Step(NamedTuple):
-    """A row in the chart, in percent. A payment jumps from ``y1`` to ``y2`` at ``x1``; a gap slopes."""
+    """Where a row of the statement is drawn in the chart of the balance, in percent of the chart's size.
+
+    For a payment, the line jumps from ``y1`` to ``y2`` at ``x1``. For a gap, it slopes from ``x1`` to ``x2``.
+    """
 
     row: Row
     x1: float
@@ -108,7 +118,7 @@ class Step(NamedTuple):
 
 
 class Chart(NamedTuple):
-    """``floor`` is the balance at the foot of the chart. ``steps`` are oldest first.
+    """A chart of an account's balance. ``floor`` is the balance at its foot; ``steps`` are oldest first.
 
     ``axis`` has the labels of the two ends of the time axis, either of which may be empty.
     """
@@ -121,7 +131,10 @@ class Chart(NamedTuple):
 
 
 def chart_of(rows: Sequence[Row]) -> Chart | None:
-    """The rows are evenly spaced: transfers come in bursts, which a true time axis would squeeze."""
+    """Lay out the chart of the balance over ``rows``; None if they show no change.
+
+    The rows are evenly spaced, because transfers come in bursts, which a true time axis would squeeze.
+    """
     if not (rows := [row for row in rows if row.has_versions]):
         return None
     balances = [rows[-1].balance - rows[-1].amount, *(row.balance for row in rows)]
@@ -146,7 +159,10 @@ def chart_of(rows: Sequence[Row]) -> Chart | None:
 
 
 def _axis_labels(*ends: datetime | None) -> tuple[str, str]:
-    """Ends in the same second get milliseconds, and a single moment gets one label."""
+    """The labels for the two ends of the chart's time axis.
+
+    They include milliseconds if both times are in the same second. Equal times get only the left label.
+    """
     for precision in ("seconds", "milliseconds"):
         left, right = (end.replace(tzinfo=None).isoformat(" ", precision) if end else "" for end in ends)
         if left != right:

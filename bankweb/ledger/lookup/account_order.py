@@ -42,7 +42,7 @@ TOP: Final = Rank(is_present_bank=True, place=b"\xff", pk=INT64_MAX)
 
 
 class Entry(NamedTuple):
-    """A transaction of ``account``."""
+    """A transaction of ``account``, with the ``rank`` that sorts it among the account's transactions."""
 
     account: AccountId
     rank: Rank

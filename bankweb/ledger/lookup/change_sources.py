@@ -1,4 +1,4 @@
-"""Which bulk request made an account's changes that have no stored transaction."""
+"""Finds the bulk request that made a change to an account, if the site stores no transaction for it."""
 
 from array import array
 from collections import defaultdict
@@ -59,9 +59,10 @@ async def known_changes(account: AccountId) -> Known:
 
 
 async def _inherited(past: list[_Change]) -> Known:
-    """The changes in ``past`` that restores have carried over, by each later incarnation and version.
+    """Those changes from earlier incarnations (``past``) that a restore has carried over.
 
-    Only the changes of a bulk request that the restores have kept whole are included.
+    Each is listed under its version once for every incarnation that has it. A change is included only if the
+    restores have kept its whole bulk request.
     """
     if not past:
         return {}

@@ -53,7 +53,7 @@ def newest() -> list[str]:
 
 
 async def keep(tx: str, recording_id: str) -> None:
-    """Cut the clip of ``tx`` once the nodes have reported its steps."""
+    """Wait until the nodes have reported the events of ``tx``, then copy its clip out of the recording."""
     try:
         for _ in range(WAITS_MAX):
             await asyncio.sleep(steps.QUIET_S)

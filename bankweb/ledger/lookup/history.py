@@ -31,7 +31,8 @@ EMPTY_PAGES_SKIPPED: Final = 20
 class Page(NamedTuple):
     """A page of transactions. ``next`` is the cursor of the following page, "" at the end.
 
-    A page of one account also has its rows as ``entries``, from which :mod:`.account_gaps` starts.
+    If the page lists the transactions of one account, ``entries`` has the same rows with the account's
+    versions, so that :mod:`.account_gaps` can find the missing versions.
     """
 
     rows: list[KeptTransaction]
@@ -49,7 +50,7 @@ async def find(tx: str) -> KeptTransaction | None:
 
 
 async def find_as_of_now(txs: Sequence[str]) -> list[KeptTransaction]:
-    """Those of ``txs`` that are stored. Unlike :func:`find`, it tells whether a reset has undone them."""
+    """The stored transactions among the ids ``txs``, each marked if a reset or a restore has undone it."""
     return await describe_as_of_now([found for tx in txs if (found := await stored.find(tx)) is not None])
 
 
@@ -73,9 +74,10 @@ async def look_up(text: str) -> KeptTransaction | None:
 
 
 def has_outcome(answered: StoredResult, now: StoredResult, outcome: str | None) -> bool:
-    """Whether a search for ``outcome`` finds a transaction that was ``answered`` and stands as ``now``.
+    """Whether a transaction matches a search for ``outcome``.
 
-    A commit that a reset or a restore has undone no longer counts as committed.
+    ``answered`` is its original result, and ``now`` is its result after any resets and restores. ``now``
+    decides unless it is unknown, so a commit that was undone no longer counts as committed.
     """
     return not outcome or outcome == (answered if now.outcome == UNKNOWN else now).outcome
 
@@ -83,10 +85,10 @@ def has_outcome(answered: StoredResult, now: StoredResult, outcome: str | None) 
 async def page(filters: dict[str, Any], cursor: str, limit: int = PAGE_SIZE) -> Page:
     """A page of stored transactions, newest first, filtered by ``outcome``, ``account`` and ``reference``.
 
-    With ``spellings``, a transaction may have any of these in place of ``reference``.
+    If ``filters`` has a list of ``spellings``, a transaction matches if its reference is any of them.
 
-    The first page begins with transactions that are not in the database yet. With ``account``, newest
-    means the highest version of that account.
+    The first page begins with transactions that are not in the database yet. With ``account``, the order is
+    that of the account's versions, the highest first.
     """
     found = await _page(filters, cursor, limit)
     for _ in range(EMPTY_PAGES_SKIPPED):  # a reset may have undone all that was stored as committed
@@ -182,9 +184,11 @@ async def describe_as_of_now(
 
 
 def describe(record: Record, created: datetime.datetime, now: StoredResult | None = None) -> KeptTransaction:
-    """A record for pages and REST. ``now`` is what the bank holds of it after a reset or a restore.
+    """Describe a stored transaction for the pages and the REST API.
 
-    It keeps the outcome that was answered, except for an abort that a restore has decided anew as a commit.
+    ``now`` is its result after any resets and restores. The description keeps the outcome that the caller was
+    given, and says if it has been undone. The exception is an abort that has become a commit after a restore,
+    which is shown as committed.
     """
     answered, legs = record.result, [] if record.is_opening else record.leg_pairs
     now = now or answered
@@ -235,9 +239,10 @@ def describe(record: Record, created: datetime.datetime, now: StoredResult | Non
 
 
 def _retry_without_key(told: Told) -> Retry:
-    """The field ``retry`` for a lookup or a list, where the caller has not sent the transaction's key.
+    """The advice in the field ``retry``, for a transaction that is looked up or listed without its key.
 
-    A key from before a reset counts as absent, because the site may have been told to forget it.
+    A transaction from before a reset is treated as if it had no Idempotency-Key, because the reset may have
+    made the site forget the key.
     """
     record = told.record
     if record.result.outcome == COMMITTED or told.may_be_outdated():

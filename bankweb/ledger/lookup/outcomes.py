@@ -65,13 +65,14 @@ async def batch_answer(told: Sequence[Told], *, has_key: bool) -> BatchResult:
 async def tell(
     records: list[Record], claim: StoredClaim | None = None, *, may_resolve: bool, is_brief: bool = False
 ) -> list[Told]:
-    """What the bank holds of each record.
+    """Pair each record with its result in the bank as it is now, after any resets and restores.
 
     Args:
-        claim: that of the records' request, if the caller has come with its key. A cluster that does not say
-            what it has inherited then raises a Problem, where it otherwise leaves the outcome unknown.
+        claim: the stored Idempotency-Key of the records' request, if the caller has sent that key. With it, a
+            Problem is raised if a cluster does not say what a restore has kept. Without it, the outcome is
+            unknown in that case.
         may_resolve: whether to ask for unknown outcomes, which aborts a transaction that has not run yet.
-        is_brief: wait only briefly for what a restore has left open.
+        is_brief: wait only briefly for outcomes that a restore may have changed.
     """
     if may_resolve:
         records = await resolve(records, claim)
@@ -82,7 +83,9 @@ async def tell(
 async def under_key(
     claim: StoredClaim, items: Sequence[Record] = (), *, is_running: bool = False
 ) -> list[Told]:
-    """What became of the request that holds a key. ``items`` are those of a repeat.
+    """What became of the request that first used the Idempotency-Key of ``claim``.
+
+    If the caller is repeating that request, ``items`` are the transactions that it has sent now.
 
     Raises:
         Problem: the request may still be at work, or its outcome cannot be told.
@@ -104,9 +107,10 @@ async def under_key(
 
 
 async def _unanswered(claim: StoredClaim, items: Sequence[Record]) -> list[Record]:
-    """The transactions of a request whose site died before it stored the answer.
+    """Rebuild the records of a request whose site process died before it stored the answer.
 
-    Their legs are known only from a repeat of the request (``items``), or from the row of a reference.
+    The stored key (``claim``) has only their ids. Their legs come from a retry of the request (``items``), or
+    from the row that was stored for a transaction with a reference.
     """
     tx_ids = tx_ids_of(claim.tx_ids)
     if not items:
@@ -122,7 +126,10 @@ async def _unanswered(claim: StoredClaim, items: Sequence[Record]) -> list[Recor
 async def resolve(
     records: list[Record], claim: StoredClaim | None = None, deadline_s: float | None = None
 ) -> list[Record]:
-    """Ask the bank for the unknown outcomes of one request, and store them, also as ``claim``'s answer."""
+    """Ask the bank for the unknown outcomes of one request, and store them.
+
+    If ``claim`` is given, they also become the stored answer to its Idempotency-Key.
+    """
     asked = [index for index, record in enumerate(records) if record.is_open]
     if asked and not await undone.is_unrelated(records[0].bank):
         results = await asyncio.gather(*(undone.ask_bank(records[index], deadline_s) for index in asked))
@@ -152,7 +159,7 @@ async def store(
     once_unknown: list[Record],
     on_stored: Callable[[], None] | None = None,
 ) -> bool:
-    """Store the answer to a request, and return whether it would survive a kill."""
+    """Store the answer to a request. Returns whether it is on disk, and would survive a crash."""
     first = records[0]
     if not first.is_item:
         return await unstored().store(first, on_stored)

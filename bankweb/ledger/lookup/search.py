@@ -26,12 +26,16 @@ _END_OF_ID: Final = re.compile(r"(?:…|\.\.\.)? ?(?P<end>[0-9a-f]{0,31}-[0-9]{1
 
 
 class Found(NamedTuple):
-    """``next`` is the cursor of the following page, or "". ``bulk`` is the id of a request that matches.
+    """A page of search results.
 
-    ``batch_size`` counts the matching items of a batch, if only the first are shown. ``has_more_references``
-    says that the pages follow an account, and leave out some transactions with its number as a reference.
-    ``account`` is the one that was searched for, if the bank has it. ``spellings`` are the references that
-    begin with the text, in any letter case, unless only the text itself does.
+    * ``next`` is the cursor of the following page, or "".
+    * ``bulk`` is the id of a bulk request that matches.
+    * ``batch_size`` counts the matching items of a batch, if only the first of them are shown.
+    * ``account`` is the account that was searched for, if the bank has it.
+    * ``has_more_references`` is true if the account's number is also the reference of more transactions than
+      are shown.
+    * ``spellings`` are the references that begin with the text, in any letter case. It is empty if only the
+      text itself does.
     """
 
     rows: list[KeptTransaction]
@@ -45,9 +49,10 @@ class Found(NamedTuple):
 
 
 async def find(filters: dict[str, Any], cursor: str, owner: str, *, is_exact: bool = False) -> Found:
-    """``filters`` are those of :func:`history.page`, and the text ``q``. This resolves no open outcome.
+    """Search for the text ``filters["q"]``. The other ``filters`` are those of :func:`history.page`.
 
-    Unless it ``is_exact``, the end of an id and the beginning of a reference are enough.
+    Unless ``is_exact`` is set, the text also matches the end of an id and the beginning of a reference. A
+    search does not resolve unknown outcomes.
     """
     if not (text := await _without_stray_spaces(filters.get("q", ""))):
         page = await history.page(filters, cursor)
@@ -89,7 +94,7 @@ async def find(filters: dict[str, Any], cursor: str, owner: str, *, is_exact: bo
 
 
 async def _without_stray_spaces(text: str) -> str:
-    """Spaces around the text are kept only if a reference has them."""
+    """Strip the spaces around a search text, unless a stored reference equals the text with its spaces."""
     if text != text.strip() and (await history.page({"reference": text}, "", limit=1)).rows:
         return text
     return text.strip()

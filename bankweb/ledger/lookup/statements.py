@@ -126,7 +126,10 @@ def _date_or_time(name: str, text: str | None) -> datetime.date | None:
 
 
 async def with_references(page: Statement) -> Statement:
-    """Add what only the site knows of the lines. The page says if some of that may be missing."""
+    """Add each line's reference and bulk request, which only the site's database knows, to a statement.
+
+    The result has ``references_missing`` set if the database does not answer, or has lost some payments.
+    """
     if not page.results:
         return page
     txs = list(dict.fromkeys([line.id for line in page.results]))  # in order, which the database reads faster
@@ -147,7 +150,10 @@ async def with_references(page: Statement) -> Statement:
 
 
 def _known_of(txs: list[str]) -> tuple[dict[str, str], dict[str, str], bool]:
-    """References and bulk requests by id, and whether the database lacks a payment that may have one."""
+    """Look up the reference and the bulk request of each of ``txs``, as two dictionaries by transaction id.
+
+    The third value says whether the database has lost any of these payments, and perhaps a reference with it.
+    """
     by_tx, bulks = references.of_lines(txs)
     bare = (tx.partition("-") for tx in txs if tx.startswith(_MARKED) and tx not in by_tx and tx not in bulks)
     return by_tx, bulks, stored_sessions.lacks_any([(session, int(number)) for session, _, number in bare])
@@ -160,7 +166,10 @@ def newest_first(page: Statement) -> list[Line | Gap]:
 
 
 async def _page_to_download(account: int, dates: Period, cursor: str | None) -> Statement:
-    """If the account's own cluster has failed, this raises, where a page would end in a gap."""
+    """Read one page of a statement for its CSV file.
+
+    If the account's own cluster is unreachable, this raises a Problem instead of returning a page with a gap.
+    """
     page = await gateway().statement(account, STATEMENT_LINES_MAX, *dates, cursor)
     if any(gap.cause == "unreachable" for gap in page.gaps):
         await gateway().statement(account, 1)  # without a cursor, it reads the account

@@ -48,7 +48,10 @@ async def learn_discarded_banks() -> None:
 
 
 async def origins() -> Origins:
-    """What each cluster has inherited. A cluster that does not answer is left out."""
+    """Each cluster's origin: the incarnations that its state was restored from, and up to which slots.
+
+    A cluster that does not answer is left out.
+    """
     await asyncio.gather(*map(_learn_origin, topology().listed_by_id))
     return {
         cluster: origin
@@ -58,9 +61,9 @@ async def origins() -> Origins:
 
 
 async def _origins_for(logged: Sequence[Record]) -> Origins:
-    """:func:`origins`, after reading the list of clusters anew if ``logged`` names an unknown cluster.
+    """Like :func:`origins`, but reloads the list of clusters first if a record names an unknown cluster.
 
-    The backup of another bank may just have brought clusters of which the site has not heard yet.
+    A restore from another bank's backup can add clusters of which the site has not heard yet.
     """
     known, present = await origins(), (incarnation(), identity())
     strangers = (each for each in logged if _logged_in(each.result, each.bank) not in topology().listed_by_id)
@@ -72,7 +75,7 @@ async def _origins_for(logged: Sequence[Record]) -> Origins:
 
 
 def is_any_cluster_silent() -> bool:
-    """Whether a cluster is missing from :func:`origins`. Its answer may yet settle an outcome."""
+    """Whether some cluster has not yet told the site its origin, which may decide an unknown outcome."""
     told = {
         cluster for cluster, (told_in, bank, _) in gateway().origins.items() if not is_past(told_in, bank)
     }
@@ -119,9 +122,9 @@ def _descends_from(bank: str, origin_by_cluster: Origins) -> bool:
 
 
 async def hear_of(ran_in: int | None) -> None:
-    """If the site knows no incarnation yet, wait until its client has heard of ``ran_in``.
+    """If the site does not know the bank's incarnation yet, wait until the bank reports ``ran_in`` or later.
 
-    A site that has just started would otherwise take every incarnation for the present one.
+    A site that has just started could otherwise not tell that a stored transaction is from before a reset.
     """
     if ran_in and not incarnation():
         await (await gateway().client()).wait_for_incarnation(ran_in)
@@ -130,16 +133,16 @@ async def hear_of(ran_in: int | None) -> None:
 def _logged_in(result: StoredResult, bank: str) -> ClusterId:
     """The cluster in whose log ``result`` was recorded.
 
-    The ballot decides, because release 0.4 stored the cluster that answered in the position. A row that names
-    another bank is of a later release, and that bank may have numbered its nodes otherwise, so there the
-    position decides.
+    The cluster is derived from the ballot's node, because release 0.4 stored the wrong cluster in
+    ``positions``: the one that answered. If the result is from another ``bank``, the stored cluster is used
+    instead. That bank may number its nodes differently, and release 0.4 stored no row that names a bank.
     """
     position = result.positions[0]
     return position.cluster if is_other_bank(bank) else cluster_of_ballot(position.ballot, topology())
 
 
 def _inherited(result: StoredResult, bank: str, origin_by_cluster: Origins) -> Origin:
-    """What the cluster that logged ``result`` has inherited from ``bank``."""
+    """The origin of the cluster that logged ``result``, reduced to what it has restored from ``bank``."""
     if is_other_bank(bank) and not _descends_from(bank, origin_by_cluster):
         inherited = {origin.of_bank(bank) for origin in origin_by_cluster.values()}
         return Origin(complete=bank in _discarded_banks and inherited == {Origin(complete=True)})
@@ -154,7 +157,10 @@ def _may_be_reopened(tx: str, ran_in: int, bank: str, origin_by_cluster: Origins
 
 
 def holds(result: StoredResult, ran_in: int, bank: str, origin_by_cluster: Origins) -> bool | None:
-    """Whether the bank has the logged ``result`` of the past incarnation ``ran_in``; None if that is open."""
+    """Whether the bank still has ``result``, which was logged in the earlier incarnation ``ran_in``.
+
+    Returns None if the clusters' origins do not tell.
+    """
     origin, tx, slot = _inherited(result, bank, origin_by_cluster), result.id or "", result.positions[0].slot
     if result.resolved_in is UNSET:
         is_held = origin.holds(tx, ran_in, slot)
@@ -186,7 +192,10 @@ def origin_problem() -> Problem:
 
 
 async def correct(sent: Sequence[Record]) -> list[StoredResult]:
-    """Like :func:`results_now` for one request, but raises if a silent cluster may know more."""
+    """Like :func:`results_now`, for the transactions of one request.
+
+    Raises a Problem (503) instead of returning ``unknown`` if a cluster that has not answered may know more.
+    """
     if not is_past(sent[0].incarnation, sent[0].bank):
         return [record.result for record in sent]
     origin_by_cluster = await origins()
@@ -201,9 +210,10 @@ async def correct(sent: Sequence[Record]) -> list[StoredResult]:
 
 
 async def results_now(sent: Sequence[Record], is_brief: bool = False) -> list[StoredResult]:
-    """What the bank holds of each record, or ``unknown`` if that cannot be found out.
+    """The result of each record after any resets and restores, or ``unknown`` if that cannot be found out.
 
-    With ``is_brief``, the bank is asked only about those that it may have decided anew, and not for long.
+    With ``is_brief``, the bank is asked only about transactions that it may have decided again after a
+    restore, and it gets only :data:`ASK_S` seconds to answer.
     """
     results = [record.result for record in sent]
     ended = {place for place in {(each.incarnation, each.bank) for each in sent} if is_past(*place)}

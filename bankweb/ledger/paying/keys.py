@@ -88,10 +88,12 @@ def reused_problem() -> Problem:
 
 
 async def claim(key: Key, items: Sequence[Record], *, keep: bool) -> tuple[StoredClaim, Reservation]:
-    """Reserve ids for ``items``, and claim ``key`` for them. If the claim is not new, the ids are dropped.
+    """Reserve transaction ids for ``items``, and store them under the Idempotency-Key ``key``.
+
+    If an earlier request has stored the key already, this returns its claim, and gives up the new ids.
 
     Raises:
-        Problem: the key belongs to another request, is spent, or could not be claimed; nothing was done.
+        Problem: the key belongs to another request, has expired, or could not be stored; nothing was done.
     """
     refusal = None
     try:
@@ -122,10 +124,10 @@ async def claim(key: Key, items: Sequence[Record], *, keep: bool) -> tuple[Store
 
 
 async def announce(items: Sequence[Record], *, keep: bool) -> Reservation:
-    """Like :func:`claim` for a request without a key: reserve ids, and store any references.
+    """Reserve ids for a request without an Idempotency-Key, and store its references before it is sent.
 
     Raises:
-        Problem: they could not be stored; nothing was done.
+        Problem: the references could not be stored; nothing was done.
     """
     if not any(item.reference for item in items):
         return await gateway().reserve(0 if items[0].is_item else 1, keep=keep)
@@ -159,7 +161,11 @@ def _withdrawn_on_failure(attempt: Claiming, reservation: Reservation) -> Iterat
 
 @contextlib.contextmanager
 def after_submitting(key: Key | None, tx_id: TxId) -> Iterator[None]:
-    """Keep a failure from becoming a 503, after which a request without a key would be sent again."""
+    """Wraps the code that runs after a transaction was submitted, when it may have paid already.
+
+    A failure there would normally become a 503, which tells the caller to send the request again. Without an
+    Idempotency-Key that could pay twice, so the failure is raised as the Problem ``unconfirmed`` instead.
+    """
     try:
         yield
     except (Problem, StoreError, DatabaseError) as error:
@@ -188,7 +194,10 @@ def is_running(owner: str, text: str) -> bool:
 
 
 async def refuse_if_of_unrelated_bank(claim: StoredClaim) -> None:
-    """A site's database can outlive its bank. What the former bank answered says nothing about this one."""
+    """Raise a Problem (409) if the key was first used in another bank, from which this one was not restored.
+
+    A site's database can outlive its bank, and the former bank's answer says nothing about the present one.
+    """
     await undone.hear_of(claim.incarnation)
     if await undone.is_unrelated(claim.bank):
         if not await undone.origins():
@@ -222,7 +231,7 @@ def is_recent(created: datetime.datetime) -> bool:
 
 
 def still_at_work_problem() -> Problem:
-    """The 409 for a key whose first request is still running. No other 4xx is worth a repeat."""
+    """The 409 for a key whose first request is still running. It is the only 4xx that advises a retry."""
     detail = "the first request with this Idempotency-Key is still at work; ask again in a second"
     return Problem("conflict", detail, "Idempotency-Key", {"Retry-After": "1"}, {"retry": SAME_KEY})
 
@@ -230,10 +239,11 @@ def still_at_work_problem() -> Problem:
 async def _reserve_or_find(
     key: Key, items: Sequence[Record], keep: bool
 ) -> tuple[Reservation, StoredClaim | None]:
-    """Ids that may be stored under a new claim; or an earlier claim of ``key``, which does not need them.
+    """Reserve transaction ids for ``items``. Also returns an earlier claim of ``key``, if one is found.
 
-    Another process must be able to request the outcomes of the reserved ids if this one is killed. The client
-    has then also heard of the incarnation, without which a restore could not correct the key's answer.
+    Without such a claim, this waits until the payers' clusters have opened the session of the ids, so that
+    another process can ask for their outcomes if this one is killed. By then the client also knows the
+    incarnation, which is stored with the key so that its answer can be corrected after a restore.
     """
     if refusal := await scope.refusal_of_new_keys():
         raise refusal

@@ -33,7 +33,10 @@ class AcceptedLoss(Body):
 class LostKeys(BankView):
     @documented("Has the site's database lost keys?", errors=(503,))
     async def get(self, request: HttpRequest) -> KeyLoss:
-        """Compares the database with the payments that the clusters know of. A silent cluster is left out."""
+        """Tells whether the clusters know of payments whose Idempotency-Keys the site's database has lost.
+
+        A cluster that does not answer is left out of the comparison.
+        """
         if await scope.refusal_of_new_keys() is None:
             await watch().look()
         return KeyLoss(lost=bool(watch().lost))
@@ -42,10 +45,10 @@ class LostKeys(BankView):
 class AcceptLoss(BankView):
     @documented("Accept the loss of keys", errors=(409, 503))
     async def post(self, request: HttpRequest) -> AcceptedLoss:
-        """The site takes new keys and files again.
+        """Accepts that Idempotency-Keys were lost, so that the site takes new keys and files again.
 
-        **A lost key or file then pays again if it is repeated.** So first
-        let every program settle its open payments by the payers' statements.
+        **A lost key or file then pays again if it is repeated.** So first let every program look up its
+        unanswered payments in the payers' statements.
         """
         return AcceptedLoss(accepted=await _accept(request))
 

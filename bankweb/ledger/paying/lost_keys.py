@@ -1,12 +1,14 @@
-"""Notices that the site's database has lost keys, and then keeps new ones from paying.
+"""Notices that the site's database has lost Idempotency-Keys, and then refuses to pay under new ones.
 
-A lost key looks new, so it would pay again. But the site pays under keys only in sessions that are marked as
-such, and it stores each id before it sends it (:mod:`..storage.stored_sessions`). A cluster that knows a
-higher number than the database therefore proves a loss.
+A lost key looks new, so a retry with it would pay again. To detect that, the site sends payments with keys
+only in client sessions that are *marked* for this purpose, and it stores each transaction id before it sends
+it (:mod:`..storage.stored_sessions`). If a cluster knows a higher id in a marked session than the database
+does, keys have been lost.
 
-A key is taken only after its payer's cluster has listed the very session in which it is to be paid. That list
-is newer than the session, and so has whatever earlier sites have paid there. The site also asks all clusters
-every few seconds, so that its pages and its log tell of a loss before anybody pays.
+Before the site accepts a key, the payer's cluster must have sent a list of its marked sessions that includes
+the site's present session. Such a list is newer than that session, and so it covers all that earlier site
+processes have paid there. The site also asks all clusters every few seconds, so that its pages and its log
+report a loss before anybody pays.
 """
 
 import asyncio
@@ -48,7 +50,7 @@ REMEDY: Final = (
 
 
 class Watch:
-    """What this process knows of a loss, in the bank's present incarnation."""
+    """Compares the database with the clusters, and remembers any loss found in the present incarnation."""
 
     def __init__(self) -> None:
         self.lost: Numbers = {}
@@ -77,7 +79,7 @@ class Watch:
             await asyncio.sleep(LOOK_EVERY_S)
 
     async def look(self) -> None:
-        """Compare the database with all clusters that answer soon."""
+        """Check for lost keys, by comparing the database with each cluster that answers within a second."""
         began_in = incarnation()
         await self._ask_all([cluster.id for cluster in topology().clusters], LOOK_WAIT_S)
         await self.compare()
@@ -108,7 +110,10 @@ class Watch:
             self.confirmed = latest
 
     def is_clear(self, session: SessionId, payers: Collection[AccountId]) -> bool:
-        """Whether it is known that the database has all keys under which ``payers`` have paid."""
+        """Whether the site already knows that it has lost no key under which ``payers`` have paid.
+
+        It knows that once their clusters have sent lists of sessions that include its present ``session``.
+        """
         if self.lost:
             return False
         if not self._unlisted(session, topology().cluster_by_id):
@@ -117,7 +122,9 @@ class Watch:
         return not self._unlisted(session, owners) and not self._may_have_left(owners)
 
     async def require_clear(self, session: SessionId, payers: Collection[AccountId], wait_s: float) -> None:
-        """Find out what :meth:`is_clear` does not know. The payers' clusters must have opened ``session``.
+        """Ask the clusters of ``payers``, and return only if none of the payers' keys has been lost.
+
+        Those clusters must have opened ``session`` before this call.
 
         Raises:
             Problem: keys are lost (409), or a payer's cluster or the database does not answer (503).
@@ -153,9 +160,9 @@ class Watch:
             pause_s = min(ASK_AGAIN_S, 2 * pause_s + 0.001)
 
     async def _ask_all(self, clusters: Collection[ClusterId], wait_s: float | None = None) -> None:
-        """Ask ``clusters`` for their marked sessions, and wait up to ``wait_s`` for the answers.
+        """Ask ``clusters`` which payments were made under keys, and wait up to ``wait_s`` for the answers.
 
-        A cluster gets one question at a time, however many requests wait.
+        Concurrent callers share one request to each cluster.
         """
         for cluster in clusters:
             if cluster not in self._asking or self._asking[cluster].done():
@@ -194,9 +201,10 @@ class Watch:
         self._jobs.start(self.compare())
 
     async def _compare(self, sent: list[tuple[str, int]]) -> None:
-        """Set ``lost`` to those of the ids ``sent`` that the database lacks.
+        """Set ``self.lost`` to those transaction ids in ``sent`` that the database lacks.
 
-        ``sent`` must have been read before this call, or a payment of the meantime would count as lost.
+        The clusters must have reported ``sent`` before this call reads the database. Otherwise a payment that
+        was made between the two reads would count as lost.
         """
         numbers = stored_sessions.highest([*sent, self.confirmed] if self.confirmed else sent)
         lost = await read(stored_sessions.lacking, numbers) if numbers else {}
@@ -268,7 +276,10 @@ async def refusal_of_files() -> Problem | None:
 
 
 async def hindrance(session: SessionId, payer: AccountId, wait_s: float) -> tuple[str, str] | None:
-    """The reason and the detail, if the next part of a bulk request must not be sent."""
+    """Check for lost keys before the next part of a bulk request is sent.
+
+    Returns None if the part may be sent, and otherwise the reason and the message with which to stop.
+    """
     try:
         if not watch().is_clear(session, (payer,)):
             await watch().refuse_if_lost()
@@ -279,7 +290,10 @@ async def hindrance(session: SessionId, payer: AccountId, wait_s: float) -> tupl
 
 
 def store_ids(cursor: Any, ids: Iterable[tuple[str, int]]) -> None:
-    """Call it in the transaction that stores the keys or the progress for ``ids``, on the writer's thread."""
+    """Store the highest of the transaction ``ids`` in each session, by which a later loss is detected.
+
+    Call this on the writer's thread, in the database transaction that stores their keys or progress.
+    """
     stored_sessions.advance_with(cursor, stored_sessions.highest(ids), watch().confirmed)
 
 

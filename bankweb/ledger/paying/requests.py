@@ -135,9 +135,10 @@ async def read_records(request: HttpRequest, source: schemas.Source, key: str) -
 
 
 async def last_account_below(account: int, owner: str, key: str) -> int | None:
-    """The bank's last account, if a request must be refused because it names ``account``.
+    """None if ``account`` exists; otherwise the bank's highest account, for the message of the refusal.
 
-    A repeat is never refused. It has its answer, even if a reset has taken the account away since.
+    It is also None if ``key`` has been used before. A retry must get its stored answer, even if a reset has
+    removed the account since.
     """
     if account <= gateway().last_account or (key and await keys.find(owner, key)):
         return None
@@ -157,10 +158,10 @@ async def key_of(request: HttpRequest, *, is_bulk: bool = False) -> str:
 
 
 async def stored_key(owner: str, text: str, *, is_bulk: bool = False) -> str:
-    """The text under which the key that ``text`` spells is stored.
+    """Convert an Idempotency-Key as the caller sent it (``text``) to the form in which it is stored.
 
     Raises:
-        Problem: it is malformed, or belongs to another scope.
+        Problem: the key is malformed, or was made for another user or for a site with another database.
     """
     if text.startswith('"') and is_key(text) and await read(_is_stored, owner, text, is_bulk):
         return text  # earlier releases stored some keys with their quotes

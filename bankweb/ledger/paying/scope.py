@@ -1,7 +1,9 @@
-"""Keeps a key from paying where its first use cannot be seen: for another user, or in another database.
+"""Refuses an Idempotency-Key whose first use may be stored under another user, or in another database.
 
-A *scope* stands for one user in one database. The client library begins its keys with it, so a foreign one
-is recognised. Other keys name no scope, so only one database of a bank may take new keys: its first site's.
+Such a key would look new, and pay again. A *scope* is a hash that stands for one user in one database. The
+client library begins its keys with the scope, so the site recognises a foreign key. Keys that programs choose
+themselves name no scope, so only one database of a bank may take new keys: that of the first site in the
+topology.
 """
 
 import hashlib
@@ -35,7 +37,11 @@ def _identify(calls: list[bool]) -> list[Database]:
 
 
 async def identify_database() -> None:
-    """Read or create the database's id. The bank's first site also marks the database as its own."""
+    """Read the database's random id, or create it.
+
+    If this site is the first in the bank's topology, it also records that in the database, so that other
+    sites can tell whether they share its database.
+    """
     global _database  # noqa: PLW0603
     _database = await writer().write(_identify, bool(connections().is_first_site))
 

@@ -1,8 +1,8 @@
 """Sends transactions to the bank: reserve ids, claim the key, submit, store the outcomes, answer.
 
-A single transaction is a batch of one. The outcome travels one way. The bank holds it until the site's
-database has it (:class:`.Reservation`). The site writes it only through :mod:`..storage.unstored`, which
-bridges a failure of the database, and tells it only through :mod:`..lookup.outcomes`.
+A single transaction is treated as a batch of one. The bank keeps each outcome until the site's database has
+stored it (:class:`.Reservation`). The site writes outcomes only through :mod:`..storage.unstored`, which
+holds them while the database fails, and reports them only through :mod:`..lookup.outcomes`.
 """
 
 import time

@@ -25,7 +25,10 @@ UNPACKED_MAX: Final = 4
 
 
 def complete_items(body_by_tx: dict[str, bytes]) -> None:
-    """Put outcomes that were unknown into their batches, which outlive the items' own rows."""
+    """Replace the ``unknown`` outcomes in stored batches with the results in ``body_by_tx``.
+
+    Such an item also has a row of its own, but that row may be deleted before the batch is.
+    """
     body_by_id = {parse_tx_id(tx): body for tx, body in body_by_tx.items()}
     for session in sorted({tx_id.session for tx_id in body_by_id}):
         bodies = {tx_id.number: body for tx_id, body in body_by_id.items() if tx_id.session == session}
@@ -62,7 +65,10 @@ def payer_in_batch(tx_id: TxId) -> int:
 
 
 class StoredBatch(NamedTuple):
-    """A batch from its row, or from :mod:`.unstored`. ``index_found`` is that of the item looked for."""
+    """A batch from the database, or one that waits to be written there (:mod:`.unstored`).
+
+    ``index_found`` is the position in the batch of the transaction that was looked up.
+    """
 
     bodies: Sequence[bytes]
     legs: Sequence[Legs]

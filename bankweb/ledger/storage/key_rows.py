@@ -80,7 +80,7 @@ def _last_ids(attempts: list[Claiming]) -> list[tuple[str, int]]:
 
 
 def announce(attempts: list[Claiming]) -> list[None]:
-    """Store the references. A request without a key needs only this part of a claim."""
+    """Store the references of requests that have no Idempotency-Key, before their transactions are sent."""
     stored_sessions.advance(stored_sessions.highest(_last_ids(attempts)))
     _insert_references(attempts)
     return [None] * len(attempts)
@@ -116,7 +116,10 @@ def _earlier_claim(row: Claim) -> StoredClaim:
 
 
 def release(attempts: list[Claiming]) -> list[None]:
-    """Vacate the keys of requests that had no effect, unless an answer has been stored for them since."""
+    """Free the Idempotency-Keys of requests that had no effect, so that a retry can run.
+
+    A key is not freed if an answer has been stored for it in the meantime.
+    """
     for attempt in attempts:
         own = Claim.objects.filter(actor=attempt.actor, key=attempt.key, tx_ids=text_of_spans(attempt.tx_ids))
         own.filter(answer__isnull=True, batch__isnull=True).update(tx_ids=_VACANT)

@@ -56,7 +56,10 @@ def _spend(claims: QuerySet[Claim]) -> None:
 
 
 def _delete_surplus_transactions(portion: int) -> None:
-    """Transfers that were sent by hand have their own bound, so that programs do not displace them."""
+    """Delete up to ``portion`` transactions from programs, and as many from forms, that are over the limit.
+
+    The two kinds are counted separately, so that busy programs do not displace what people sent by hand.
+    """
     pks, kept_max = Kept.objects.values_list("pk", flat=True), settings.KEPT_TRANSACTIONS_MAX
     newest_pk = pks.order_by("-pk").first() or 0
     of_programs = pks.filter(source__in=("rest", "batch"), pk__lte=newest_pk - kept_max)

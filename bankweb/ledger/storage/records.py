@@ -66,10 +66,10 @@ class StoredClaim(msgspec.Struct, frozen=True):
 
 
 class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
-    """One transaction of this site, from the view that receives it to its row, and back.
+    """One transaction that this site sends: its request, and later its result.
 
-    The file of :mod:`.unstored` holds records of earlier releases. So the tag stays, and a new field needs a
-    default.
+    The file of :mod:`.unstored` may hold records that earlier releases wrote. So the msgspec ``tag`` must not
+    change, and a new field needs a default.
 
     Attributes:
         claim: the claim of its Idempotency-Key. A final ``body`` becomes the answer to every repeat.
@@ -106,7 +106,7 @@ class Record(msgspec.Struct, frozen=True, dict=True, tag="Ended"):
 
     @property
     def content(self) -> object:
-        """What must be the same in a repeat. Its hash is stored, so a request must keep its encoding."""
+        """The fields that a retry must repeat. Their hash is stored, so their encoding must not change."""
         if self.conditions:
             return self.legs, self.reference, self.conditions
         return (self.legs, self.reference) if self.reference else self.legs
@@ -193,7 +193,7 @@ class Steps(NamedTuple):
 
 
 class BatchEnded(msgspec.Struct, frozen=True, tag=True):
-    """The record of a batch whose request has ended. ``body`` has the stored results, under ``results``.
+    """The answer to a batch request, ready to be stored. ``body`` is JSON with the list ``results``.
 
     Each item of ``spans`` is (session, first number, last number, index in the results at which the span
     starts).
@@ -201,7 +201,7 @@ class BatchEnded(msgspec.Struct, frozen=True, tag=True):
     ``singles`` are the transactions whose outcome was unknown at first. Each of them also gets its own row,
     like a transaction that was sent alone, so that its outcome can be requested later.
 
-    ``legs`` has those of each item. Releases up to 0.9 had only ``payers``.
+    ``legs`` has the legs of each item. Releases up to 0.9 stored only ``payers``.
     """
 
     body: bytes
@@ -282,7 +282,7 @@ def reference_in(body: bytes) -> str:
 
 
 def record_from_row(row: RecordRow) -> Record:
-    """The record that was written, without its ``claim``."""
+    """Rebuild a record from its database row. Its ``claim`` is not in the row, and stays None."""
     return Record(
         legs=tuple(value for leg in msgspec.json.decode(row.legs) for value in leg),
         source=row.source,

@@ -56,7 +56,7 @@ _COLUMN_BY_TX: Final = {
 
 
 class Announcement(NamedTuple):
-    """Columns of :class:`Referenced`."""
+    """The columns of :class:`Referenced` that are written before a transaction with a reference is sent."""
 
     tx: str
     reference: str
@@ -103,9 +103,9 @@ def conclude(answers: Sequence[tuple[str, bytes, int | None, str, str]]) -> None
 
 
 def withdraw(txs: Sequence[str]) -> None:
-    """Delete the rows of announced transactions that were never submitted.
+    """Delete the rows that were written in advance for transactions that were then never submitted.
 
-    The rows of their legs stay until old rows are deleted. They lead nowhere, since no id is used again.
+    The rows of their legs stay until old rows are pruned. They do no harm, since no id is used again.
     """
     for start in range(0, len(txs), IDS_PER_QUERY_MAX):
         Referenced.objects.filter(tx__in=txs[start : start + IDS_PER_QUERY_MAX], outcome=UNKNOWN).delete()

@@ -29,9 +29,9 @@ _TRIM: Final = "DELETE FROM ledger_spentkey WHERE id <= (SELECT max(id) FROM led
 
 
 def of_bulk(owner: str, text: str) -> OwnedKey:
-    """The form in which the key of a bulk request is remembered, apart from the keys of other requests.
+    """The form in which a bulk request's key is hashed, so that it never equals another request's key.
 
-    It contains a line break, which no other key can.
+    The added prefix contains a line break, which no Idempotency-Key can contain.
     """
     return owner, f"bulk\n{text}"
 

@@ -29,7 +29,7 @@ async def find(tx: str) -> TimedRecord | None:
 
 
 async def find_anywhere(tx_id: TxId) -> TimedRecord | None:
-    """Also finds the items of batches, and whatever has a reference."""
+    """Like :func:`find`, but also finds the items of batches and the transactions with a reference."""
     if found := await find(str(tx_id)):
         return found
     if batch := unstored().find_batch(tx_id):
@@ -41,7 +41,10 @@ async def find_anywhere(tx_id: TxId) -> TimedRecord | None:
 
 
 async def under_key(claim: StoredClaim, items: Sequence[Record] = ()) -> list[Record]:
-    """The answers to the request that holds a key, if it has ended. ``items`` are those of a repeat."""
+    """The stored results of the request that first used the key of ``claim``; empty if it has not ended.
+
+    If the caller is repeating that request, ``items`` are the transactions that it has sent now.
+    """
     first_id, is_batch = tx_ids_of(claim.tx_ids)[0], (claim.answer or b"").startswith(records.BATCH_JSON)
     if claim.answer is not None and items:
         bodies = split_batch_results(claim.answer) if is_batch else [claim.answer]

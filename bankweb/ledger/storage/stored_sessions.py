@@ -1,7 +1,8 @@
-"""Queries for how far the database has got in each marked session (:mod:`..paying.lost_keys`).
+"""Stores the highest transaction id of each of the site's client sessions, to detect a loss of data.
 
-The transaction that stores a key, a reference or a bulk's progress also stores the highest id that it names,
-and only then is anything sent. So a database that has every key is never behind the bank.
+The database transaction that stores a key, a reference or a bulk's progress also stores the highest id that
+it names, and only then is anything sent. So if the bank knows a higher id, the database has lost writes
+(:mod:`..paying.lost_keys`).
 
 No row is ever deleted, since the restore of an old backup can bring any session back.
 """
@@ -52,12 +53,13 @@ def advance(numbers: Numbers) -> None:
 
 
 def advance_with(cursor: Any, numbers: Numbers, confirmed: tuple[str, int] | None) -> None:
-    """Store ``numbers`` as the highest ids of their sessions, unless the id ``confirmed`` is missing.
+    """Store ``numbers`` as the highest ids of their sessions, unless the database has lost a write.
 
-    The database has confirmed that id earlier. If it has lost it since, higher numbers would hide the loss.
+    ``confirmed`` is an id that this process has stored earlier. If it is missing now, the database has lost
+    data, and storing higher numbers would hide that loss.
 
     Raises:
-        WentBackError: it lacks that id.
+        WentBackError: the database lacks the id ``confirmed``.
     """
     sql = _ADVANCE_IF_HELD if confirmed else _ADVANCE_ALWAYS
     for row in sorted(numbers.items()):  # sites that share the database lock the rows in one order
@@ -106,7 +108,11 @@ def accept(numbers: Numbers) -> int:
 
 
 def merge(others: Iterable[StoredSession]) -> None:
-    """Add the rows of another database. Its keys, references and bulk requests must be added before."""
+    """Merge the sessions of a backup's database into this one.
+
+    Call this only after the backup's keys, references and bulk requests have been added. Otherwise the
+    database would claim to have payments that it lacks.
+    """
     for chunk in batched(others, IDS_PER_QUERY_MAX, strict=False):
         advance({other.id: 0 for other in chunk})  # creates and locks the rows
         own = _rows([other.id for other in chunk])
@@ -115,7 +121,11 @@ def merge(others: Iterable[StoredSession]) -> None:
 
 
 def _merged(one: StoredSession, other: StoredSession) -> StoredSession:
-    """Combine two databases' rows for one session. A payment stays lost only if it may be lost in both."""
+    """Combine two databases' rows for one session.
+
+    The higher ``last`` wins. An id stays in the range of lost ids only if neither database is known to have
+    it.
+    """
     older, newer = sorted((one, other), key=lambda row: row.last)
     lost_from = max(newer.lost_from, older.lost_from or older.last + 1)
     if lost_from > newer.lost_to:

@@ -282,10 +282,10 @@ class Unstored:
             self._on_stored(pending)
 
     async def flush(self) -> None:
-        """Write all pending answers now, so that no key is answered from memory any more.
+        """Write all pending answers to the database now, so that none is held only in memory.
 
         Raises:
-            StoreError: the database does not take it.
+            StoreError: the database write failed.
         """
         for pending in list(self._held.values()):
             if self._is_current(pending):
