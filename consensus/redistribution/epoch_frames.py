@@ -1,6 +1,7 @@
-"""What the map draws of a replay in epochs: a dot for each name, and a frame for each epoch.
+"""Builds the data with which the site's map animates a file of transfers that was replayed in epochs.
 
-Names are counted from 0, in the order of their first transfer. A large file has more names than dots.
+Each account of the file (a *name*) is a dot, and each epoch is a frame. Names are numbered from 0, in the
+order of their first transfer. In a large file, only some of the names get a dot.
 """
 
 from collections.abc import Sequence
@@ -23,7 +24,7 @@ FOLLOWERS_MIN: Final = 12
 
 
 class Cast(TypedDict):
-    """The data that is the same in every frame: the dots, the hubs, and when each dot first appears."""
+    """The map's data that is the same in all epochs: the dots, the hubs, and when each dot first appears."""
 
     accounts: int
     transfers: int
@@ -103,7 +104,10 @@ class EpochFrames:
         }
 
     def partners(self, name: int, epoch: int) -> list[tuple[int, int]]:
-        """All partners until the end of ``epoch`` and their numbers of transfers, most frequent first."""
+        """The accounts that have traded with the account ``name`` up to the end of ``epoch``.
+
+        Each comes with its number of transfers with ``name``. The most frequent partner is first.
+        """
         so_far = self._rows[: self._starts[epoch]]
         partners, counts = np.unique(so_far[:, ::-1][so_far == name], return_counts=True)
         order = np.argsort(-counts, kind="stable")

@@ -1,8 +1,11 @@
-"""The placements that fill one cluster or drain one, and leave the rest of the bank as it is.
+"""Computes which accounts must move to fill one cluster, or to drain one. No other account moves.
 
-Both move *pieces*: the accounts of one group in one block, or an account that is in no group. A partitioner
-would cut fewer transactions, but only by moving accounts between the other blocks too. As in
-:mod:`.partitioner`, accounts and blocks are numbered from 0. ``is_open`` flags the blocks of active clusters.
+As in :mod:`.partitioner`, a *block* stands for a cluster, and accounts and blocks are numbered from 0. A
+block is *open* (``is_open``) if its cluster may receive accounts.
+
+Accounts move in *pieces*. A piece is those accounts of a group of trading partners that are in the same
+block, or a single account that is in no group. A partitioner would leave fewer transactions across clusters,
+but only by moving accounts between the other blocks too.
 """
 
 import math
@@ -22,7 +25,10 @@ EPSILON: Final = 0.03
 
 
 class _Blocks:
-    """A placement in the making. A *weight* is a pair: a number of accounts, and their load."""
+    """The assignment of accounts to clusters (*blocks*) while it is computed, and how full each block is.
+
+    A *weight* is a pair: a number of accounts, and their load.
+    """
 
     def __init__(self, sample: Sample, current: Ids, is_open: Mask) -> None:
         self.part, self.is_open = current.copy(), is_open
@@ -136,7 +142,7 @@ class _Filling:
         self._giver_size = float(((largest.cumsum() - lacking) / np.arange(1, len(largest) + 1)).max())
 
     def _evens_accounts(self, piece: int) -> bool:
-        """Whether the move brings both blocks nearer to the size at which they should end."""
+        """Whether moving ``piece``, a set of accounts, brings both clusters nearer to their final sizes."""
         half, sizes = self._sizes[piece] / 2, self._block_sizes
         has_room = sizes[self._target] + half < self._mean_accounts
         return bool(has_room and sizes[self.homes[piece]] - half >= self._giver_size)
@@ -153,9 +159,10 @@ class _Filling:
         self.homes[piece] = self._target
 
     def take_load(self) -> None:
-        """Take the pieces that add the fewest transactions across blocks for their load.
+        """Move groups of accounts (*pieces*) into the target cluster, to give it its share of the load.
 
-        A move makes the partners of its piece cheaper, so they tend to follow.
+        The piece that adds the fewest cross-cluster transactions per unit of load goes first. Once a piece
+        has moved, its partners are cheaper to move, so they tend to follow.
         """
         graph, starts, homes = self._graph, _edge_starts(self._graph), np.array(self.homes)
         sign = (homes[graph.heads] == homes[graph.tails]).astype(int) - (homes[graph.heads] == self._target)
@@ -187,7 +194,11 @@ class _Filling:
 
 
 def filled(sample: Sample, groups: Ints, current: Ids, target: int, is_open: Mask) -> Ids:
-    """Give the open block ``target`` its share of the load, and then of the accounts."""
+    """Return each account's cluster (*block*) after ``target`` has been filled from the other clusters.
+
+    ``target`` first gets its share of the load, and then its share of the accounts. Only the blocks that
+    ``is_open`` flags take part, and ``target`` must be one of them.
+    """
     filling = _Filling(_Blocks(sample, current, is_open), groups, target)
     filling.take_load()
     filling.take_accounts()

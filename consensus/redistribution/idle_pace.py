@@ -40,9 +40,10 @@ class IdlePace:
         return int(min(room, self._size_max))
 
     def adjust(self, rolled_back_sizes: list[int]) -> None:
-        """Adjust the limit on the batch size after a round: halve it after a rollback, else raise it.
+        """Adjust the maximum batch size after a round of batches: halve it if one rolled back, else raise it.
 
-        A batch with too many outcomes to copy in time would fail again at the same size.
+        The stored outcomes of an account's transactions move with it. If a batch had too many of them to copy
+        in time, it would fail again at the same size.
         """
         if rolled_back_sizes:
             self._size_max = max(1, max(rolled_back_sizes) // 2)

@@ -29,7 +29,11 @@ def periods_of(sample: Sample, length: int) -> list[Sample]:
 
 
 def answer(request: Request) -> dict[str, Any]:
-    """Like :func:`.planning.answer`. ``predicted`` also has what :mod:`.reservations` adds to other plans."""
+    """Make the plan for ``request``. The result has the same form as that of :func:`.planning.answer`.
+
+    Its ``predicted`` already includes the fields that :mod:`.reservations` adds to other plans, such as the
+    range of error.
+    """
     (sample, current), k = sample_of(request), request.k
     periods = periods_of(sample, request.period)
     options = Options(

@@ -36,7 +36,7 @@ SCATTERED: Final = "scattered"
 
 
 class PictureMembers(TypedDict):
-    """The site's OpenAPI document explains them, under ``/api/map/``."""
+    """The fields of the map's JSON. The site's OpenAPI document explains them under ``/api/map/``."""
 
     accounts: int
     clusters: list[int]
@@ -60,7 +60,10 @@ class PictureMembers(TypedDict):
 
 @dataclass(frozen=True, eq=False)
 class Grouping:
-    """What a window of traffic says about its accounts, whoever owns them."""
+    """How often each account occurs in a window of traffic, and which group of trading partners it is in.
+
+    None of this depends on which clusters own the accounts.
+    """
 
     transactions: int
     uses: Ints
@@ -112,11 +115,11 @@ def _is_inside(sample: Sample, groups: Ints) -> Any:
 
 
 class Picture:
-    """The picture of ``sample`` under the placement ``blocks``.
+    """Computes the map's dots and lines for the traffic ``sample``. ``blocks`` has each account's cluster.
 
     Args:
-        is_few: there is no other traffic.
-        grouping: that of a window of which ``sample`` is only a part.
+        is_few: ``sample`` is just a handful of transactions, and there is no other traffic to draw.
+        grouping: the groups of trading partners, if they were found in a larger window than ``sample``.
     """
 
     def __init__(
@@ -174,10 +177,11 @@ class Picture:
         }
 
     def _ties(self, route: Ints) -> list[list[int]]:
-        """Random ties, as pairs of dots. Accounts have the same ``route`` if owner and target are the same.
+        """A random sample of the pairs of trading partners, as pairs of dots to draw a line between.
 
-        A partner without a dot is drawn at a dot with its route, and in its group if there is one. The tie
-        then crosses clusters exactly when the real one does.
+        A partner that has no dot is drawn at the dot of another account with the same ``route`` (the same
+        current and planned cluster), if possible of its own group. So the line crosses clusters exactly when
+        the real transaction does.
         """
         dots, rng = self._dots, np.random.default_rng(0)
         dot_of = np.full(len(route), -1)
@@ -198,7 +202,10 @@ class Picture:
 
 
 def _choose_dots(uses: Ints, groups: Ints) -> tuple[Ints, int, int]:
-    """The vertices that get a dot, and how many accounts an active and an idle one stand for."""
+    """Choose the accounts that get a dot on the map, since a large bank has too many to draw.
+
+    Also returns how many accounts one dot stands for: first for accounts with traffic, then for idle ones.
+    """
     if len(uses) <= DOTS_MAX:
         return np.arange(len(uses)), 1, 1
     active, idle = np.flatnonzero(uses), np.flatnonzero(uses == 0)

@@ -115,7 +115,7 @@ class Placement(ShardMap):
         self.blocks = blocks
 
     def home(self, account: AccountId) -> ClusterId:
-        """The cluster in which ``account``, which must exist, began."""
+        """The cluster that owned ``account`` before any move. The account must exist."""
         return next(cluster for first, last, cluster in self.ranges() if first <= account <= last)
 
     def follow(self, topology: Topology) -> None:
@@ -127,7 +127,10 @@ class Placement(ShardMap):
         self.blocks = np.array(list(map(self._block, former)), dtype=np.int32)[self.blocks]
 
     def _block(self, cluster: ClusterId) -> int:
-        """The block of ``cluster``, or of its heir. An unlisted cluster has no accounts, and gets 0."""
+        """The partitioner's number (*block*) for ``cluster``, or for its heir if it has retired.
+
+        A cluster that is not in ``clusters`` has no accounts, so its number does not matter, and is 0.
+        """
         return self.block_of.get(self._topology.heir_of(cluster), 0)
 
     def update(self, account: AccountId, cluster: ClusterId, epoch: int) -> bool:
@@ -156,7 +159,7 @@ class Placement(ShardMap):
         return self.without(())
 
     def without(self, empty_clusters: Collection[ClusterId]) -> Placement:
-        """A copy for a plan, in which only the other clusters have blocks. It must not be updated."""
+        """A read-only copy that leaves out ``empty_clusters``, so that a plan puts no account there."""
         import numpy as np
 
         others = copy.copy(self)
@@ -167,7 +170,7 @@ class Placement(ShardMap):
         return others
 
     async def read(self, node: NodeId, ask: Ask) -> bool:
-        """Apply the births and moves in ``node``'s shard map. Returns False if the node did not answer."""
+        """Learn from ``node`` which accounts were opened or have moved. Returns False if it is silent."""
         cursor: int | None = 0
         while cursor is not None:
             page = await ask(node, "map", after=cursor)

@@ -1,4 +1,4 @@
-"""What a window's newest transactions say about the future: whether it is steady, and how sure a plan is."""
+"""Checks a window's newest transactions: whether the traffic is steady, and how reliable a prediction is."""
 
 import math
 from typing import Any, Final
@@ -29,7 +29,11 @@ def has_drifted(sample: Sample, blocks: Ids) -> bool:
 
 
 def is_steady(sample: Sample, blocks: Ids) -> bool:
-    """Whether the window can stand for the future as it is: it is dense, has few newcomers, and no drift."""
+    """Whether future traffic is likely to resemble the window ``sample``.
+
+    That requires enough transactions per account. The newest transactions must also have few new accounts,
+    and about the same share across as the older ones.
+    """
     return (
         coverage(sample.count, sample.uses()).is_enough
         and _unseen_pct(*_older_and_newest(sample)) <= UNSEEN_MAX_PCT

@@ -1,4 +1,7 @@
-"""Drains a cluster into another and retires it, without a site. Both can be interrupted and repeated."""
+"""Moves a cluster's accounts to another cluster, and retires it, without needing the site.
+
+Both steps can be interrupted and repeated.
+"""
 
 import asyncio
 import secrets
@@ -13,7 +16,10 @@ from consensus.redistribution.mover import AccountMove, MoveBatch, Mover
 
 
 async def retire(admin: AdminClient, cluster: ClusterId, heir: ClusterId, report: Report) -> None:
-    """Returns when the machines of ``cluster`` may be switched off. Raises OperatorError."""
+    """Drain ``cluster`` into ``heir``, and retire it. Raises OperatorError.
+
+    When this returns, the cluster's machines may be switched off.
+    """
     while True:
         with suppress(NotDrainedError):  # also if somebody has moved an account there meanwhile
             return await retirement.retire_drained(admin, cluster, heir, report)
@@ -21,7 +27,7 @@ async def retire(admin: AdminClient, cluster: ClusterId, heir: ClusterId, report
 
 
 async def drain(admin: AdminClient, cluster: ClusterId, into: ClusterId, report: Report) -> None:
-    """Move the accounts that ``cluster`` owns now. Raises OperatorError."""
+    """Move the accounts that ``cluster`` owns now to the cluster ``into``. Raises OperatorError."""
 
     async def on_batch(batch: MoveBatch) -> None:
         if batch.moved:

@@ -1,8 +1,8 @@
-"""Turns past epochs into the traffic to expect.
+"""Predicts which accounts will trade with each other, from the past periods (*epochs*) of a trace.
 
-In real traffic most accounts come once. Their transactions say little about the future: such an account is
-not worth a move, and must not hold its partner in place. How far an account's past counts is measured on the
-epochs themselves, as the *return rate* of the accounts that were seen equally often.
+In real traffic, most accounts appear only once. Such an account is not worth a move, and must not keep its
+partner from moving. So each account's past is weighted by its *return rate*: how much of its traffic is
+likely to continue. That rate is measured on the past epochs, for all accounts that were seen equally often.
 """
 
 from collections.abc import Sequence
@@ -32,9 +32,10 @@ PRIOR_ACCESSES: Final = 5.0
 
 
 class Forecast(NamedTuple):
-    """The traffic of the next ``HORIZON_EPOCHS``, in units of ``1 / SCALE``.
+    """The traffic that is expected in the next ``HORIZON_EPOCHS`` epochs. A transaction weighs ``SCALE``.
 
-    Vertex i of ``ties`` and ``load`` is the account ``active[i]``.
+    ``ties`` is the graph of who will trade with whom, and ``load`` has the accesses to each account. In both,
+    vertex i is the account ``active[i]``.
     """
 
     active: Ints
@@ -43,10 +44,13 @@ class Forecast(NamedTuple):
 
 
 def forecast(epochs: Sequence[Sample], fade: float, length: int, *, newcomers: bool) -> Forecast:
-    """The traffic after ``epochs``, in epochs of ``length`` transactions.
+    """Predict the traffic that follows ``epochs``, assuming that each epoch has ``length`` transactions.
 
-    With ``newcomers``, new accounts open beside their partners. An account that will not return then has a
-    successor beside its first partner, which therefore takes over its load and its other ties.
+    Each past epoch weighs ``fade`` times as much as the next one.
+
+    ``newcomers`` says that a new account is opened in the cluster of its first partner. A one-time customer
+    of a shop is then likely to be followed by another in the shop's cluster. So the traffic of an account
+    that will not return is counted for its first partner.
     """
     weights = fade ** np.arange(len(epochs) - 1, -1, -1.0)
     weights *= SCALE * HORIZON_EPOCHS * length / max(float(weights @ [epoch.count for epoch in epochs]), 1e-9)
@@ -71,10 +75,11 @@ def forecast(epochs: Sequence[Sample], fade: float, length: int, *, newcomers: b
 
 
 def _heirs(firsts: Ints, others: Ints, rate: Floats, is_passing: np.ndarray) -> Ints:
-    """For each account, the account that takes over its load and its ties in the forecast.
+    """For each account, the account to which the forecast assigns its future traffic.
 
-    That is its first partner, if the account ``is_passing`` (it has few transactions) and the partner is
-    likelier to return. Otherwise it is the account itself.
+    An account with few transactions (``is_passing``) will probably not return, but a similar one will trade
+    with the same partner. So its traffic goes to its first partner, if that partner is likelier to return.
+    Every other account keeps its own traffic.
     """
     itself = np.arange(len(rate))
     partner = itself.copy()
@@ -84,7 +89,10 @@ def _heirs(firsts: Ints, others: Ints, rate: Floats, is_passing: np.ndarray) -> 
 
 
 def return_rates(epochs: Sequence[Sample], fade: float) -> Floats:
-    """For each account, the share of its past rate of transactions that is likely to go on."""
+    """Estimate, for each account, which fraction of its past traffic will continue in future epochs.
+
+    Accounts that were seen equally often get the same estimate: how much such accounts have returned so far.
+    """
     vertices, kinds = epochs[0].vertices, SIGHTINGS_MAX + 2
     sightings, all_uses, kind = np.zeros((3, vertices), dtype=np.intp)
     faded_uses, faded_count = np.zeros(vertices), 0.0

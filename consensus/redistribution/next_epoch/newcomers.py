@@ -1,4 +1,4 @@
-"""Places each account at its first transaction, which needs no move."""
+"""Chooses the cluster in which each new account is opened, at its first transaction, to save a move."""
 
 from collections.abc import Sequence
 from itertools import pairwise
@@ -18,17 +18,17 @@ def open_newcomers(
     spare: Sequence[int] | None = None,
     homes: Ids | None = None,
 ) -> tuple[Ids, int]:
-    """Put each ``UNPLACED`` account of ``sample`` into the block of its first partner.
+    """Assign each ``UNPLACED`` account of ``sample`` to the cluster (*block*) of its first partner.
 
-    If all its partners are new too, it goes to the block with the least load, counting ``load`` and the
-    sample's earlier transactions.
+    If all its partners are new too, the account goes to the block with the least load. That load is ``load``
+    plus the sample's earlier transactions.
 
     Args:
         spare: how many more accounts each block can open. Together they must suffice.
-        homes: a block for each account, in place of its partner's.
+        homes: if it is given, each new account goes to its block in this array, and not to its partner's.
 
     Returns:
-        The new owners, and how many accounts found their block full and took the next.
+        The block of each account, and how many accounts went to the next block because theirs was full.
     """
     if not (owners[sample.accounts] == UNPLACED).any():
         return owners, 0

@@ -1,8 +1,10 @@
-"""Plans one epoch: new owners from past epochs, and a prediction for the next that no plan has seen.
+"""Plans where the accounts should be in the next epoch of a trace, and predicts how well that will work.
 
-The prediction comes from a *trial*: a rougher plan without the newest transactions, judged on those.
-Unlike a random part of the traffic, they hold the accounts that nobody has seen yet, and any drift.
-If the trial gains nothing, in either the share across or the load, nothing moves.
+The prediction comes from a *trial*: a rougher plan that is made without the newest transactions, and is then
+evaluated on them. Unlike a random sample, the newest transactions include accounts that have not been seen
+before, and any change in the traffic.
+
+If the trial improves neither the share of cross-cluster transactions nor the balance of load, nothing moves.
 """
 
 import math
@@ -40,15 +42,17 @@ MARGIN_POINTS: Final = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """The terms of a plan.
+    """The settings of a plan.
 
     Attributes:
         k: the number of clusters.
-        price: what a move costs, in transactions across clusters.
+        price: how many cross-cluster transactions a move must save to be worth making.
         fade: the weight of an epoch, relative to the one after it.
         load_slack: the fraction by which a cluster's load may exceed the mean.
-        is_load_slack_set: false for the default of a live bank, which yields to keep groups whole.
-        newcomers: whether unseen accounts will open beside their first partner, or stay where they are.
+        is_load_slack_set: false if ``load_slack`` is only the default of a live bank. A plan may then exceed
+            it, to keep a group of trading partners in one cluster.
+        newcomers: true if a new account will be opened in its first partner's cluster; false if its cluster
+            is fixed already.
     """
 
     k: int
@@ -91,7 +95,10 @@ class Prediction(NamedTuple):
 
 
 class EpochPlan(NamedTuple):
-    """The new ``owners``, and the vertices that have ``moved``, the busiest first."""
+    """A plan for the next epoch. ``owners`` has the new cluster of each account.
+
+    ``moved`` lists the accounts that change their cluster, the busiest first.
+    """
 
     owners: Ids
     moved: Ints
@@ -143,13 +150,19 @@ def predict(
     moves: int,
     misses: Sequence[float] = (),
 ) -> Prediction:
-    """Predict the next epoch under another planner, ``place``, whose plan moves ``moves`` accounts."""
+    """Predict the next epoch's share across, if the function ``place`` plans instead of this module.
+
+    ``moves`` is the number of accounts that its plan moves. The other arguments are as in :func:`plan_epoch`.
+    """
     return _Trial.of(epochs[-EPOCHS_KEPT:], owners, options, place).prediction(moves, options.price, misses)
 
 
 @dataclass(frozen=True, slots=True)
 class _Placer:
-    """Finds the owners that cost least in the coming epochs, each of ``length`` transactions."""
+    """Assigns accounts to clusters so that the forecast traffic and the moves together cost the least.
+
+    ``length`` is the expected number of transactions in each coming epoch.
+    """
 
     options: Options
     length: int

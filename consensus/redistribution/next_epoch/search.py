@@ -43,12 +43,13 @@ ROUGH: Final = Effort(restarts=1, coarse_starts=1, sweeps=10)
 
 
 class Problem(NamedTuple):
-    """What to place.
+    """The input of a search: a graph of n vertices (accounts) to distribute over k blocks (clusters).
 
     Attributes:
-        pull: shape (n, k): the reward for having a vertex in a block, which is how moves get their price.
-        weight: shape (n, c): what each vertex uses up, such as load. A unit beyond the room costs 1.
-        room: shape (k, c).
+        pull: shape (n, k): the reward for having a vertex in a block. A reward for its current block makes
+            a move cost something.
+        weight: shape (n, c): how much each vertex uses of each of c resources, such as load.
+        room: shape (k, c): how much each block has of each resource. Each unit beyond that costs 1.
     """
 
     ties: Ties
@@ -64,7 +65,10 @@ class Problem(NamedTuple):
         return float(self.ties.cut(part) - self.pull[np.arange(len(part)), part].sum() + overload)
 
     def worth(self, part: Ints) -> Floats:
-        """What each block is worth to each vertex. The gain of a move is the difference of two of these."""
+        """For each vertex and block, the weight of the vertex's edges into that block, plus its ``pull``.
+
+        The gain of a move is the value for the new block minus the value for the old one.
+        """
         cells = self.ties.tails * len(self.room) + part[self.ties.heads]
         return self.pull + np.bincount(cells, self.ties.weights, self.pull.size).reshape(self.pull.shape)
 
@@ -95,7 +99,10 @@ def search(problem: Problem, current: Ints, rng: np.random.Generator, effort: Ef
 
 
 def renumbered(part: Ints, pull: Floats) -> Ints:
-    """``part`` with its blocks renumbered, greedily, to collect the most ``pull``."""
+    """Renumber the blocks of the partition ``part``, so that many vertices can stay where they are.
+
+    ``pull[vertex, block]`` is the reward for having the vertex in that block. Its sum is maximised greedily.
+    """
     k = pull.shape[1]
     overlap = np.zeros((k, k))
     np.add.at(overlap, part, pull)
@@ -176,7 +183,7 @@ def _relieved(problem: Problem, part: Ints) -> Ints:
 
 
 def _grown(problem: Problem, rng: np.random.Generator) -> Ints:
-    """A random start: the vertices are dealt out in runs of equal load."""
+    """A random initial partition: the shuffled vertices are cut into blocks of equal load, and refined."""
     order = rng.permutation(len(problem.weight))
     load = problem.weight[order, 0]
     part = np.zeros(len(order), dtype=np.intp)

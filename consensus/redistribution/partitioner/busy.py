@@ -1,11 +1,12 @@
-"""Chooses between a search's result and a placement of whole groups, for all three planners.
+"""Decides whether a plan uses the partitioner's result, or simply keeps each group of partners together.
 
-The search covers the *busy* accounts, which have traffic in the window. A *group* is a set of accounts that
-trade among themselves, and a *tie* joins two accounts of one transaction.
+All three planners use this module. They search only among the *busy* accounts, which have traffic in the
+window. A *group* is a set of accounts that trade among themselves, a *tie* joins two accounts of one
+transaction, and a *block* stands for a cluster.
 
-A search fits the accidents of its window. It tears a group to even out loads that differ by chance, and moves
-a group away from most of its members for a few chance ties. So whole groups are preferred, and the search
-wins only if it keeps the limits better, or costs less by more than chance.
+A search overfits its window. It splits a group to even out loads that differ only by chance, or moves a group
+away from where most of its members are because of a few chance ties. So whole groups are preferred. The
+search wins only if it keeps the limits better, or if its cost is lower by more than chance explains.
 """
 
 from collections.abc import Callable
@@ -38,11 +39,13 @@ The last argument, if given, says for each block how many more moves an account 
 
 
 class Placed(NamedTuple):
-    """A partition of the busy accounts. ``slack`` is the imbalance of load that it was allowed.
+    """The cluster of each account that has traffic (``part``), and how that assignment was chosen.
 
     Attributes:
-        is_grouped: whether whole groups were chosen, and not the result of the search.
-        forgone_points: how much lower the window's share across was with the result of the search.
+        slack: the imbalance of load that was allowed.
+        is_grouped: true if groups of partners were kept whole, and the search's result was not used.
+        forgone_points: by how many percentage points the search's result had a lower share across on the
+            window, if it was not used.
     """
 
     part: Ints
@@ -53,12 +56,12 @@ class Placed(NamedTuple):
 
 @dataclass(frozen=True)
 class Busy:
-    """The accounts of a search. Vertex i is the account ``accounts[i]``.
+    """The accounts that a plan searches among, mainly those with traffic. Vertex i is ``accounts[i]``.
 
     Attributes:
-        is_fixed: the vertices that must stay.
-        price: of a move, in transactions across blocks.
-        expected: the ties and loads to plan for, if they are not those of ``window``.
+        is_fixed: flags the vertices that must not move.
+        price: how many cross-cluster transactions a move must save to be worth making.
+        expected: a forecast of who trades with whom, and of the loads. If it is None, ``window`` is used.
     """
 
     window: Sample
@@ -71,7 +74,10 @@ class Busy:
 
     @classmethod
     def of(cls, window: Sample, room: Room, slack: LoadSlack, price: float) -> Busy:
-        """Select the accounts for the search: the busy ones, and even idle locked ones, which take room."""
+        """Select the accounts for the search: those with traffic in ``window``, and those that must not move.
+
+        The latter are included even without traffic, since they take up room in their clusters.
+        """
         is_searched = room.is_busy | room.is_locked
         if is_searched.sum() < room.k:  # a partitioner needs a vertex for each block
             is_searched[: room.k] = True
@@ -97,7 +103,10 @@ class Busy:
 
     @cached_property
     def groups(self) -> Ints | None:
-        """The group of each vertex, in which it may be alone. None if the window shows no groups."""
+        """For each account, the number of its group of trading partners. None if the window shows no groups.
+
+        An account that belongs to no group gets a number of its own.
+        """
         if len(self.accounts) > GROUPED_MAX or self.room.k == 1:
             return None
         if (groups := find_groups(self.window)[self.accounts]).max() < 0:
@@ -106,7 +115,10 @@ class Busy:
         return joined_pieces(ties_of(self.window, self.accounts) if self.expected else self.ties, labels)
 
     def target(self, part: Ints | Ids) -> Ids:
-        """The placement of all accounts, before the idle ones make room."""
+        """Extend ``part``, the new clusters of the accounts with traffic, to all accounts of the bank.
+
+        The other accounts stay where they are, even if that leaves a cluster too full.
+        """
         target = self.room.current.copy()
         target[self.accounts] = part
         return target
@@ -119,9 +131,10 @@ class Busy:
         flat_only: bool = False,
         tried: Placed | None = None,
     ) -> Placed:
-        """Choose between the result of ``search`` and a placement of whole groups.
+        """Choose between the result of ``search`` and a placement that keeps each group of partners whole.
 
-        ``tried`` is the trial's choice. If whole groups won in the trial, ``search`` is usually skipped.
+        ``tried`` is what this method chose for the trial plan. If that was whole groups, ``search`` is
+        usually not called.
         """
         if flat_only or self.groups is None:
             return self._priced(Placed(search(), self.slack.aimed, is_grouped=False), refine)
@@ -163,7 +176,10 @@ class Busy:
         return shortened if self._cost(parts[0]) + relief <= self._cost(parts[1]) else whole
 
     def _priced(self, placed: Placed, refine: Refine) -> Placed:
-        """Undo the moves into full blocks that do not also pay for moving an idle account out."""
+        """Undo those moves into full clusters that are not worth their real price.
+
+        An account can enter a full cluster only if an account without traffic leaves, so it costs two moves.
+        """
         is_full = self.room.displaced(self.target(placed.part)) > 0
         if not is_full.any():
             return placed
@@ -236,7 +252,10 @@ class Busy:
         return self.room.moves(self.target(part))
 
     def limits(self, slack: float) -> Floats:
-        """Shape (k, 2): the accounts and the load that the vertices may bring to each block."""
+        """The maximum number of searched accounts, and the maximum load, for each of the k clusters.
+
+        The result has shape (k, 2). ``slack`` is the fraction by which a load may exceed the mean.
+        """
         load_max = max((1 + slack) * self.load.sum() / self.room.k, self.load.max())
         return np.column_stack((self.room.at_most(self.accounts), np.full(self.room.k, load_max)))
 

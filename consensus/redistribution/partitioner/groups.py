@@ -1,8 +1,11 @@
 """Finds the groups of accounts that trade among themselves, by label propagation. It needs only NumPy.
 
-Every vertex repeatedly takes the label with which it shares the most weight,
-less the weight that chance would give it, so that no label floods the graph.
-Sparse traffic leaves a group in pieces. The pieces become the vertices of the next level, where they join.
+Each vertex (account) has a label. It repeatedly takes the label of the neighbours with which it shares the
+most edge weight. The weight that chance would give is subtracted first, so that no label spreads over the
+whole graph.
+
+With sparse traffic, one group ends up with several labels. So the vertices with the same label are merged,
+and the method is repeated on that smaller graph.
 """
 
 from typing import Final, NamedTuple
@@ -161,7 +164,7 @@ def connected_groups(sample: Sample) -> Ints:
 
 
 def _chained(labels: Ints, firsts: Ints, others: Ints) -> Ints:
-    """Give each vertex the least label that any chain of these pairs leads to."""
+    """Give each vertex the lowest label in its connected component. Edge i is ``firsts[i]``–``others[i]``."""
     while (labels[firsts] != labels[others]).any():
         np.minimum.at(labels, firsts, labels[others])
         np.minimum.at(labels, others, labels[firsts])

@@ -141,7 +141,10 @@ def parse(data: bytes, name: str, *, bytes_max: int | None = None) -> ParsedHype
 
 
 def _resembles_graph(rows: _Rows) -> bool:
-    """Whether the file lists two neighbours per edge, to within a tenth, as an unweighted graph does."""
+    """Whether the file looks like an unweighted METIS graph, which lists each edge at both of its ends.
+
+    The rows must hold twice as many neighbours as the header announces edges, to within a tenth.
+    """
     if len(rows.line) < 2 or rows.start[1] < 2:
         return False
     vertices, edges = rows.numbers[:2].tolist()
@@ -196,7 +199,11 @@ def _refuse_numbers(
 
 
 def _is_list_of_edges(rows: _Rows) -> bool:
-    """Whether each row is two vertices and perhaps a weight, and the first does not announce these rows."""
+    """Whether the file looks like a plain list of edges, which is neither of the supported formats.
+
+    Each row must have two vertices and perhaps a weight. The first row must not be an hMETIS header that
+    announces just so many nets.
+    """
     widths = np.diff(rows.start)
     if len(widths) < 4 or widths[0] < 2 or set(widths[1:].tolist()) not in ({2}, {3}):
         return False
@@ -506,7 +513,7 @@ def _graph_header(rows: _Rows, name: str) -> tuple[int, int, int, bool, bool]:
 
 
 def _lines_between(text: bytes, first: int, lines: Ints) -> Ints:
-    """For each of ``lines``, how many lines other than comments lie between the line ``first`` and it."""
+    """For each line number in ``lines``, count the lines between line ``first`` and it, except comments."""
     characters = np.frombuffer(text, dtype=np.uint8)
     offsets = np.flatnonzero(characters == ord(_BLANKED_COMMENT))
     comments = np.searchsorted(np.flatnonzero(characters == ord("\n")), offsets) + 1

@@ -1,7 +1,8 @@
-"""The limit on accounts, and the idle accounts that make room under it. All three planners use it.
+"""Keeps each cluster within its maximum number of accounts, by moving out accounts that have no traffic.
 
-An account is *idle* if the window has neither a transaction nor a read of it. A planner searches among the
-other accounts only, as if the idle ones took no room. Those then leave the blocks that have become too full.
+An account is *idle* if the window has neither a transaction nor a read of it, and *busy* otherwise. All three
+planners search among the busy accounts only, as if the idle ones took no room. Idle accounts then leave the
+clusters (*blocks*) that have become too full.
 """
 
 import numpy as np
@@ -14,11 +15,14 @@ type Mask = npt.NDArray[np.bool_]
 
 
 class Room:
-    """The room for accounts in each block. A ``target`` is a placement in which no idle account has moved.
+    """Computes how many accounts each cluster can take, and which accounts without traffic must make room.
+
+    In the methods, ``target`` has each account's planned cluster, before any such *idle* account has moved.
 
     Args:
-        window: it tells which accounts are idle. None of them moves if it is too thin to tell.
-        limit: on the accounts of a block. Unless it is set, a block that exceeds it already need not shrink.
+        window: the traffic, which shows the idle accounts. If it is too small to show them, none moves.
+        limit: the limit on a cluster's number of accounts. If it is only the default, a cluster that exceeds
+            it already need not shrink.
         locked: the accounts that must not move.
         groups: for each account the group that an earlier plan has put it with, or -1.
     """
@@ -99,9 +103,9 @@ class Room:
         return placement
 
     def _fitting(self, target: Ids) -> Ids:
-        """A copy of ``target`` in which the least busy arrivals at an overfull block stay where they are.
+        """A copy of ``target`` without the moves that would overfill a cluster. The least busy accounts stay.
 
-        A block can be overfull after a plan has been cut down to its budget of moves.
+        A cluster can be overfull after a plan has been shortened to its maximum number of moves.
         """
         target = target.copy()
         size_max = np.maximum(self._size_max + self._yielding, self._sizes(self.current))
@@ -120,9 +124,9 @@ class Room:
         return idle if self._groups is None else idle[np.argsort(self._groups[idle], kind="stable")]
 
     def interleaved(self, order: Ints, placement: Ids) -> Ints:
-        """All accounts that move: the busy ones in their ``order``, and the idle ones spread between them.
+        """List all accounts that move: those with traffic in their ``order``, and idle ones spread between.
 
-        A block thus loses its idle accounts at the pace at which the busy ones arrive.
+        Idle accounts then leave a cluster at the pace at which the others arrive, so its size stays steady.
         """
         idle = self._in_turn(np.flatnonzero((placement != self.current) & ~self.is_busy))
         route = self.current[idle].astype(np.int64) * self.k + placement[idle]

@@ -21,7 +21,10 @@ def group_by_group(sample: Sample, current: Ids, target: Ids, groups: Ints) -> I
 
 
 def explained(sample: Sample, current: Ids, target: Ids, order: Ints) -> Ints:
-    """A row of :class:`.planner.Move` for each account of ``order``, counted after the moves before it."""
+    """For each account in ``order``, a row with its move and what that saves, as in :class:`.planner.Move`.
+
+    Each row assumes that the moves before it have been made.
+    """
     turn = np.full(sample.vertices, len(order), dtype=np.int64)
     turn[order] = np.arange(len(order))
     lengths = np.diff(sample.start)

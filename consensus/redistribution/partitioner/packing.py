@@ -17,13 +17,15 @@ EXCESS_PRICE: Final = 1e9
 
 
 class Packing(NamedTuple):
-    """A weight is a pair: a number of accounts, and their load.
+    """The problem of packing n groups of accounts into k clusters (*blocks*), without splitting a group.
 
     Attributes:
-        weight: shape (n, 2), of each group.
-        staying: shape (n, k), the moves that are saved if a group goes to a block.
-        room: shape (k, 2).
-        beside_idle: shape (k,). Each account beyond so many costs the move of an idle one.
+        weight: shape (n, 2): the number of accounts and the load of each group.
+        staying: shape (n, k): how many moves are saved if a group goes to a block, since some of its accounts
+            are there already.
+        room: shape (k, 2): the maximum number of accounts and the maximum load of each block.
+        beside_idle: shape (k,): how many accounts fit into each block as it is. For each further one, an
+            account without traffic must move out.
     """
 
     weight: Floats

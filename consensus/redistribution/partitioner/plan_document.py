@@ -1,4 +1,4 @@
-"""A plan in plain values, with what the site draws of it and explains its moves by.
+"""Converts a plan to plain values, and adds the data with which the site draws it and explains its moves.
 
 ``current`` is always the block of each vertex before the plan.
 """

@@ -210,7 +210,10 @@ class Trial(NamedTuple):
         return self.pct_before - self.pct_after >= self.min_gain_points
 
     def refusal(self, before: Figures, options: Options, window: Sample | None = None) -> Plan | None:
-        """The refused plan, if the trial lowers neither share nor load. ``before`` is of ``window``."""
+        """Return a refused plan if the trial improves neither the share across nor the load; else None.
+
+        ``before`` has the figures of the current placement, measured on ``window``.
+        """
         load_gain_points = before.load_imbalance_pct - self.figures.load_imbalance_pct
         improves_load = options.load_epsilon is not None and load_gain_points >= LOAD_GAIN_MIN_POINTS
         if window is not None:
@@ -234,9 +237,10 @@ class Trial(NamedTuple):
         return refused_plan(reason, before, before._replace(cross_shard_pct=round(self.pct_after, 3)))
 
     def net_refusal(self, before: Figures, sample: Sample, room: Room, target: Ids) -> Plan | None:
-        """The refused plan, unless the share across plus ``LOAD_WEIGHT`` times the load imbalance falls.
+        """Return a refused plan if the placement ``target`` is no clear gain overall; else None.
 
-        It applies where the window shows groups and no limit on load is set. ``sample`` gives the loads.
+        The measure is the share across plus ``LOAD_WEIGHT`` times the load imbalance on ``sample``. This
+        check is for windows that show groups of partners, when the user has set no limit on load.
         """
         loads = sample.load(room.current, room.k), sample.load(target, room.k)
         was, will_be = (max(100 * float(load.max() / load.mean() - 1), 100 * DEFAULT_LIMIT) for load in loads)
@@ -252,19 +256,29 @@ class Trial(NamedTuple):
         return self._refused(before, NOTHING_TO_GAIN, why)
 
     def balance_only(self, options: Options) -> Options | None:
-        """If the trial only evens the load, the options of a plan that makes no other move."""
+        """The options for a second plan that moves accounts only to balance the load.
+
+        Returns None if the trial also lowers the share across, or if ``options`` are such options already.
+        """
         if self.lowers_share or options.price == BALANCE_PRICE:
             return None
         return replace(options, price=BALANCE_PRICE, flat_only=True)
 
     def is_matched_by(self, other: Plan) -> bool:
-        """Whether the balance-only plan does as well. Where many must leave a cluster, it tears groups."""
+        """Whether ``other``, a plan that only balances load, has about as low a share across as the trial.
+
+        It may not: if many accounts must leave a cluster, such a plan separates trading partners.
+        """
         to_match_pct = self.pct_before if self.pct_before < SETTLED_PCT else self.pct_after
         loss_points = other.predicted.cross_shard_pct - to_match_pct
         return other.status == "planned" and loss_points < self.min_gain_points
 
     def prediction(self, on_window: Figures, forgone_points: float = 0.0) -> Figures:
-        """The figures of the final plan, corrected for overfitting, less the part that it has forgone."""
+        """Predict the final plan's figures on new traffic, from its figures ``on_window``.
+
+        The share across is raised by the overfitting that the trial has shown. If the plan has kept groups
+        whole, it has given up ``forgone_points`` of that overfitting already, so these are not added.
+        """
         overfitting_points = self.pct_after - self.training_pct
         correction = overfitting_points * (1 - self.held_out_share) ** OVERFITTING_EXPONENT
         correction -= min(forgone_points, max(correction, 0.0))
@@ -278,7 +292,10 @@ def held_out_share_of(transactions: int) -> float:
 
 
 class Found(NamedTuple):
-    """A search's ``placement`` of all accounts, and how the busy ones were ``placed``."""
+    """The result of a search. ``placement`` has the new cluster of every account.
+
+    ``placed`` covers only the accounts with traffic, and says how their clusters were chosen.
+    """
 
     placement: Ids
     method: str
@@ -293,7 +310,11 @@ class Planner(Protocol):
 
 
 def choose_plan(planner: Planner, window: Sample, room: Room, options: Options) -> Plan:
-    """Make a trial, refuse unless it gains on held-out traffic, and else plan from the whole window."""
+    """Make a plan from ``window``, or refuse to if it would not help on new traffic.
+
+    A trial plan is first made without the newest transactions, and evaluated on them. Only if it is a gain
+    there is the real plan made, from the whole window.
+    """
     window_coverage = coverage(window.count, window.uses())
     if not window_coverage.is_enough:
         before = Figures(**window.figures(room.current, room.k))
@@ -483,9 +504,10 @@ class _Search:
         )[0]  # fmt: skip
 
     def _within_budget(self, placed: Placed) -> Ids:
-        """With too many moves, refine twice with the budget as a constraint, and use the better result.
+        """Return the placement of all accounts, reduced to at most ``max_moves`` moves if it has more.
 
-        One run starts after the best moves, and the other starts from the current placement.
+        The refinement then runs twice under that limit, and the better result is used. One run starts with
+        the best moves already made, and the other starts from the current placement.
         """
         busy, options = self._busy, self._options
         target = busy.target(placed.part)

@@ -29,12 +29,13 @@ LOCKED_PULL: Final = 1 << 40
 
 
 class Refinement:
-    """k-way FM on one level.
+    """Improves a partition of one graph into k blocks (clusters), by the Fiduccia-Mattheyses method.
 
     Args:
-        weight: shape (n, 2): the accounts and the load of each vertex.
-        pull: shape (n, k): the reward for having a vertex in a block, which is how moves get their price.
-        room: shape (k, 2): the accounts and the load that these vertices may bring to each block.
+        weight: shape (n, 2): the number of accounts and the load of each vertex.
+        pull: shape (n, k): the reward for having a vertex in a block. A reward for its current block makes
+            a move cost something.
+        room: shape (k, 2): the maximum number of accounts and the maximum load of each block.
     """
 
     def __init__(self, graph: Ties, weight: Ints, pull: Ints, room: Ints, part: Ints) -> None:
@@ -156,7 +157,11 @@ class _Search:
         return room.interleaved(order, placement), placement, placed
 
     def _best(self, earlier: Ids | None) -> Ints:
-        """The best of: groups placed from scratch, ``earlier`` refined, and the current placement refined."""
+        """Search from scratch, and return that partition unless refining an existing one does better.
+
+        The existing one is ``earlier``. Without it, the current placement is tried, if the search from
+        scratch has left many transactions across clusters.
+        """
         busy, slack = self._busy, self._busy.slack.aimed
         if not self._options.flat_only:
             self._levels = coarsen(busy.ties, np.random.default_rng(self._options.seed))
@@ -254,7 +259,7 @@ def adopt(sample: Sample, current: Ids, given: Ids, k: int) -> Plan:
 def plan_of(
     sample: Sample, current: Ids, target: Ids, order: Ints, k: int, predicted: Figures, method: str
 ) -> Plan:
-    """The plan that moves the accounts ``order`` to their ``target``."""
+    """Build the plan that moves each account in ``order``, in that order, to its cluster in ``target``."""
     table, part = [], current.copy()
     for count in sorted({int(share * len(order)) for share in planner.TABLE_SHARES}):
         part[order[:count]] = target[order[:count]]

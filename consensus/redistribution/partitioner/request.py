@@ -1,4 +1,7 @@
-"""The input of the planner's process, and whether a window is large enough. It loads no compiled code."""
+"""Defines the request that is sent to a planner's process, and checks that a window has enough traffic.
+
+This module loads no compiled code.
+"""
 
 import math
 import sys
@@ -159,6 +162,6 @@ def sample_of(request: Request) -> tuple[Sample, Ids]:
 
 
 def serve(answer: Callable[[Request], dict[str, Any]]) -> None:
-    """Be a planner's process: read one request from stdin, and write its plan as a line of JSON."""
+    """The main function of a planner's process: read a request from stdin, and print its plan as JSON."""
     request = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=Request)
     sys.stdout.buffer.write(msgspec.json.encode({"plan": answer(request)}) + b"\n")

@@ -23,10 +23,10 @@ TIMEOUT_S: Final = 60.0
 
 
 class Position(msgspec.Struct):
-    """What FM sees before a move.
+    """The state of a Fiduccia-Mattheyses (FM) pass just before one of its moves.
 
     Attributes:
-        buckets: the vertices that are not locked, the highest gain first.
+        buckets: the vertices that have not moved yet in this pass, grouped by gain, the highest first.
         blocked: the vertices for which the other side has no room.
         chosen: the vertex that moves next; None at the end of the pass.
     """
@@ -58,7 +58,11 @@ class Level(msgspec.Struct):
 
 
 class Steps(msgspec.Struct):
-    """``flat`` is FM alone from the given sides; ``levels`` is a multilevel run, the finest level first."""
+    """The recorded steps of two methods on the same small graph.
+
+    ``flat`` is Fiduccia-Mattheyses refinement alone, from the graph's initial partition. ``levels`` is a
+    multilevel run, the finest level first.
+    """
 
     limit: int
     flat: Level
@@ -88,7 +92,10 @@ class Large:
         self.weight = np.ones(len(start) - 1, dtype=np.int64) if weight is None else weight
 
     def ties(self, chosen: Sequence[int]) -> Ints:
-        """For each other vertex, the weight of the nets that it shares with each of ``chosen``, summed."""
+        """How strongly each vertex is connected to the vertices ``chosen``; 0 for those themselves.
+
+        Each net of the vertex adds its weight once for every chosen vertex in it.
+        """
         touching = np.bincount(self.net_of_pin[np.isin(self.pins, chosen)], minlength=len(self.weight))
         ties = np.bincount(self.pins, (touching * self.weight)[self.net_of_pin], self.vertices).astype(
             np.int64

@@ -1,9 +1,9 @@
-"""Runs the partitioner on a small hypergraph in two blocks, and records what it sees before each move.
+"""Runs the partitioner to split a small hypergraph in two, and records its state before each move.
 
-Nothing is imitated: :func:`~.fm.fm_pass`, :func:`~.refine.refine` and :func:`~.multilevel.multilevel` run as
-they are, with listeners in place of a few of the functions that they call. Compiled code cannot be listened
-to, so this is a program of its own, for ``NUMBA_DISABLE_JIT=1``. It reads a ``SmallGraph`` from
-each line of its input and writes a line of :class:`~.small.Steps`, both as JSON.
+The real :func:`~.fm.fm_pass`, :func:`~.refine.refine` and :func:`~.multilevel.multilevel` run, but a few of
+the functions that they call are replaced by recording wrappers. That is impossible in compiled code, so this
+module runs as a separate program, with ``NUMBA_DISABLE_JIT=1``. It reads a ``SmallGraph`` from each line of
+its input and writes a line of :class:`~.small.Steps`, both as JSON.
 """
 
 import sys
@@ -91,7 +91,7 @@ def steps_json(request: str) -> bytes:
 
 
 def _calling(function: Callable[..., Any], **names: Any) -> Callable[..., Any]:
-    """A copy of ``function`` that sees ``names`` in place of its module's own."""
+    """A copy of ``function`` in which the global variables ``names`` have the given values."""
     copy = FunctionType(function.__code__, function.__globals__ | names, argdefs=function.__defaults__)
     copy.__kwdefaults__ = function.__kwdefaults__
     return copy

@@ -96,7 +96,10 @@ class Sample:
         )
 
     def among(self, vertices: int) -> Sample:
-        """The same traffic in a bank that has since opened accounts, or has lost them by a reset."""
+        """Adapt this sample to a bank that now has ``vertices`` accounts.
+
+        The bank may have opened accounts, or lost some in a reset. Transactions of lost accounts are dropped.
+        """
         if vertices == self.vertices:
             return self
         has_lost = vertices < self.vertices and self.count
@@ -104,9 +107,10 @@ class Sample:
         return replace(kept, vertices=vertices, reads=resized(kept.reads, vertices, 0))
 
     def shown_and_held_back(self) -> tuple[Sample, Sample]:
-        """The older transactions, which other partitioners get, and the newest, which judge their results.
+        """Split the sample into the older transactions and the newest ones.
 
-        More traffic only moves the cut to a later time, so what was shown once is never held back.
+        An external partitioner is given the older ones, and its result is evaluated on the newest. As traffic
+        is added, the split only moves to a later time, so no result is evaluated on what was given out.
         """
         is_shown = np.arange(self.count) < int((1 - HELD_BACK_SHARE) * self.count)
         return self.select(is_shown), self.select(~is_shown)
@@ -161,7 +165,7 @@ class Sample:
 
 
 def resized[T: np.integer](values: npt.NDArray[T], vertices: int, filler: int) -> npt.NDArray[T]:
-    """A value for each of ``vertices``. Those that ``values`` lacks get ``filler``."""
+    """Cut ``values`` to the length ``vertices``, or pad it to that length with ``filler``."""
     lacking = vertices - len(values)
     return np.pad(values, (0, lacking), constant_values=filler) if lacking > 0 else values[:vertices]
 
@@ -310,10 +314,13 @@ class Traffic:
         held_back: bool | None = None,
         in_order: bool = True,
     ) -> Sample:
-        """Sample the traffic since ``since_ms``. With a ``half_life_s`` of 0, take all of it.
+        """Take a random sample of the traffic since ``since_ms``, in which older entries are rarer.
 
-        It is oldest first if ``in_order``, which more than doubles the work.
-        ``held_back`` selects one of the parts of :meth:`Sample.shown_and_held_back`.
+        The chance of an entry halves with every ``half_life_s`` of its age; with 0, all entries are taken.
+        ``in_order`` sorts the transactions by time, which more than doubles the work.
+
+        With ``held_back`` true, only the newest transactions are returned, and with false only the others
+        (see :meth:`Sample.shown_and_held_back`).
         """
         rng, vertices = np.random.default_rng(seed), self.accounts
         starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
@@ -387,9 +394,9 @@ class Traffic:
         return Sample(vertices, np.concatenate(starts), all_accounts, np.zeros(vertices, dtype=np.int64))
 
     def newest_times(self, since_ms: float, is_wanted: npt.NDArray[np.bool_], enough: int) -> Times:
-        """The times of the transactions since ``since_ms`` that touch a wanted vertex, in no order.
+        """The unsorted times of the transactions since ``since_ms`` on accounts that ``is_wanted`` flags.
 
-        It leaves out older chunks once it has ``enough``.
+        The search begins with the newest transactions, and stops once it has found at least ``enough``.
         """
         times = np.zeros(0)
         for chunk in reversed(self._sets.chunks(len(is_wanted), since_ms)):
