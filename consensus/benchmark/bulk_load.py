@@ -1,4 +1,4 @@
-"""A load of bulk calls: a client's operation is one ``transfer_many`` of drawn or replayed transfers."""
+"""A benchmark load in which each operation is one ``transfer_many`` call, of random or replayed transfers."""
 
 import asyncio
 import time
@@ -79,7 +79,11 @@ def _any_pairs(
 
 
 def replayed(blocks: Iterable[NDArray[Any]], speed: float) -> tuple[Iterator[Due], Callable[[], Columns]]:
-    """The schedule and the source of a replay's calls. A call is due when its last transfer is."""
+    """Turn ``blocks`` of recorded transfers into bulk calls, one call for each block.
+
+    Returns an iterator of the times at which the calls are due, and a function that returns the next call's
+    transfers. A call is due at the time of its last transfer, divided by ``speed``.
+    """
     waiting: deque[Columns] = deque()
 
     def schedule() -> Iterator[Due]:

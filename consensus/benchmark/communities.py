@@ -206,9 +206,10 @@ class TransferSampler:
 
 
 class CommunityGenerator:
-    """An ``OperationSource`` whose payers are in ``cluster`` at the time, according to ``home``.
+    """Draws random operations for the clients of ``cluster``, mostly between accounts of one community.
 
-    How many of its transfers cross clusters therefore changes with a redistribution.
+    Payers are accounts that ``cluster`` owns at that moment, according to ``home``. So a redistribution
+    changes how many of the transfers cross clusters.
     """
 
     def __init__(

@@ -8,7 +8,10 @@ REPLAY_ROWS_MAX: Final = 10_000_000
 
 
 class Due(NamedTuple):
-    """``at_s`` counts from the start of the load. Without ``legs``, the client draws an operation."""
+    """An operation of a load, and the time at which it should start, in seconds since the load began.
+
+    ``legs`` is the transfer to send. If it is None, the client draws a random operation.
+    """
 
     at_s: float
     legs: tuple[int, int, int, int] | None

@@ -44,7 +44,10 @@ DISTRIBUTION_SENTENCES: Final = {
 
 
 class Figures:
-    """The values in the sentences. ``result`` may come from an older release, so keys may be missing."""
+    """Derives from a benchmark's ``result`` the numbers that the sentences of its explanation quote.
+
+    The result may come from an older release, so keys may be missing.
+    """
 
     def __init__(self, result: Mapping[str, Any]) -> None:
         self.result = result
@@ -124,7 +127,7 @@ class Figures:
 
     @property
     def left_out(self) -> int:
-        """The operations that the percentiles lack."""
+        """How many operations have no latency in the percentiles, being overdue, refused or unknown."""
         return self.overdue + self.refused + self.unknown
 
     @property
@@ -166,7 +169,7 @@ class Figures:
 
     @cached_property
     def for_display(self) -> dict[str, Any]:
-        """The result without the percentiles of too few calls."""
+        """A copy of the result in which a latency percentile is None if it rests on too few calls."""
 
         def trimmed(latencies: Mapping[str, Any], calls: float) -> dict[str, Any]:
             lacking = (name for name, needed in CALLS_FOR_PERCENTILE.items() if calls < needed)

@@ -51,7 +51,11 @@ class FloorOptions(msgspec.Struct, frozen=True):
 
 
 class FloorResult(msgspec.Struct, frozen=True):
-    """``cross`` and ``read`` are percentages, and ``shape`` is the groups and their size, as in "3x3"."""
+    """The throughput and latencies that were measured on the floor, with the load that was run.
+
+    ``cross`` and ``read`` are percentages of the operations. ``shape`` is the number of clusters and of nodes
+    in each, as in "3x3".
+    """
 
     clients: int
     connections: int

@@ -1,6 +1,6 @@
-"""Foresees what a load will do on a running bank: how many of its transfers will cross clusters, and abort.
+"""Predicts how many transfers of a load will cross clusters on a running bank, and how many will abort.
 
-It draws the first operations as the load itself will, reads their accounts, and pays them on paper.
+It generates the same first operations as the load will, reads their accounts, and simulates the payments.
 """
 
 import asyncio
@@ -27,7 +27,10 @@ SHARE_TRANSFERS_MIN: Final = 20
 
 
 class Forecast(NamedTuple):
-    """Counts among the first ``transfers`` of a load. ``is_whole`` is false if more may follow."""
+    """How many of a load's first ``transfers`` will cross clusters, and how many will abort (``unpaid``).
+
+    ``is_whole`` is false if the load may have more transfers than these.
+    """
 
     transfers: int
     across: int

@@ -1,8 +1,8 @@
-"""What a redistribution has gained in one run: the rate after it against that before, with a range.
+"""Compares a run's throughput after a redistribution with that before it, and gives a confidence interval.
 
-Each of the two phases is cut into a few long slices, because neighbouring moments of a run resemble each
-other, and many short slices would make the range too narrow. Even long slices cannot show how the machine's
-speed differs from one phase to the next, so that is added as a further, independent error.
+The error is estimated by cutting each of the two phases into a few long slices. Neighbouring moments of a run
+resemble each other, so many short slices would make the interval too narrow. Even long slices cannot show how
+the machine's speed differs from one phase to the next, so that is added as a further, independent error.
 """
 
 import math
@@ -113,7 +113,7 @@ class Gain(msgspec.Struct, kw_only=True):
 
 
 def _slices(timeline: Mapping[str, Any], phase: Phase) -> Sequence[float]:
-    """The successes in each of the equally long slices of ``phase``."""
+    """Cut ``phase`` into ``SLICES`` periods of equal length, and count the successful operations in each."""
     bins: list[int] = timeline["succeeded"]
     sums = [0, *accumulate(bins)]
 

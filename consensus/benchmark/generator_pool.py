@@ -51,7 +51,7 @@ class Begin(msgspec.Struct, frozen=True):
 
 
 class End(msgspec.Struct, frozen=True):
-    """Asks a process for its last report, without a wait for the answers that it lacks."""
+    """Tells a generator process to send its final report now, without waiting for outstanding answers."""
 
 
 class GeneratorReport(msgspec.Struct, frozen=True, omit_defaults=True):

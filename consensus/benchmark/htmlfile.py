@@ -35,9 +35,10 @@ def text(
     about: dict[str, Any] | None = None,
     marks: Sequence[tuple[float, str]] = (),
 ) -> str:
-    """``about`` has the keys ``began``, ``version``, ``commit`` and ``machine``; by default the result's.
+    """Render a benchmark's ``result`` as an HTML page.
 
-    Each of the ``marks`` is a second of the run, and what happened to the bank then.
+    ``about`` has the keys ``began``, ``version``, ``commit`` and ``machine``; by default they come from the
+    result. Each of the ``marks`` is a second of the run, and what happened to the bank then.
     """
     about = result.get("about", {}) if about is None else about
     figures = Figures(result)
@@ -70,7 +71,7 @@ def text(
 
 
 def _timeline(result: dict[str, Any]) -> Iterator[tuple[float, float]]:
-    """The start in seconds, and the operations per second, of each row."""
+    """Yield the rows of the table of throughput over time: (start in seconds, operations a second)."""
     bin_s = result["timeline"]["bin_ms"] / 1e3
     # Leave out a last, incomplete bin, as the chart does, because its rate would be too low.
     bin_count = max(1, int(result["duration_s"] / bin_s))

@@ -38,7 +38,7 @@ WAITING_MAX: Final = 5_000
 
 
 class Share(msgspec.Struct, frozen=True):
-    """The share of generator process ``number`` (from 0), among ``of`` processes."""
+    """Says which part of a load one generator process runs: it is process ``number`` (from 0) of ``of``."""
 
     number: int = 0
     of: int = 1
@@ -48,13 +48,15 @@ class Share(msgspec.Struct, frozen=True):
 
 
 class Arrears(msgspec.Struct, frozen=True):
-    """What a load at a fixed rate still owed when its window ended. The metrics count all other operations.
+    """The operations of a fixed-rate load that were due, but had not finished when the measurement ended.
+
+    They are missing from the metrics, which count all other operations.
 
     Attributes:
-        due: all operations that were due in the window.
+        due: all operations that were due in the measured window, finished or not.
         unanswered: those that had begun, and had no outcome yet.
         unsent: those that still waited for a free client.
-        waited_s: how long the oldest of both kinds had been due.
+        waited_s: how long the oldest unanswered or unsent operation had been due.
     """
 
     due: int
@@ -158,7 +160,10 @@ class Feed:
 
 
 class Load:
-    """The load of one process. ``tally`` counts since the window began, or since :meth:`take_tally`."""
+    """Runs one process's part of a benchmark load.
+
+    ``tally`` has the counts since the measurement began, or since the last call of :meth:`take_tally`.
+    """
 
     def __init__(
         self,
@@ -266,13 +271,16 @@ class Load:
         return self.end_window()
 
     def finish(self) -> None:
-        """Count nothing more and begin nothing more, so that :meth:`measure` ends."""
+        """Stop counting operations and stop starting new ones, so that :meth:`measure` returns."""
         self.measuring, self.stopping = False, True
         self._window_end_s = self._window_end_s or time.monotonic()
         self._all_measured.set()
 
     def end_window(self) -> Window:
-        """End the window, unless it has ended, and describe it. During the warm-up, its start is 0."""
+        """End the measurement if it still runs, and return the period that was measured.
+
+        If the load was still warming up, the period's start time is 0.
+        """
         if self._window is None:
             self.finish()
             thread_s, machine_s = self._cpu_before_s

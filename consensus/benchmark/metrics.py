@@ -67,7 +67,11 @@ class Latencies:
             self._counts[latency_us] = self._counts.get(latency_us, 0) + count
 
     def take_recent(self) -> dict[int, int]:
-        """The counts since the last call. Its cost does not grow with the run, and nothing is forgotten."""
+        """Return how often each latency has occurred since the last call.
+
+        The latencies still count in the whole run's percentiles. A call does not get slower as the run goes
+        on.
+        """
         recent, self._counts = self._counts, {}
         self._taken.update(recent)
         self._taken_count += sum(recent.values())

@@ -38,9 +38,9 @@ def _default(field: str) -> Any:
 
 
 class BenchOptions(msgspec.Struct, frozen=True):
-    """The load to run. :data:`~consensus.benchmark.parameters.PARAMETERS` explains the fields but two.
+    """The options of a load. :data:`~consensus.benchmark.parameters.PARAMETERS` explains all but two.
 
-    ``replay`` is the path of a file of transfers. In the population ``communities``, each account mostly
+    ``replay`` is the path of a file of transfers. If ``population`` is ``communities``, each account mostly
     pays the same few accounts, whatever the ``distribution``.
     """
 

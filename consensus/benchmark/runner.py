@@ -113,7 +113,10 @@ def _figures(metrics: RunMetrics, windows: Sequence[Window]) -> dict[str, Any]:
 
 
 async def final_checks(admin: AdminClient) -> dict[str, Any]:
-    """The audit, among the nodes that are up. A node that is down is named, and is no disagreement."""
+    """Check after a run that money is conserved, and that the replicas which are up agree.
+
+    A node that is down is named in the result's notes, and does not count as a disagreement.
+    """
     statuses = await admin.statuses(timeout_s=STATUS_TIMEOUT_S)
     up = {node for node, status in statuses.items() if status.get("state", "up") == "up"}
     down = [node for node in admin.topology.nodes if node not in up]

@@ -37,7 +37,11 @@ type Row = dict[str, Any]
 
 
 def rows_of(result: Mapping[str, Any], round_number: int, varied: dict[str, Any]) -> list[Row]:
-    """The run's row, with ``sweep_step`` 0, and one for each step of its sweep."""
+    """Convert one run's ``result`` to table rows.
+
+    The first row is the run itself, with ``sweep_step`` 0. If the run had a sweep over rates, a row for each
+    rate follows.
+    """
     about = result["about"]
     parameters = {_NAMES.get(name, name): value for name, value in result["parameters"].items()}
     if "replay" in result:
@@ -63,14 +67,14 @@ def rows_of(result: Mapping[str, Any], round_number: int, varied: dict[str, Any]
 
 
 def figures_of(rows: Sequence[Row]) -> dict[str, str]:
-    """The headings of the figures to show, by column."""
+    """Choose the metrics to show for these runs. Returns a heading for each, by its key in the rows."""
     if "moves" not in rows[0]:
         return FIGURES
     return {name: heading for name, heading in EPOCH_FIGURES.items() if rows[0][name] is not None}
 
 
 def points(rows: Sequence[Row], varied: Sequence[str]) -> dict[tuple[Any, ...], dict[str, list[float]]]:
-    """For each combination of the varied values, what each figure was in each round."""
+    """Group the runs by their values of the ``varied`` parameters, and list each metric over the rounds."""
     found: dict[tuple[Any, ...], dict[str, list[float]]] = {}
     names = figures_of(rows)
     for row in rows:
@@ -83,7 +87,10 @@ def points(rows: Sequence[Row], varied: Sequence[str]) -> dict[tuple[Any, ...], 
 
 
 def left_out(rows: Sequence[Row], varied: Sequence[str]) -> list[str]:
-    """A sentence about the operations that the latencies lack, if there are any."""
+    """A sentence that says how many operations got no result, and so are missing from the latencies.
+
+    The list is empty if there were none.
+    """
     counts: Counter[str] = Counter()
     for row in rows:
         if not row["sweep_step"] and "p99_ms" in figures_of(rows):
@@ -98,9 +105,9 @@ def left_out(rows: Sequence[Row], varied: Sequence[str]) -> list[str]:
 def chart(
     rows: Sequence[Row], varied: Sequence[str], replays: Sequence[Result], comparisons: Sequence[Comparison]
 ) -> str:
-    """An HTML file, which ends with a further chart for each of the ``comparisons``.
+    """Render a series of runs as an HTML page of charts, with a further chart for each of ``comparisons``.
 
-    ``replays`` has the result of each row, if the runs were in epochs.
+    If the runs were replays in epochs, ``replays`` has the result of each row.
     """
     conditions = _conditions(rows, varied, replays)
     rounds = max(row["round"] for row in rows)
@@ -120,7 +127,7 @@ def chart(
 
 
 def _spread(by_x: Mapping[Any, Sequence[float]]) -> dict[str, Any]:
-    """The arguments of a scatter trace for the medians, with bars over the range."""
+    """Plotly's arguments for drawing the median at each x, with an error bar from minimum to maximum."""
     return {
         "x": list(by_x),
         "y": [median(values) for values in by_x.values()],
@@ -168,7 +175,10 @@ def _fragment(figure: Any) -> str:
 
 
 def _over_values(rows: Sequence[Row], varied: Sequence[str], title: str, conditions: Sequence[str]) -> Any:
-    """One figure. The first varied parameter is the x axis, and the others make the lines."""
+    """A Plotly figure with a panel for each metric, plotted against the first of the ``varied`` parameters.
+
+    Each combination of the other varied parameters gets a line.
+    """
     from plotly.subplots import make_subplots
 
     by_line: dict[str, dict[Any, dict[str, list[float]]]] = {}

@@ -116,7 +116,7 @@ class Stream:
         self._start_due_operations()
 
     def drop_backlog(self, now_s: float) -> int:
-        """Drop the operations of a fixed rate that are due and have not begun, and return their number."""
+        """In a fixed-rate load, drop the operations that are overdue and have not begun. Returns how many."""
         return self.pace.drop_before(now_s - self._started_s) if isinstance(self.pace, FixedRate) else 0
 
     def longest_wait_s(self, now_s: float) -> float:
@@ -242,9 +242,9 @@ class Client:
         stream.on_operation_done(self, now_s)
 
     def _note_uncounted(self, committed: int) -> None:
-        """Add ``committed`` transfers, which were not measured, to the warm-up's count.
+        """Count ``committed`` transfers that were paid outside the measurement as part of the warm-up.
 
-        Transfers that were under way when the measured window ended are not added.
+        Transfers that began during the measurement and ended after it are not counted.
         """
         if not (self._stream.run.stopping and self.is_counted):
             self._stream.warmup_committed += committed

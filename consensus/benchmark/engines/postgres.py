@@ -234,7 +234,10 @@ async def _fetch_version(server: Server, temp_folder: Path) -> str:
 
 
 async def audit(bank: PostgresBank) -> dict[str, Any]:
-    """The result has the form of :func:`consensus.supervisor.audit.audit`."""
+    """Check that money is conserved, that standbys equal their primaries, and that nothing is left prepared.
+
+    The result has the form of :func:`consensus.supervisor.audit.audit`.
+    """
     total = 0
     cluster_reports: list[dict[str, Any]] = []
     for cluster_id, shard in bank.shards.items():

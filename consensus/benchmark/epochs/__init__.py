@@ -1,5 +1,6 @@
-"""Replays a trace in *epochs* of equally many transfers, with a redistribution between each and the next.
+"""Replays a file of transfers in equal parts (*epochs*), and redistributes the accounts between them.
 
-Start reading at ``sorting.py``, which decides where every name lives, by a rule or by a partitioner.
-``run.py`` counts the outcome, or has ``on_bank.py`` carry it out and measure it.
+An account as the file calls it is a *name*. Start reading at ``sorting.py``, which assigns each name to a
+cluster, by a rule or with a partitioner. ``run.py`` computes the resulting figures, or has ``on_bank.py``
+send the transfers to a real bank and measure them.
 """

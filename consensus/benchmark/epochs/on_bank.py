@@ -1,4 +1,4 @@
-"""Carries out epochs on a running bank: gives names their accounts, sends the transfers, moves accounts."""
+"""Replays a file's epochs on a running bank: gives its account names ids, pays, and moves accounts."""
 
 import asyncio
 import random
@@ -31,10 +31,10 @@ STALL_S: Final = 60.0
 
 
 class OnBank:
-    """The running bank on which the epochs of a replay are carried out.
+    """The running bank on which a file of transfers is replayed, epoch by epoch.
 
-    ``accounts`` has the account of each name, or 0. ``sent_s`` is the time spent on sending transfers,
-    without the moves, and ``tally`` counts the outcomes of that time.
+    ``accounts`` has the bank's account id for each account name in the file, or 0 if it has none yet.
+    ``sent_s`` is the time spent on sending transfers, without the moves, and ``tally`` counts their outcomes.
     """
 
     def __init__(
@@ -56,7 +56,10 @@ class OnBank:
         return self._placement.clusters
 
     async def owners(self) -> Ids:
-        """Ask the nodes for the block of each name, and update the client's shard map with their answers."""
+        """Ask the nodes which cluster owns each account of the file, and return the clusters' indexes.
+
+        The client's shard map is updated with the answers too.
+        """
         placement, admin = self._placement, self._admin
         await asyncio.gather(*(placement.read(node, admin.ask_one) for node in admin.topology.nodes))
         for account, epoch in placement.epochs.items():
@@ -64,13 +67,13 @@ class OnBank:
         return np.where(self.accounts > 0, placement.blocks[self.accounts - 1], UNPLACED).astype(np.int32)
 
     def spare(self) -> list[Ints]:
-        """The accounts without a name in each block."""
+        """For each cluster, its accounts that no name from a replayed file has been given yet."""
         blocks = self._placement.blocks.copy()
         blocks[np.fromiter(self._book.accounts.values(), np.int64) - 1] = UNPLACED
         return [np.flatnonzero(blocks == block) + 1 for block in range(len(self.clusters))]
 
     def open(self, owners: Ids) -> None:
-        """Give an account to each name that has a block and none yet."""
+        """Give an unused bank account to each name in the file that has a cluster, but no account yet."""
         new = np.flatnonzero((self.accounts == 0) & (owners != UNPLACED))
         for block, spare in enumerate(self.spare()):
             opened = new[owners[new] == block]
@@ -80,7 +83,7 @@ class OnBank:
         self._book.add((self._rows.names[vertex], int(self.accounts[vertex])) for vertex in new)
 
     async def send(self, start: int, end: int) -> dict[str, Any]:
-        """Send these rows, and return what the bank's answers show."""
+        """Send the file's transfers from index ``start`` up to ``end``, and return the measured figures."""
         pairs, amounts = self.accounts[self._rows.pairs[start:end]], self._rows.amounts[start:end]
         size = self._load.bulk or 1
         offsets = iter(range(0, len(pairs), size))
@@ -119,7 +122,10 @@ class OnBank:
         }
 
     async def move(self, owners: Ids, target: Ids) -> Ids:
-        """Move the names to ``target``, and return where they are afterwards."""
+        """Move the file's accounts from their clusters in ``owners`` to those in ``target``.
+
+        Returns the cluster of each account afterwards, as the nodes report it.
+        """
         moves = [
             AccountMove(
                 int(self.accounts[vertex]), self.clusters[owners[vertex]], self.clusters[target[vertex]]

@@ -1,4 +1,4 @@
-"""The terms of a replay in epochs. It loads no NumPy, so that commands and forms can check them at once."""
+"""The options of a replay in epochs. NumPy is not imported, so commands and forms can check them quickly."""
 
 import importlib.util
 import shutil
@@ -55,7 +55,10 @@ class EpochOptions(msgspec.Struct, frozen=True):
 
 
 def effective(parameters: Mapping[str, Any]) -> set[str]:
-    """Those ``parameters`` of a result that had an effect. A result has a value for every one."""
+    """The names of the ``parameters`` that have influenced a replay in epochs.
+
+    A result stores a value for every parameter, even for one that its kind of run ignores.
+    """
     names = {"replay", "epochs", "placement", "newcomers", "clusters", "accounts"}
     limits = {"transactions"}
     if parameters["placement"] not in FIXED:

@@ -28,12 +28,12 @@ STDERR_CHARS_MAX: Final = 500
 
 
 class Traffic(NamedTuple):
-    """What a partitioner gets. Accounts and clusters count from 0. It returns a cluster for each account.
+    """The input of a partitioner, which must return a cluster for each account. Both are numbered from 0.
 
     Attributes:
-        nets: the accounts that traded with each other, and ``weights`` how much. A transfer of the newest
-            epoch weighs 10, and older ones fade.
-        loads: the accesses to each account, weighed likewise.
+        nets: the pairs of accounts that have traded with each other.
+        weights: how much each pair has traded. A transfer of the newest epoch weighs 10, and older ones less.
+        loads: the accesses to each account, weighted in the same way.
         owners: the present cluster of each account.
         slack: the fraction by which a cluster's load may exceed the mean.
     """

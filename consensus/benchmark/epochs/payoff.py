@@ -1,4 +1,4 @@
-"""Says whether a placement pays, from replays of the same transfers under several placements.
+"""Says whether moving accounts saves more time than it costs, from replays under several placement methods.
 
 It loads no NumPy, so that the site's pages can use it.
 """
@@ -31,9 +31,10 @@ IN_BULKS: Final = (
 
 
 class Curve(msgspec.Struct, frozen=True):
-    """A placement's time so far, as the median of its runs. ``aborted`` is the sum over those runs.
+    """The elapsed time of a replay under one placement method, against the number of transfers sent.
 
-    Each epoch has two points: one after the moves before it, and one after its transfers.
+    Each time is the median of the ``runs``, whereas ``aborted`` is their sum. Each epoch has two points: one
+    after the moves that precede it, and one after its transfers.
     """
 
     name: str
@@ -70,7 +71,10 @@ class Curve(msgspec.Struct, frozen=True):
 
 
 class Comparison(msgspec.Struct, frozen=True):
-    """One load under several placements. ``verdict`` judges the first of ``curves`` against the last."""
+    """The results of the same load under several placement methods, each with one of the ``curves``.
+
+    ``verdict`` is a sentence that compares the first method with the last.
+    """
 
     conditions: str
     curves: list[Curve]
@@ -105,7 +109,7 @@ def comparisons(results: Iterable[Result]) -> list[Comparison]:
 
 
 def _conditions(load: Mapping[str, Any], distinctive: dict[str, Any]) -> str:
-    """The load in words, with whatever tells it from the other loads."""
+    """Describe a load in words, with the parameters in which it differs from others (``distinctive``)."""
     words = {
         "bulk": f"bulk calls of {load['bulk']:,}" if load["bulk"] else "single transfers",
         "clients": f"{load['clients']:,} client{'s' * (load['clients'] != 1)}",
@@ -139,7 +143,7 @@ def _verdict(curves: Sequence[Curve]) -> str:
 
 
 def _last_crossing(winner: Curve, rival: Curve) -> float:
-    """The number of transfers after which ``winner`` stays ahead."""
+    """The number of transfers from which on ``winner`` has always taken less time in total than ``rival``."""
     lags = [own - other for own, other in zip(winner.seconds, rival.seconds, strict=True)]
     at = max(at for at, lag in enumerate(lags) if lag >= 0)  # both begin at 0
     start, end = winner.transfers[at : at + 2]

@@ -1,4 +1,7 @@
-"""Stores where each name lived in each epoch, as one NumPy archive, for the map and for researchers."""
+"""Stores which cluster owned each account of a replayed file in each epoch, as one NumPy archive.
+
+The site's map reads the archive, and researchers can too.
+"""
 
 import io
 from collections.abc import Iterator
@@ -13,12 +16,13 @@ from consensus.storage.files import Files
 
 
 class Record(NamedTuple):
-    """The arrays of the archive. There, ``names`` is a JSON list in UTF-8.
+    """The arrays that are stored for a replay in epochs. In the file, ``names`` is a JSON list in UTF-8.
 
     Attributes:
-        names: in the order of their first transfer. ``payers`` and ``payees`` are indexes into it.
-        accounts: the account of each name, or 0 before its first transfer.
-        starts: the first row of each epoch, and the number of rows.
+        names: the accounts as the replayed file calls them, in the order of their first transfer. ``payers``
+            and ``payees`` are indexes into this list.
+        accounts: the bank's account id for each name, or 0 before its first transfer.
+        starts: the index of each epoch's first transfer, followed by the number of transfers.
         owners: for each epoch so far and each name, its cluster during that epoch, or 0.
     """
 
@@ -44,7 +48,7 @@ class Record(NamedTuple):
             return cls(names, *(archive[field] for field in cls._fields[1:]))
 
     def table(self) -> Iterator[dict[str, object]]:
-        """Each name that has an account, with its cluster in the latest epoch."""
+        """Yield a row for each account used so far: its name in the file, its id, and its latest cluster."""
         for name, account, cluster in zip(self.names, self.accounts, self.owners[-1], strict=True):
             if account:
                 yield {"name": name, "account": int(account), "cluster": int(cluster)}

@@ -29,7 +29,7 @@ def table(epochs: Sequence[Mapping[str, Any]]) -> tuple[list[str], list[list[str
 
 
 def tidy_rows(result: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """A row for each epoch with all its figures, the baselines' figures, and the run's terms."""
+    """A table row for each epoch: its figures, those of the compared placements, and the run's options."""
     terms = ("placement", "newcomers", "move_price", "load_slack", "fade", "clusters", "seed")
     return [
         epoch
@@ -60,7 +60,7 @@ def sentences(result: Mapping[str, Any]) -> list[str]:
 
 
 def beyond_slack(summary: Mapping[str, Any], slack_pct: float) -> list[str]:
-    """A note if our plans left more imbalance than was asked for."""
+    """A note for the user if the built-in planner left a load imbalance above ``slack_pct``; else no note."""
     if summary["load_imbalance_pct"] <= slack_pct:
         return []
     note = (

@@ -1,4 +1,7 @@
-"""A trace in memory, cut into epochs. Its names are numbered from 0, in the order of their first transfer."""
+"""Holds a file of transfers in memory, divided into epochs.
+
+The file's account *names* are numbered from 0, in the order of their first transfer.
+"""
 
 import tempfile
 from itertools import pairwise
@@ -32,7 +35,11 @@ class Rows(NamedTuple):
         ]
 
     def bank_accounts(self, clusters: int) -> int:
-        """The size of a bank for these rows. Up to four clusters can each hold all names."""
+        """The number of accounts that a bank needs to replay these transfers.
+
+        Spare accounts are included, since the file's accounts may spread unevenly. With up to four clusters,
+        any one cluster could hold them all.
+        """
         per_cluster = min(len(self.names), -(-(1 + SPARE) * len(self.names) // clusters))
         return min(clusters * max(per_cluster, 2), ACCOUNTS_MAX)
 

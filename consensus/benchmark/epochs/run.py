@@ -1,4 +1,7 @@
-"""The loop of a replay in epochs: open, send, plan, move. A dry run is the same loop without a bank."""
+"""The main loop of a replay in epochs: place the new accounts, send the transfers, plan, and move accounts.
+
+A dry run is the same loop without a bank.
+"""
 
 import asyncio
 import time
@@ -54,7 +57,7 @@ type OnEpoch = Callable[[Progress], None]
 
 
 class _NoBank:
-    """Stands in for :class:`OnBank` in a dry run. Names get the same accounts as on a new bank."""
+    """Replaces :class:`OnBank` in a dry run. It sends nothing, but assigns the ids that a new bank would."""
 
     def __init__(self, rows: Rows, clusters: int, accounts: int) -> None:
         NameBook().require_room(rows.names, accounts)
@@ -90,7 +93,10 @@ async def dry_run(
     *,
     with_baselines: bool = True,
 ) -> dict[str, Any]:
-    """The result of a run on a new bank of this size, without what only a bank can measure."""
+    """Compute the result of a replay in epochs without a bank, assuming a new one of the given size.
+
+    Figures that only a real bank can measure, such as the throughput, are None.
+    """
     result = await _run(rows, options, _NoBank(rows, clusters, accounts), on_epoch, with_baselines)
     return {**result, "throughput_tps": None, "conserved": None, "replicas_agree": None}
 
@@ -186,7 +192,10 @@ async def _redistribute(sorting: Sorting, bank: OnBank | _NoBank) -> dict[str, A
 
 
 def _baselines(rows: Rows, options: EpochOptions, spare: list[int]) -> tuple[list[dict[str, Any]], list[str]]:
-    """The figures of each epoch under other placements, which are not run; and notes on failures."""
+    """Compute, for comparison, each epoch's figures under other placement methods, such as hashing.
+
+    No bank runs them. Also returns a note for each method that failed, and is therefore left out.
+    """
     baselines, notes = [], []
     own = [LEFT_IN_RANGES] if options.newcomers == BY_NUMBER else []
     for name, placement, newcomers in (*own, *BASELINES):

@@ -1,6 +1,7 @@
-"""Decides where each name lives, epoch by epoch. It knows no bank and no clock, so a seed fixes its outcome.
+"""Assigns each account of a replayed file to a cluster, epoch by epoch.
 
-An epoch is *opened*, which places its newcomers, and judged as it is. Only then does a plan get to see it.
+It uses neither a bank nor a clock, so the same seed gives the same result. Each epoch is first *opened*: its
+new accounts are placed, and its figures are computed. Only then may a plan use that epoch's transfers.
 """
 
 from collections.abc import Sequence
@@ -23,11 +24,13 @@ TRANSFER_WEIGHT: Final = 10
 
 
 class Sorting:
-    """The owner of each name of ``rows``, as a block from 0, or ``UNPLACED``.
+    """Keeps the cluster of each account name in a replayed file (``rows``), and plans the moves.
+
+    Clusters are numbered from 0, as *blocks*. A name that has not appeared yet is ``UNPLACED``.
 
     Args:
-        spare: the number of accounts without a name in each block.
-        owners: the blocks of the names that have an account already.
+        spare: the number of unused bank accounts in each block.
+        owners: the blocks of the names that have a bank account already.
     """
 
     def __init__(
@@ -57,7 +60,7 @@ class Sorting:
         self._partitioner = partitioners.load(options.placement) if is_other else None
 
     def open(self) -> dict[str, Any]:
-        """Place the newcomers of the next epoch, and return its figures, such as its share across."""
+        """Begin the next epoch: assign clusters to its new accounts, and return the epoch's figures."""
         sample, k = self._samples[self._opened], self._terms.k
         is_new = self.owners == UNPLACED
         load = [0.0] * k
@@ -89,7 +92,7 @@ class Sorting:
         }
 
     def plan(self, *, predicts: bool = True) -> Ids:
-        """Plan from the epochs so far, and return the new block of each name.
+        """Plan from the epochs so far, and return the new cluster of each account of the file.
 
         The caller sets :attr:`owners` once the accounts have moved.
         """
@@ -109,7 +112,10 @@ class Sorting:
 
     @cached_property
     def _homes(self) -> Ids:
-        """The block in which each name starts if newcomers do not open beside their partners."""
+        """The first cluster of each account, by a fixed rule such as hashing.
+
+        This is used unless new accounts are opened in the cluster of their first partner.
+        """
         k, seed, names = self._terms.k, self._terms.seed, self._names
         if self._options.newcomers == BY_NUMBER:  # in a new bank, the spare accounts are the initial ranges
             return self._range_ends.searchsorted(list(map(int, names))).astype(np.int32)
@@ -120,7 +126,10 @@ class Sorting:
         return np.array(placements.by_hash(names, k, seed), dtype=np.int32)
 
     def _partitioned(self, past: Sequence[Sample], owners: Ids, *, is_trial: bool = True) -> Ids:
-        """What another partitioner makes of ``past``, within the budget of moves."""
+        """Run an external partitioner, such as METIS, on the ``past`` epochs, and return the new owners.
+
+        If it moves more accounts than ``max_moves`` allows, only the busiest of them move.
+        """
         if self._partitioner is None or not any(epoch.count for epoch in past):
             return owners
         weights = TRANSFER_WEIGHT * self._options.fade ** np.arange(len(past) - 1, -1, -1.0)

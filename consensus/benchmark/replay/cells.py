@@ -134,7 +134,10 @@ class Block:
         return error
 
     def is_empty_from(self, index: int, rows: IntArray) -> Flags:
-        """Whether each of ``rows``, which all have a cell ``index``, has no text in it and after it."""
+        """For each of ``rows``, whether its cell ``index`` and all later cells are empty.
+
+        Each of the rows must have a cell ``index``.
+        """
         first, last = self._first_boundaries[rows] + index, self._first_boundaries[rows] + self.widths[rows]
         is_text = (self._data > SPACE) & (self._data != QUOTE)
         is_text[self._boundaries] = False

@@ -1,4 +1,4 @@
-"""Says when the names of a replayed file crowd one cluster, which flatters the share of transfers across."""
+"""Warns if most accounts of a replayed file land in one cluster, so that misleadingly few transfers cross."""
 
 from collections import Counter
 from collections.abc import Sequence

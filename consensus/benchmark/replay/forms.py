@@ -60,7 +60,10 @@ DATE_LENGTH: Final = len("2017-01-31")
 
 
 class SkippedRows:
-    """Counts skipped rows by reason. The caller sets ``first``, the line and reason of the first."""
+    """Counts the rows of a file that were skipped, by reason.
+
+    The caller sets ``first`` to a text with the line number and the reason of the first such row.
+    """
 
     def __init__(self) -> None:
         self.first = ""
@@ -81,7 +84,10 @@ class SkippedRows:
 
 
 class OwnFormatParser:
-    """Parses the project's own format. ``taken_rows`` are the last block's rows that became transfers."""
+    """Parses rows in the project's own format, ``time,from,to,amount``, one block of rows at a time.
+
+    ``taken_rows`` has the indexes of the rows in the latest block that became transfers.
+    """
 
     def __init__(self, table: Table, numbers: Numbers) -> None:
         self._table = table
@@ -165,11 +171,14 @@ class OwnFormatParser:
 
 
 class ForeignFormatParser:
-    """Skips rows that are not transfers. ``reversed`` counts the deposits (see ``DEPOSIT_TYPES``).
+    """Parses a table of transfers from another source, block by block, and skips rows that are no transfers.
 
-    ``is_list`` says that rows begin with an account, and that any header is a comment. Then ``# 7`` begins a
-    comment. ``is_list_of_numbers`` adds that no row begins with a name, so that ``#7`` begins one too.
-    ``taken_rows`` are the rows of the last block that became transfers.
+    ``reversed`` counts the deposits, whose payer and payee were swapped (see ``DEPOSIT_TYPES``).
+    ``taken_rows`` has the indexes of the rows in the latest block that became transfers.
+
+    ``is_list`` says that every row begins with an account, and that any header is a comment. A line that
+    begins with ``# 7`` is then a comment. With ``is_list_of_numbers``, all those accounts are numbers, so a
+    line that begins with ``#7`` is a comment too.
     """
 
     def __init__(
@@ -331,8 +340,8 @@ def _refuse_extra_cells(block: Block, table: Table, rows: IntArray) -> None:
     """Refuse transfers whose cells may have shifted, as they do if 1,250 is written without quotes.
 
     Raises:
-        RowError: one of ``rows`` has text beyond the header. Or digits follow its amount, and either their
-            column has no name or the row is wider than the others.
+        RowError: one of ``rows`` has text beyond the header's last column. It is also raised if the cell
+            after a row's amount has only digits, and either has no title or is in an unusually wide row.
     """
     header_width, widths = len(table.names), block.widths[rows]
     is_shifted = widths > header_width

@@ -1,4 +1,8 @@
-"""A trace's further columns: keeps the rows that ``--where`` asks for, and counts what the columns say."""
+"""Handles the columns of a replayed file other than time, accounts and amount.
+
+It keeps the rows that ``--where`` selects, and counts statuses, currencies and duplicate rows, to warn of
+them.
+"""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -39,7 +43,10 @@ def narrow(block: Block, where: Where, width: int) -> None:
 
 
 class Tally:
-    """Counts statuses, currencies and copies. The ``sample`` of rows decides which columns may have them."""
+    """Counts the statuses (such as "failed"), the currencies and the duplicates among a file's rows.
+
+    Which columns may hold statuses or currencies is decided from the rows in ``sample``.
+    """
 
     def __init__(self, table: Table, sample: Sequence[Sequence[str]], where: Where | None) -> None:
         def cells_of(index: int) -> list[str]:
@@ -100,7 +107,7 @@ class Tally:
 
 
 def _copies_remark(title: str, lines: Sequence[int]) -> str:
-    """The remark that ``lines`` copy earlier rows, including the reference in the column ``title``."""
+    """A warning that ``lines`` duplicate earlier rows exactly, even in the reference column ``title``."""
     are = "is an exact copy of an earlier row" if len(lines) == 1 else "are exact copies of earlier rows"
     again = f"{'is' if len(lines) == 1 else 'are'} {_VERB} again"
     return f"{listed('Line', lines)} {are}, with the same {quote_cell(title)}, and {again}."

@@ -1,7 +1,7 @@
-"""Remembers which account each name of a replayed file has on a running bank, until a reset or a restore.
+"""Remembers which account id each account name in a replayed file was given on a running bank.
 
-The book is the file ``names.json`` of the bank's data folder. Only the holder of the bank's experiment lock
-writes it.
+The mapping (the *book*) is the file ``names.json`` in the bank's data folder, and holds until a reset or a
+restore. Only the holder of the bank's experiment lock writes it.
 """
 
 import itertools
@@ -41,7 +41,9 @@ async def incarnation_of(admin: AdminClient) -> int:
 
 
 class NameBook:
-    """The names of the bank in ``folder``, which is in ``incarnation``. Without a folder, nothing is stored.
+    """Maps the account names of replayed files to account ids, for the bank whose data are in ``folder``.
+
+    A mapping that was stored in another ``incarnation`` is ignored. Without a folder, nothing is stored.
 
     Raises:
         LoadError: the file is damaged, or of a newer release.
@@ -79,7 +81,7 @@ class NameBook:
             )
 
     def number(self, names: Sequence[str], bank_accounts: int) -> list[AccountId]:
-        """The account of each name. New names get the lowest accounts that have none."""
+        """Return the account id for each of ``names``. New names get the lowest ids that have no name yet."""
         self.require_room(names, bank_accounts)
         named = set(self.accounts.values())
         unnamed = (account for account in itertools.count(1) if account not in named)

@@ -48,7 +48,11 @@ NO_INDEX: Final = -1
 
 
 class ParsedNames(NamedTuple):
-    """Each cell's key (``NO_ACCOUNT`` if it names none), and its name as a number (or -1)."""
+    """A column of account names, parsed.
+
+    ``keys`` has the hash of each name, or ``NO_ACCOUNT`` if the cell names no account. ``numbers`` has each
+    name as an integer, or -1 if it is none.
+    """
 
     keys: Words
     numbers: IntArray
@@ -145,7 +149,7 @@ def canonical_name(cell: str, has_code_page: bool) -> str:
 
 
 class Spellings:
-    """The name of each account of a trace, by index. They stay bytes until someone asks for them."""
+    """The account names of a replayed file, in order of first appearance. They are decoded only on demand."""
 
     def __init__(self) -> None:
         self._chunks: list[tuple[bytes, IntArray, bool]] = []

@@ -24,12 +24,12 @@ _TWO_NAMES: Final = re.compile(r"^(\S+) (\S+)", re.MULTILINE)
 
 
 class Spaced(NamedTuple):
-    """How a file is rewritten.
+    """Describes a file whose cells are separated by white space, and rewrites it with single spaces.
 
     Attributes:
-        is_edge_list: it has no header but in a comment, and no name begins like a comment.
-        has_weights: it has KONECT's columns: from, to, and perhaps a weight, and then perhaps a time.
-        is_bipartite: its two columns of names are numbered separately, as users and films are.
+        is_edge_list: the file has no header, except in a comment, and no account name begins with # or %.
+        has_weights: the columns are those of KONECT's files: from, to, and optionally a weight and a time.
+        is_bipartite: the two columns of names are numbered separately, so that user 1 is not film 1.
     """
 
     is_edge_list: bool

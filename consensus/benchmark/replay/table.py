@@ -69,7 +69,11 @@ class TextSource(Protocol):
 
 
 class ColumnsError(LoadError):
-    """No line names all columns. ``names`` is the likeliest header, and ``found`` its column by field."""
+    """The file has no header that names all the columns that are needed.
+
+    ``names`` is the line that is most likely the header. ``found`` maps each field that was recognised in it,
+    such as "amount", to its column's name.
+    """
 
     def __init__(self, text: str, names: list[str], found: dict[str, str]) -> None:
         super().__init__(text)
@@ -209,7 +213,7 @@ def _has_other_separator(line: str) -> bool:
 def _is_transfer(
     table: Table, row: Sequence[str], lines: Sequence[str], user_mapping: Mapping[str, str]
 ) -> bool:
-    """Whether ``row``, which ``table`` has as its header, is rather one of its transfers."""
+    """Whether ``row``, which was taken for the header of ``table``, is really its first transfer."""
     numbered = find_columns(_column_numbers(table.names), user_mapping)
     is_named_by_user = len(numbered) < len(user_mapping)
     if is_named_by_user or not {"from", "to"} <= table.columns.keys():
@@ -267,7 +271,10 @@ def without_times(table: Table) -> Table:
 
 
 def column_like_times(table: Table, rows: Sequence[Sequence[str]]) -> str:
-    """The name of a column that is not read, and mostly has times; "" if there is none. Dates come first."""
+    """Find an unused column whose cells mostly look like times, and return its name, or "" if there is none.
+
+    A column of dates is preferred to one of numbers or of times of day.
+    """
 
     def is_number_of_time(cell: str) -> bool:
         return is_serial_date(cell) or re.fullmatch(r"1\d{9}(?:\d{3}){0,3}(?:\.\d+)?", cell) is not None
@@ -337,7 +344,10 @@ def _table_without_header(lines: Sequence[str], separator: str, has_weights: boo
 
 
 def _fields_of_edges(rows: Sequence[Sequence[str]], has_weights: bool) -> tuple[str, ...]:
-    """The meaning of three or four columns; empty if it is not clear."""
+    """Guess the fields of an edge list with three or four untitled columns, such as (from, to, time).
+
+    The result is empty if the rows do not make it clear.
+    """
     # Files from Stanford's SNAP collection of networks have the columns source, target, rating (optional)
     # and time. Accept the last column as the time if it looks like UNIX seconds (1e8 to 1e11). In a file
     # with three columns, rising values are enough.
@@ -377,7 +387,11 @@ def mark_stands_alone(cell: str) -> bool:
 
 
 def _may_belong_to_table(table: Table, lines: Sequence[str]) -> bool:
-    """Whether the supposed header has known names of columns, or fits rows that have no better one."""
+    """Whether the line that was taken for the header of ``table`` may really be one.
+
+    It may if it has two known column names, or no rows follow. Otherwise a row below must have as many cells,
+    and the next row must not look more like a header.
+    """
     rows = _data_rows(table, lines)
     if len(find_columns(table.names, {})) >= 2 or not rows:
         return True

@@ -93,7 +93,10 @@ class Times:
 
 
 def detect_format(column: str, all_columns: Collection[str], cells: Iterable[str], numbers: Numbers) -> str:
-    """Detect the format from a column's first ``cells``. The names are those of ``table.normalise``."""
+    """Detect how a column writes its times, from its first ``cells``.
+
+    ``column`` is its title, and ``all_columns`` are all titles, each as ``table.normalise`` returns it.
+    """
     cells = [cell for cell in cells if cell.strip()]
     for cell in cells:
         if is_date(cell):

@@ -87,7 +87,7 @@ class ParseOptions(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, given: Mapping[str, Any]) -> ParseOptions:
-        """From a benchmark's parameters."""
+        """Pick the options for reading a file out of a benchmark's parameters, ``given``."""
         columns, times, decimal = (given.get(name) or "" for name in ("columns", "time_format", "decimal"))
         rows, counts_zeros = given.get("transactions") or 0, given.get("zero_values") == "count"
         zones, where = given.get("time_zones") or "", given.get("where") or ""
@@ -95,7 +95,7 @@ class ParseOptions(msgspec.Struct, frozen=True):
 
 
 class Trace(msgspec.Struct, frozen=True):
-    """A trace that is ready to run.
+    """A file of transfers that has been parsed and sorted for a replay, with what was found out about it.
 
     Attributes:
         path: the file with the transfers in order of time (see :class:`transfers.Transfers`).
@@ -109,15 +109,15 @@ class Trace(msgspec.Struct, frozen=True):
         first: payer, payee and amount of the first transfers.
         clock: the column with the time of day, if the time column has only the date.
         reversed: the number of transfers whose payer and payee were swapped, such as cash deposits.
-        lowest: the lowest account in the transfers, as ``highest`` is the highest.
+        lowest, highest: the lowest and the highest account in the transfers.
         busiest_payer: the name of the account that pays most often, and ``busiest_payments`` how often.
         may_be_dates: the seconds of a file in the project's own format may be a spreadsheet's dates.
         may_be_amounts: a column without a name was read as times only because its values rise.
-        ignored_zone: the zone of all times, if they were read as written, without its changes of the clocks.
-        first_named: ``first`` as the file names the accounts, which holds whatever numbers a bank gives them.
+        ignored_zone: the file's only time zone, if it is unknown, so that daylight saving time was ignored.
+        first_named: like ``first``, but with the file's names for the accounts, which no bank changes.
         renumbering: a warning, if a file of mostly valid account numbers was renumbered.
-        where: the column and the value of the only rows that were kept, as ``--where`` gives them.
-        remarks: sentences on the statuses, currencies and copies among the transfers.
+        where: the column and the value by which ``--where`` has selected the rows.
+        remarks: warnings about statuses, currencies and duplicate rows among the transfers.
         like_times: a column that looks like times, if no dates were read and the user has chosen none.
         sampled_accounts: the payers and payees of transfers from all over the file, in ascending order.
     """

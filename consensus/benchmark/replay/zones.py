@@ -38,9 +38,10 @@ def split_zone(cell: str) -> tuple[str, str]:
 
 
 class Zones:
-    """The zones of one file. ``given`` is ``--time-zones``, such as ``IST=+05:30,BST=+1``.
+    """Finds the UTC offsets of the time zones that occur in one file.
 
-    A replay uses only the differences of times, so a file's only zone need not be known.
+    ``given`` has the user's own offsets from ``--time-zones``, such as ``IST=+05:30,BST=+1``. A replay uses
+    only differences between times, so if a file has a single zone, its offset need not be known.
     """
 
     def __init__(self, given: str = "") -> None:
@@ -56,7 +57,7 @@ class Zones:
 
     @property
     def ignored(self) -> str:
-        """The file's only zone, if its offset is unknown and may have changed within the file; else ""."""
+        """The file's only time zone, if it is unknown and may have daylight saving time; else ""."""
         return "" if _FIXED_ZONE.fullmatch(self._unknown) else self._unknown
 
     def offset_s(self, zone: str, local_s: float | None = None) -> int:
