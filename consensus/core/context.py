@@ -72,14 +72,17 @@ class Context:
 
     @property
     def awake_us(self) -> int:
-        """A clock that stops while this process does, so that a stall is not taken for another's silence."""
+        """The current time, not counting the periods in which this process was stalled.
+
+        Timeouts for other clusters use this clock, so that a stall here is not mistaken for their silence.
+        """
         return self.now_us - self.stalled_us
 
     @property
     def is_log_stuck(self) -> bool:
-        """Whether this leader has got nothing chosen for as long as a vote may take.
+        """Whether none of this leader's proposals has been chosen for as long as the timeout for 2PC votes.
 
-        It must then fall silent towards other clusters, or they would keep waiting.
+        The leader must then stop telling other clusters to wait for it, so that they can time out.
         """
         return self.awake_us - self.unchosen_since_us >= self.vote_timeout_us
 

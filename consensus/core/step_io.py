@@ -136,7 +136,10 @@ class Move(msgspec.Struct, frozen=True, gc=False):
 
 
 class Retire(msgspec.Struct, frozen=True, gc=False):
-    """Start this cluster's last batch, unless something is in its way. Only a leader acts on this input."""
+    """Start the last batch, which retires this cluster into ``heir``. Only a leader acts on this input.
+
+    It is ignored while the cluster owns accounts, or has unfinished transactions or migrations.
+    """
 
     heir: ClusterId
 

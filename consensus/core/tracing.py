@@ -76,9 +76,9 @@ class TxReference(Protocol):
 
 
 class Holder(Protocol):
-    """Keeps notes on slots, to make trace events of them if the site asks (``node/held_trace.py``).
+    """Keeps short notes on the slots of migrations, from which the site can later request trace events.
 
-    It may also be told of slots that it keeps no notes on.
+    It may also be called for other slots, which it ignores. ``node/held_trace.py`` implements it.
     """
 
     def accepted(self, slot: Slot, ballot: Ballot, value: bytes) -> None: ...
@@ -106,9 +106,9 @@ def in_sample(session: SessionId, number: int, every: int) -> bool:
 
 
 def id_traced_like(rows: Sequence[TxReference], session: SessionId, serial: int) -> TxId:
-    """An id that is kept if one of ``rows`` is, and is in every sample that has one of them.
+    """Make an id for a convoy, such that the convoy is traced whenever one of its transactions (``rows``) is.
 
-    A convoy has such an id, because its participant knows nothing of its members.
+    A participant sees only the convoy's id, and decides from the id alone whether to trace it.
     """
     if any(row.session.startswith(KEPT_PREFIX) for row in rows):
         session = KEPT_PREFIX + session[len(KEPT_PREFIX) :]
@@ -203,9 +203,10 @@ class Tracer:
         return self._is_sampling or session.startswith(KEPT_PREFIX)
 
     def includes_proposal(self, batch: entries.Batch | None) -> int:
-        """The flags ``TRACED`` and ``HELD`` for the Accept of ``batch``: how all nodes trace its slot.
+        """The flags for the Accept of ``batch``, which tell all nodes how to trace its slot.
 
-        A ``batch`` of None stands for a slot that begins a term.
+        ``TRACED`` means that they emit events for the slot, and ``HELD`` that they tell their :class:`Holder`
+        about it. A ``batch`` of None stands for a slot that begins a term.
         """
         flags = TRACED if batch is None or self._is_reported(batch) else UNTRACED
         if self.holder is None or self.level < 0:
@@ -302,7 +303,7 @@ class Tracer:
         return bool(self._slots) and max(self._slots) > applied
 
     def ignores(self, slot: Slot, value: bytes) -> bool:
-        """Whether applying the slot can have no event. Only :meth:`note_results` is then needed."""
+        """Whether applying the slot is sure to emit no event. Calling :meth:`note_results` then suffices."""
         return self.level <= 0 and slot not in self._slots and KEPT_PREFIX not in value
 
     def note_results(self, slot: Slot, value: bytes, results: list[Result]) -> None:
@@ -354,7 +355,10 @@ class Tracer:
         results: list[Result],
         before: dict[AccountId, int],
     ) -> None:
-        """Emit the slot's event, if the slot or one of its transactions is traced, and then theirs."""
+        """Emit the events for an applied slot: first the slot's own, then those of its traced transactions.
+
+        Nothing is emitted unless the slot or one of its transactions is traced.
+        """
         tx_events: list[_TxEvent] = []
         for result in results:
             self._add_events(state, slot, result, tx_events)
@@ -470,11 +474,10 @@ def _transfer_fields(legs: tuple[int, ...], is_zero: bool = False) -> dict[str, 
 
 
 def _membership(convoy: Prepared, member: entries.CrossItem) -> dict[str, Any]:
-    """The fields of an event that say which convoy ``member`` is in, and with which participant.
+    """The trace fields that say which convoy the transaction ``member`` is in.
 
-    Of several participants, ``participant`` is the first that the member pays, if there is one.
-
-    ``not_in`` has the clusters that only other members need.
+    ``participant`` is the first other cluster in which the transaction credits an account, or else its first
+    other cluster. ``not_in`` lists the convoy's clusters in which this transaction has no leg.
     """
     legs = zip(deltas_in(member.legs), member.homes, strict=True)
     _, participant = min((leg for leg in legs if leg[1] != convoy.coordinator), key=lambda leg: leg[0] <= 0)

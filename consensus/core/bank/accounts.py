@@ -53,9 +53,9 @@ class Accounts(Mapping[AccountId, "Account"]):
         return self.places.keys()
 
     def places_between(self, first: AccountId, last: float = math.inf) -> memoryview:
-        """The places of the accounts ``first`` to ``last``, in the order of their ids.
+        """The *places* (indexes into the columns) of the accounts ``first`` to ``last``, ordered by id.
 
-        Only the first call after an account has come or gone sorts them.
+        The order is cached until an account comes or goes.
         """
         if self._places_by_id is None:
             self._places_by_id = array("q", map(self.places.__getitem__, sorted(self.places)))

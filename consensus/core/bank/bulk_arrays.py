@@ -106,7 +106,10 @@ def _indexes(bulk: PackedBulk) -> Integers:
 
 
 def _sums(indexes: Integers, amounts: Integers, account_count: int) -> tuple[Integers, Integers]:
-    """What each account pays and receives. ``BULK_MAX`` times ``AMOUNT_MAX`` fits 63 bits."""
+    """The total that each account pays, and the total that it receives.
+
+    The sums cannot overflow, because ``BULK_MAX`` times ``AMOUNT_MAX`` fits into 63 bits.
+    """
     paid, received = np.zeros(account_count, np.int64), np.zeros(account_count, np.int64)
     np.add.at(paid, indexes[0], amounts)
     np.add.at(received, indexes[1], amounts)
@@ -177,10 +180,11 @@ def _places(accounts: Accounts, ids: Integers) -> Integers:
 
 
 def _place_table(accounts: Accounts) -> tuple[int, Integers | None]:
-    """A lookup table from ids to places, as (offset, table): ``table[id - offset]`` is the id's place.
+    """A lookup table from account ids to their *places*, which are their indexes in the columns.
 
-    The table reaches from one below the cluster's lowest id to one above its highest. If the ids are too
-    thinly spread the table is None, so that memory follows the accounts that are owned.
+    Returns (offset, table), where ``table[id - offset]`` is the id's place. The table reaches from one below
+    the cluster's lowest id to one above its highest. It is None if the ids are so far apart that it would
+    waste memory.
     """
     places = np.flatnonzero(_view(accounts.ids))
     ids = _view(accounts.ids)[places]

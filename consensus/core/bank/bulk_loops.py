@@ -23,9 +23,10 @@ def is_well_formed(bulk: PackedBulk) -> bool:
 
 
 def commit_whole(state: BankState, bulk: PackedBulk) -> Pairs | None:
-    """A short cut for ``run`` and ``apply``, where no transfer of a bulk within this cluster can fail.
+    """Fast path: commit the whole bulk if all its accounts are free in this cluster and no transfer fails.
 
-    Returns the values, or None if it has changed nothing.
+    Returns the accounts' new versions and balances. Otherwise it changes nothing and returns None, and the
+    caller uses :func:`run` and :func:`apply`.
     """
     accounts, ids = state.accounts, bulk.accounts
     is_any_held = state.cross.locks or state.moves.migrating
@@ -54,7 +55,7 @@ def run(
 ) -> tuple[bytes, dict[ClusterId, Pairs]]:
     """The status of each transfer, and the legs of the committed ones in each cluster. Changes nothing.
 
-    Without ``pays_here``, transfers to accounts of this cluster are not run.
+    If ``pays_here`` is false, transfers whose receiver is in this cluster are not run.
     """
     places, column, ids = state.accounts.places, state.accounts.balances, bulk.accounts
     homes, last_possible = [bulk.clusters[index] for index in bulk.homes], state.last_possible
@@ -100,9 +101,9 @@ def run_transfers(
 
 
 def _hold_back(can_pay: list[bool], can_receive: list[bool], *parties: int) -> None:
-    """Keep later transfers of the bulk away from the local ``parties`` of a transfer that was left out.
+    """A transfer was left out, so leave out the bulk's later transfers on its local accounts (``parties``).
 
-    A later transfer that changes one of these balances must not overtake the one left out.
+    The client will send that transfer again, and later transfers on the same accounts must not overtake it.
     """
     for party in parties:
         if can_pay[party]:
@@ -119,7 +120,10 @@ def are_free(state: BankState, legs: Pairs) -> bool:
 
 
 def apply(accounts: Accounts, legs: Pairs, *, commit: bool, hold: bool = False) -> Pairs:
-    """Add the deltas, for good or provisionally. Returns the values after a commit."""
+    """Add the deltas of ``legs`` to the balances: as a ``commit``, or else provisionally for a prepare.
+
+    ``hold`` locks the accounts. Returns the version and balance that each account has once it has committed.
+    """
     values: list[int] = []
     for id, delta in zip(unpack(legs.firsts), unpack(legs.seconds), strict=True):
         place = accounts.places[id]

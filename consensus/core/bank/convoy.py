@@ -55,9 +55,10 @@ type Values = tuple[int, int]
 
 
 class Disbanded(Struct):
-    """The members of a failed convoy that must run again, and the accounts at which it timed out.
+    """What remains of a convoy that failed: the ``transactions`` that must run again.
 
-    If a participant voted no for funds or a condition, ``sound`` has the members that were not the cause.
+    If the convoy timed out, ``locked`` has the accounts whose locks it waited for. If a participant voted no
+    because of funds or a condition, ``sound`` has the transactions that were not the cause.
     """
 
     convoy: TxId
@@ -67,14 +68,21 @@ class Disbanded(Struct):
 
 
 class Trial:
-    """A dry run of transactions in order, limited to one cluster's legs and conditions."""
+    """A dry run that finds out whether transactions would commit if they ran one after another.
+
+    It checks only the legs and conditions in one cluster, and does not change the state.
+    """
 
     def __init__(self, cluster: ClusterId, look_up: Callable[[AccountId], Values | None]) -> None:
         self._cluster, self._look_up = cluster, look_up
         self._changed: dict[AccountId, Values] = {}
 
     def run(self, item: CrossItem) -> int:
-        """Returns a status, which is UNKNOWN_ACCOUNT if an account has no values. A failure has no effect."""
+        """Try ``item`` after the transactions tried so far. Returns 0 if it would commit, or else why not.
+
+        A transaction that fails leaves the trial's balances unchanged. The status is UNKNOWN_ACCOUNT if
+        ``look_up`` returns None for one of the accounts.
+        """
         (legs, conditions), changed = local_part(item, self._cluster), self._changed
         after = {}
         for i in range(0, len(legs), 2):
@@ -108,7 +116,10 @@ def values_if_free(state: BankState, account: AccountId) -> Values | None:
 
 
 def is_new(state: BankState, session_id: SessionId, number: int) -> bool:
-    """Whether a transaction may start: its session accepts it, and no attempt has committed or is open."""
+    """Whether a transaction may start: its session accepts its number, and it has not run already.
+
+    A transaction that has an outcome, is prepared or has committed counts as having run.
+    """
     session, tx = state.sessions.get(session_id), tx_id((session_id, number))
     if session is None or number in session.outcomes or not session.accepts(number):
         return False
@@ -132,7 +143,7 @@ def _split(
 
 
 def members_of(convoy: Prepared) -> Iterator[tuple[Member, int, CrossItem]]:
-    """Each member, where it starts in the convoy's flat legs, and the transaction that it stands for."""
+    """For each transaction in the convoy: its ``Member`` record, its offset in ``all_legs``, and itself."""
     return _split(convoy.members, convoy.shapes, convoy.all_legs, convoy.homes)
 
 
@@ -178,9 +189,10 @@ def decided_by(state: BankState, entry: Decide) -> list[tuple[Prepared, DecideRo
 
 
 def free_values(state: BankState, row: PrepareRow, locked: Container[AccountId]) -> tuple[int, ...]:
-    """The version and balance of each leg's account, for the vote on a convoy that timed out.
+    """The version and balance of each leg's account, for a participant's no vote after a lock timeout.
 
-    A locked account gets (-1, -1). The result is empty if ``row`` is not a convoy's.
+    A ``locked`` account gets (-1, -1), so the coordinator can tell which transactions of a convoy were
+    blocked. The result is empty if ``row`` does not belong to a convoy.
     """
     if not row.session.endswith(CONVOY_SUFFIX):
         return ()
@@ -221,10 +233,10 @@ type _Share = tuple[int, Member, CrossItem, int, Flat, tuple[int, ...]]
 
 
 def _commits(convoy: Prepared, decision: DecideRow) -> Iterator[_Share]:
-    """The data for the outcome of each member of a committed convoy.
+    """For each transaction in a committed convoy, yield the fields from which its outcome is built.
 
-    A member's outcome names only its own participants, each with the log position of the member's first leg
-    in that cluster.
+    An outcome names only the participants of its own transaction, each with the log position of that
+    transaction's first leg in the cluster.
     """
     starts = range(0, len(decision.parts), _PART_INTEGERS)
     positions = [list(decision.parts[start : start + _PART_INTEGERS]) for start in starts]
@@ -238,9 +250,9 @@ def _commits(convoy: Prepared, decision: DecideRow) -> Iterator[_Share]:
 
 
 def _aborts(state: BankState, convoy: Prepared, decision: DecideRow, rest: Disbanded) -> Iterator[_Share]:
-    """The data for the outcomes of the members of an aborted convoy that would have failed alone too.
+    """For an aborted convoy, yield the fields of an outcome for each transaction that would fail alone too.
 
-    The other members are added to ``rest``, to run again.
+    The other transactions get no outcome. They are added to ``rest``, to run again.
     """
     voter = decision.parts[0] if decision.parts else convoy.homes[1]
     values = pairs_in(decision.states)

@@ -1,8 +1,10 @@
 """The *last batch*, with which a cluster retires into its *heir* (docs/protocol/retiring.md).
 
-It migrates like any batch, but has no accounts. It carries what the others leave behind: the outcomes that
-follow no payer, and where each account has gone. The copy must stay current, so the source is *closed* from
-LastPrepare on: it stores no outcome, prepares nothing, and takes no batch. Only a rollback reopens it.
+It migrates like any batch, but has no accounts. It carries what earlier batches have left behind: the
+outcomes that did not migrate with a payer, and the records of where each account has gone.
+
+These data must not change while they are copied. So the entry LastPrepare *closes* the retiring cluster: from
+then on it stores no outcome, prepares no transaction, and takes no batch. Only a rollback reopens it.
 """
 
 from collections.abc import Iterator
@@ -28,7 +30,10 @@ APPLIED_WHILE_CLOSED = (
 
 
 def obstacle(state: BankState) -> str:
-    """Why the cluster cannot close now; "" if it can. Afterwards, nobody waits for anything in its log."""
+    """Why the cluster cannot start its last batch now; "" if it can.
+
+    From then on the cluster takes no further steps, so no transaction or migration may still depend on it.
+    """
     if state.accounts:
         return "it owns accounts"
     if state.cross.prepared or state.cross.unfinished:
@@ -39,7 +44,7 @@ def obstacle(state: BankState) -> str:
 
 
 def turn_away(state: BankState, entry: entries.Entry) -> list[Applied | PartPrepared]:
-    """The answers of a closed cluster to an entry that it does not apply."""
+    """The refusals or no votes for ``entry``, which is not applied because the cluster is retiring."""
     if isinstance(entry, entries.PartPrepare):
         return [PartPrepared(entry.coordinator, [moved_vote(state, row) for row in entry.rows], [])]
     return [Applied(session, [], [], [(number, Refusal.MIGRATING)]) for session, number in _ids_in(entry)]
@@ -60,7 +65,10 @@ def _ids_in(entry: entries.Entry) -> list[tuple[SessionId, int]]:
 
 
 def forward_chunks(state: BankState, bytes_max: int) -> Iterator[tuple[int, ...]]:
-    """All forwards, as flat (account, cluster, epoch) triples. Those of a closed cluster do not change."""
+    """The records of where accounts have gone, in chunks of flat (account, cluster, epoch) triples.
+
+    The chunks can be made lazily, because these records do not change once the last batch has started.
+    """
     for chunk in batched(state.moves.forwards.items(), bytes_max // FORWARD_BYTES, strict=False):
         yield tuple([value for account, to in chunk for value in (account, to.cluster, to.epoch)])
 

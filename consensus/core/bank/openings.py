@@ -46,8 +46,9 @@ def _refusal(state: BankState, tx: TxId, session: Session | None) -> Refusal | N
 def refusal_unless_opener(state: BankState) -> Refusal | None:
     """Why this cluster must not open accounts now; None if it may.
 
-    An opener whose last initial account is moving refuses too. The move has copied the births, so an id that
-    was opened meanwhile would be opened again by the destination.
+    Only the owner of the last initial account opens accounts, and it refuses while that account is migrating.
+    The migration has already copied the births, so the destination would give out again any id that was
+    opened here meanwhile.
     """
     if state.is_opener:
         return None

@@ -16,11 +16,11 @@ ANCESTORS_MAX: Final = 16
 
 
 class Ancestor(msgspec.Struct, frozen=True):
-    """An earlier incarnation whose log is inherited up to ``slot``.
+    """An earlier incarnation from whose backup this state descends. The backup has its log up to ``slot``.
 
-    ``undecided`` is empty unless a release up to 0.10 made the restore. It then has the transactions that
-    this cluster was coordinating, and has decided anew, perhaps differently. ``bank`` is the identity of the
-    bank whose backup it was, or empty if that is not known.
+    ``bank`` is the identity of the bank that was backed up, or empty if that is not known. ``undecided`` is
+    empty unless a release up to 0.10 made the restore. It then has the transactions that this cluster was
+    coordinating during the backup. The restored bank decided them again, perhaps differently.
     """
 
     incarnation: int
@@ -77,13 +77,13 @@ class Origin(msgspec.Struct, frozen=True):
         return Origin(self.complete, own)
 
     def may_inherit(self, incarnation: int) -> bool:
-        """False if nothing that ``incarnation`` did is left."""
+        """Whether this state may contain any transactions of the earlier ``incarnation``."""
         return not self.complete or any(ancestor.incarnation == incarnation for ancestor in self.ancestors)
 
     def holds(self, tx: str, incarnation: int, slot: Slot) -> bool | None:
-        """Whether the outcome that ``incarnation`` logged in ``slot`` is inherited; None if that is open.
+        """Whether this state contains the outcome of ``tx``, which ``incarnation`` logged in ``slot``.
 
-        ``slot`` must be one of this cluster's log.
+        Returns None if that is not known. ``slot`` must be a slot of this cluster's log.
         """
         for ancestor in self.ancestors:
             if ancestor.incarnation == incarnation:

@@ -25,9 +25,10 @@ _outcomes_decoder = msgspec.msgpack.Decoder(dict[int, Outcome])
 class Session:
     """Outcomes of one client's transactions, by number.
 
-    ``used_slot`` is the log slot in which the session was last used, or ``NEVER`` if it has only arrived,
-    without outcomes. ``raised_slot`` is the last slot in which a move has raised ``settled_below``. It is not
-    stored: a leader needs it only to tell what has changed since one of its own moves.
+    ``used_slot`` is the log slot in which the session was last used. It is ``NEVER`` if a migration has
+    brought the session here without any outcomes. ``raised_slot`` is the last slot in which an incoming
+    migration has raised ``settled_below``. It is kept only in memory: a leader uses it to tell which sessions
+    have changed since it last sent them to another cluster.
 
     ``opened`` says whether the client has opened the session in this cluster. A session can also arrive from
     another cluster, together with migrating accounts. Such a session accepts no transactions until its client
@@ -60,14 +61,14 @@ class Session:
         self.settled_below = below
 
     def acceptable(self) -> tuple[int, int]:
-        """The first number that a new transaction may have, and the one after the last."""
+        """The range of transaction numbers that the session accepts now, as (start, stop)."""
         return self.settled_below, self.settled_below + (OPEN_NUMBERS_MAX if self.opened else 0)
 
     def accepts(self, number: int) -> bool:
         return self.opened and 0 <= number - self.settled_below < OPEN_NUMBERS_MAX
 
     def in_window(self, number: int) -> bool:
-        """Whether ``number`` may have an outcome: it is not settled, and not too far ahead."""
+        """Whether the session can store an outcome for ``number``: it is neither settled nor far ahead."""
         return self.settled_below <= number < self.settled_below + OPEN_NUMBERS_MAX
 
     def pack(self) -> bytes:
@@ -106,17 +107,22 @@ def unpack(packed: bytes) -> dict[int, Outcome]:
 
 
 def may_have_forgotten(sessions: Collection[SessionId], sessions_max: int) -> bool:
-    """Whether a cluster may have evicted sessions, or has got accounts from one for which this is true.
+    """Whether this cluster may have lost outcomes through an eviction of sessions.
 
-    A table that has evicted need not be full, because an eviction can be chosen without its Open. But it
-    stays at least half full: a leader evicts only when its queued entries could fill the table.
+    That is so if its session table is at least half full, or if it has received accounts from a cluster that
+    may have lost outcomes.
+
+    Testing for a full table would not do, because an eviction can be chosen without the Open that it made
+    room for. But a table that has evicted stays at least half full: a leader evicts only when its queued
+    entries could fill the table.
     """
     return len(sessions) >= sessions_max // 2 or FORGETFUL in sessions
 
 
 def tells_outcome(session: Session | None, number: int, status: int) -> bool:
-    """Whether a decision is answered with its outcome. A refusal would say that the transaction did not run.
+    """Whether the client is told the outcome of a decided transaction, rather than given a refusal.
 
-    So a commit is reported even if its session was evicted after the prepare, and cannot store it.
+    Usually it is told only if the session can store the outcome. But a commit is reported even if the session
+    was evicted after the prepare, because a refusal would claim that the transaction did not run.
     """
     return status == Status.COMMITTED if session is None else session.in_window(number)

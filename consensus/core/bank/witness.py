@@ -9,7 +9,10 @@ from consensus.protocol.types import SessionId, Slot, TxId
 
 
 class Witness(Protocol):
-    """Hears of the commits that this cluster decides. ``values`` are the versions and balances after them."""
+    """The callbacks through which the state machine reports the commits that this cluster decides.
+
+    ``values`` are the versions and balances of the accounts after the commit.
+    """
 
     def on_slot(self, slot: Slot, stamp_us: int) -> None: ...
     def on_single(self, session: SessionId, number: int, legs: tuple[int, ...], values: Flat) -> None: ...

@@ -164,7 +164,10 @@ class Destination:
             self._groups.send(source, message, everyone=True)
 
     def adopt(self) -> None:
-        """As a new leader, add migrated accounts to the shard map, and schedule queries for open batches."""
+        """As a new leader, add migrated accounts to the shard map, and resume the incoming batches.
+
+        For each undecided batch, a timer is set to ask its source for the decision.
+        """
         cluster_id = self._ctx.cluster.id
         state = self._state()
         for account, epoch in zip(state.accounts.ids, state.accounts.epochs, strict=True):

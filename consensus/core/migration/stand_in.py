@@ -1,7 +1,7 @@
-"""What a retired cluster would answer, so that a leader can answer its own messages to one.
+"""Answers messages to a retired cluster locally, at the leader that would have sent them.
 
-A cluster retires only when nothing in its log is open, and it never takes up anything again. So each answer
-is the same for ever.
+A cluster retires only when it has no unfinished transactions or migrations, and never starts any again. So
+its answers are known in advance and never change.
 """
 
 from consensus.core.bank.twophase import no_vote

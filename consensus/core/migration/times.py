@@ -1,8 +1,8 @@
-"""When the accounts of recent batches were frozen and freed, as far as this cluster's log tells.
+"""Records when the accounts of recent migrations became unavailable (*frozen*) and available (*freed*).
 
-The source's leader times its batches itself (``source.py``), but that measurement dies with it. Every replica
-therefore notes these times. A batch is frozen in the source's log. It is freed there by a rollback, or in the
-destination's log by the activation.
+The source's leader also measures these times (``source.py``), but its measurements are lost if it fails. So
+every replica notes the times from its own cluster's log. An entry in the source's log freezes a batch. A
+rollback in that log frees it, and so does the activation in the destination's log.
 """
 
 from typing import Final
@@ -15,7 +15,7 @@ BATCHES_MAX: Final = 1_024
 
 
 class MoveTimes:
-    """When each recent batch was frozen and freed, by the wall clock."""
+    """The wall-clock times at which the accounts of recent batches became unavailable and available again."""
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
@@ -23,10 +23,10 @@ class MoveTimes:
         self.freed_us: dict[BatchId, int] = {}
 
     def note(self, result: object, proposed_us: int, is_own_proposal: bool) -> None:
-        """Record the time if ``result``, of an applied entry, freezes or frees a batch.
+        """Record the time if ``result``, from an applied entry, makes a batch unavailable or available.
 
-        An entry takes effect when it is chosen, which only the leader that got it chosen has seen. Any other
-        replica may apply it much later, as after a restart, and so uses the time of the proposal.
+        An entry takes effect when it is chosen, but only the leader that proposed it sees that moment. Any
+        other replica may apply it much later, as after a restart, and so uses the time of the proposal.
         """
         own = self._ctx.cluster.id
         effect_us = self._ctx.wall_us if is_own_proposal else proposed_us

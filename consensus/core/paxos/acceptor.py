@@ -57,7 +57,7 @@ class Acceptor:
         return self.ctx.persist(Promised(ballot))
 
     def defer_promises(self) -> None:
-        """With leases, give no promise for the minimum election timeout from now.
+        """If leases are enabled, refuse to promise any ballot until the minimum election timeout has passed.
 
         Called when this node acknowledges a heartbeat, because the leader's lease relies on that delay. Also
         called at startup, since this node may have acknowledged a heartbeat just before it was restarted.
@@ -149,8 +149,8 @@ class Acceptor:
     def _chosen_above(self, slot: Slot, ballot: Ballot) -> Ballot | None:
         """The ballot of the slot's chosen value, if it is higher than ``ballot``; otherwise None.
 
-        A proposal in ``ballot`` is then older, and may have another value. Copying a chosen value promises
-        nothing, so the chosen ballot can be above this node's promise.
+        A proposal in ``ballot`` is then outdated, and may have another value. Comparing it with this node's
+        promise is not enough, because learning a chosen value from another node does not raise the promise.
         """
         entry = self.log.get(slot)
         return entry.ballot if entry is not None and entry.chosen and entry.ballot > ballot else None

@@ -77,7 +77,11 @@ class Learner:
             self.retry_us = 0
 
     def on_timer(self) -> None:
-        """Query all other members, also once there is a goal: the next leader may have a lower one."""
+        """Send the learner's query to all other members again.
+
+        This goes on while the learner is catching up, because a new leader may let it vote at an earlier
+        slot.
+        """
         self.retry_us = self.ctx.now_us + _QUERY_RESEND_FACTOR * self.ctx.resend_us
         self.timer.quorum.on_campaign()  # starts no election; only tracks which members are reachable
         self.ctx.send(self.ctx.others, LearnerQuery(self._nonce))
@@ -115,7 +119,11 @@ class Learner:
         self._count_answers()
 
     def _count_answers(self) -> None:
-        """Adopt the highest promise if condition 1 of the module docstring holds."""
+        """Adopt the highest promise in the answers to the learner's query, once they suffice.
+
+        All other members must have answered, and those with intact disks must be a majority (condition 1 in
+        the module's docstring).
+        """
         self._answers = {
             node: answer for node, answer in self._answers.items() if self.lives.is_latest(node, answer.lives)
         }
@@ -143,10 +151,11 @@ class Learner:
         return self.lives.own_life > 0 and this_round != previous_round
 
     def on_heartbeat(self, message: Heartbeat) -> None:
-        """Set the goal if this heartbeat shows that condition 2 of the module docstring holds.
+        """Set the *goal*, the slot up to which this learner must catch up before it votes, from a heartbeat.
 
-        The caller has checked that the heartbeat's ballot is at least the promised one. A learner does not
-        acknowledge heartbeats.
+        The heartbeat must show that a majority has confirmed the leader since it answered the learner's query
+        (condition 2 in the module's docstring). The caller has checked that the heartbeat's ballot is at
+        least the promised one. A learner does not acknowledge heartbeats.
         """
         if not self._has_adopted_promise:
             return
@@ -193,7 +202,10 @@ class Lives:
         return self.known.get(self.ctx.me, 0)
 
     def is_latest(self, node: NodeId, reported: Mapping[NodeId, int]) -> bool:
-        """Whether the process of ``node`` that has reported these lives is not known to be replaced."""
+        """Whether ``reported``, the lives in an answer from ``node``, has that node's highest known life.
+
+        If not, the answer came from a process that has been replaced.
+        """
         return reported.get(node, 0) >= self.known.get(node, 0)
 
     def admits(self, sender: NodeId, life: int) -> bool:

@@ -212,7 +212,7 @@ class Freshness:
         """Unconfirmed heartbeats, each as (round, send time of the echoed mark, watermark)."""
 
     def mark(self) -> int:
-        """A new mark, for an acknowledgement that is sent now."""
+        """Note that a heartbeat's acknowledgement is sent now, and return a serial number (*mark*) for it."""
         self._sent.append(self._ctx.now_us)
         self._next_mark += 1
         return self._next_mark - 1
@@ -239,7 +239,7 @@ class Freshness:
             self._beats = deque(unconfirmed_beats, maxlen=HISTORY_MAX)
 
     def _send_time_us(self, mark: int) -> int | None:
-        """When the mark was sent; None if it is from before a restart, or too old to be remembered."""
+        """When the acknowledgement with the serial number ``mark`` was sent; None if that is forgotten."""
         index = len(self._sent) - (self._next_mark - mark)
         return self._sent[index] if 0 <= index < len(self._sent) else None
 

@@ -59,8 +59,8 @@ class ElectionTimer:
     def excuses(self, is_late: bool) -> bool:
         """Whether to skip the campaign that is due, because this process was stalled (``is_late``).
 
-        Heartbeats may then be waiting in its sockets. It skips only once while a leader is silent, or a node
-        that is always late would never campaign.
+        The leader's heartbeats may then be waiting unread in this node's sockets. Only one campaign is
+        skipped until a leader is heard again. Otherwise a node that is always late would never campaign.
         """
         is_excused = is_late and not self._was_excused
         self._was_excused |= is_late
@@ -80,9 +80,10 @@ class ElectionTimer:
         self.deadline_us = max(arrived_us + timeout_us, self.held_until_us)
 
     def on_leader_resigned(self) -> None:
-        """Cut the wait down to a plain election timeout, because the leader has given up its term.
+        """Wait at most one election timeout from now, because the leader has given up its term.
 
-        A leader that campaigns or is a learner is not merely slow.
+        The extra time for a slow leader is pointless once that leader campaigns again or has become a
+        learner.
         """
         self.deadline_us = max(min(self.deadline_us, self._ctx.now_us + self.timeout_us), self.held_until_us)
 
@@ -100,7 +101,11 @@ class ElectionTimer:
 
 
 class Peer:
-    """When a follower was last heard from, and the round and the mark of its newest acknowledgement."""
+    """What the leader knows of one follower: when it last heard from it, and its newest acknowledgement.
+
+    ``round`` numbers the acknowledged heartbeat. ``mark`` is the follower's own serial number for the
+    acknowledgement (``Freshness`` in ``reads.py``).
+    """
 
     __slots__ = ("mark", "round", "seen_us")
 
@@ -142,7 +147,10 @@ class Heartbeats:
     # --- rounds ------------------------------------------------------------------------
 
     def must_ask(self) -> bool:
-        """Whether the next heartbeat asks for acknowledgements: if it is time to, or a majority is silent."""
+        """Whether the next heartbeat must ask the followers to acknowledge it.
+
+        Heartbeats ask periodically, and also whenever the leader has not heard from a majority lately.
+        """
         silence_max_us = HEARTBEATS_PER_ACK_REQUEST * self._ctx.heartbeat_us
         return self._ctx.now_us >= self._ask_us or not self.majority_seen_within(silence_max_us)
 
@@ -247,7 +255,7 @@ class Heartbeats:
         return seen_count >= self._ctx.quorums.acceptances
 
     def wait_for_others(self, span_us: int) -> None:
-        """Count the followers' silence only from ``span_us`` from now."""
+        """Give the followers a grace period: treat them as alive for the next ``span_us``."""
         for peer in self.peers.values():
             peer.seen_us = self._ctx.now_us + span_us
 

@@ -13,7 +13,8 @@ from consensus.protocol.types import Slot
 class Checkpoints:
     """Asks for checkpoints to be written, one at a time.
 
-    A checkpoint has the changed rows, or all rows if the checkpoint on disk is useless.
+    Usually only the changed rows are written. All rows are written if the checkpoint on disk is damaged, or
+    if the state has been replaced by another node's.
     """
 
     def __init__(
@@ -31,10 +32,11 @@ class Checkpoints:
         """Slot of the last state that came from another node."""
 
     def on_start(self) -> None:
-        """Record that the journal builds on the checkpoint, before any record has a watermark above it.
+        """At startup, record in the journal that it depends on the current checkpoint.
 
-        A checkpoint can be ahead of the journal, whose last records a crash has lost. The journal then holds
-        values that were never chosen, and only the checkpoint keeps a later watermark from covering them.
+        A crash can lose the journal's last records, so the checkpoint can be ahead of the journal. For the
+        slots in between, the journal may hold values that were never chosen. If the checkpoint were lost
+        later, a higher watermark would make these values look chosen. This record lets recovery notice that.
         """
         if slot := self._state().slot:
             self._ctx.persist(Watermark(slot, checkpoint=slot))

@@ -1,4 +1,4 @@
-"""Forms convoys at the leader: a transaction about to be proposed takes along the waiters behind it.
+"""Forms convoys at the leader: a transaction is proposed together with those that wait for its accounts.
 
 docs/protocol/convoys.md has the rules, and ``bank/convoy.py`` applies a convoy.
 """
@@ -122,7 +122,8 @@ class Convoys:
     def _company(self, request: Transaction) -> Hashable:
         """A key for ``request``: only transactions with equal keys share a convoy.
 
-        So a transaction that is likely to fail delays no others.
+        Transactions that need a silent cluster, or an account whose lock has lately timed out, are likely to
+        fail. Their keys differ, so that they do not delay the others.
         """
         locked, deaf, now_us = self._locked_until_us, self._ctx.deaf_since_us, self._ctx.now_us
         is_locked = bool(locked) and any(locked.get(account, 0) > now_us for account in request.accounts)
@@ -179,9 +180,10 @@ class Convoys:
 
 
 def conditions_at_participants(items: list[CrossItem], own: ClusterId) -> tuple[int, ...]:
-    """The conditions that accounts of other clusters must meet at first, for ``items`` to commit in order.
+    """The conditions that other clusters' accounts must meet, so that all ``items`` commit in order.
 
-    For example, an account that pays 3 and then 4 must have 7. So participants need not know the members.
+    For example, an account that pays 3 and then 4 must have 7 beforehand. A participant checks only these
+    conditions, and need not know the convoy's individual transactions.
     """
     if not any([item.conditions or min(item.legs[3::2]) < 0 for item in items]):  # noqa: C419  (faster)
         return ()

@@ -96,7 +96,11 @@ def _births(state: BankState) -> dict[str, Any]:
 
 
 def given_ids(replica: Replica) -> dict[str, Any]:
-    """The last id in the applied state, and the openings beyond it, which a leader may have acknowledged."""
+    """Which account ids this cluster may have given out.
+
+    ``last_account`` is the highest id in the applied state. ``ahead`` lists the openings that are in this
+    node's log but not applied yet, since a leader may already have confirmed them to a client.
+    """
     log, state = replica.acceptor.log, replica.machine.state
     ahead = [
         [slot, str(TxId(entry.session, entry.number)), entry.count]

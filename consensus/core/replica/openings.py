@@ -1,9 +1,10 @@
 """Openings at a leader: it proposes them, and exchanges births with the other clusters.
 
-A cluster calls every id above the initial accounts unknown until it has logged that openings have begun. So
-the first opening waits until all other clusters have confirmed that (docs/protocol/openings.md).
+Until a cluster has logged that openings have begun, it answers "unknown account" for every id above the
+initial accounts. So the first opening waits until all other clusters have confirmed that they have logged
+this (docs/protocol/openings.md).
 
-Nothing here is repeated by a timer. A refused client tries again, and that repeats the question.
+No timer resends these messages. The client is refused and tries again, and each retry sends them again.
 """
 
 from collections.abc import Callable
@@ -19,7 +20,10 @@ from consensus.protocol.types import ClusterId
 
 
 def may_be_left_out(ctx: Context, state: BankState) -> bool:
-    """Whether openings may have begun without this cluster: before it was added, or after it has retired."""
+    """Whether accounts may have been opened without this cluster being told.
+
+    That can happen before a cluster is added to the bank, and after it has retired.
+    """
     is_new = ctx.cluster.begins_empty and not state.epoch and not state.accounts  # an heir begins with some
     return not state.births and (is_new or state.moves.last_batch is not None)
 
@@ -60,8 +64,8 @@ class Openings:
     def _unconfirmed(self) -> set[ClusterId]:
         """The other clusters that have yet to confirm that openings have begun.
 
-        This includes clusters that only the confirmations name, because another cluster may already have
-        moved accounts to one that this node has yet to hear of.
+        Each confirmation lists the clusters that its sender knows, and these must confirm too. The sender may
+        already have moved accounts to a new cluster that this node has not heard of.
         """
         topology = self._ctx.topology
         clusters = set(topology.cluster_by_id).union(*self._confirmed.values())

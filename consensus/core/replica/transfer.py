@@ -49,7 +49,7 @@ class OutgoingTransfer:
         return self.chunk is not None and self.chunk.index == 0 and not self.chunk.last
 
     def request(self, index: int, now_us: int) -> StateChunk | None:
-        """Chunk ``index``, if it is the next one or the latest one."""
+        """Return chunk ``index`` if it is the next chunk, or the latest one again; otherwise None."""
         self.used_us = now_us
         latest = self.chunk
         if latest is None or latest.index == index - 1:

@@ -30,7 +30,7 @@ class Ages:
         return began_us
 
     def of_bulk(self, stamp_us: int) -> int:
-        """The age of a bulk.
+        """The age by which a bulk competes for locks. ``stamp_us`` is the client's time of its first try.
 
         A client resends a cancelled bulk with the same ``stamp_us``, so the bulk keeps its age.
         """

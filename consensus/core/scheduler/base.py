@@ -60,7 +60,7 @@ class Scheduler(LockTable):
 
     @abstractmethod
     def is_free(self, accounts: Iterable[AccountId], takes_locks: bool = True) -> bool:
-        """Whether a request for ``accounts`` could start at once, however young it is."""
+        """Whether a new request for ``accounts`` could start at once: none of them is held or reserved."""
 
     @abstractmethod
     def is_awaited(self, account: AccountId) -> bool: ...
@@ -95,23 +95,32 @@ class Scheduler(LockTable):
         """This process was paused for ``span_us``, which must not count as another cluster's silence."""
 
     def on_log_busy(self) -> None:
-        """A step begins with proposals in flight."""
+        """Called at the start of each step in which proposals are in flight, to detect a stuck log."""
 
     def on_owner_changed(self, accounts: Iterable[AccountId]) -> list[Transaction]:
-        """Returns the waiting transactions that were routed by the old owners, to route them anew."""
+        """``accounts`` have migrated. Remove and return the transactions that wait and use one of them.
+
+        The caller routes these transactions again, by the new owners.
+        """
         return []
 
     def flush(self) -> None:
         """Send the scheduler's messages to other clusters. Call this after the step's prepares are sent."""
 
     def overdue_accounts(self) -> set[AccountId]:
-        """The accounts of long-waiting transactions. Bulks do not queue, so they must leave these alone."""
+        """The accounts of transactions that have waited for a long time.
+
+        Bulks bypass the lock queues, so they must avoid these accounts, or those transactions could starve.
+        """
         return set()
 
     # --- starting ----------------------------------------------------------------------------
 
     def is_log_clear(self) -> bool:
-        """Whether only packed bulks hold accounts, whose decisions precede any entry that is queued now."""
+        """Whether an entry that is queued now will find no account locked.
+
+        That is so if only packed bulks hold accounts, and their decisions are already ahead of that entry.
+        """
         cross = self._state().cross
         if cross.single_locks or self.claims or self.waiters:
             return False
@@ -160,9 +169,10 @@ class Scheduler(LockTable):
     # --- turns -------------------------------------------------------------------------------
 
     def take_turn(self, name: TxId, account: AccountId, start: Callable[[], object]) -> None:
-        """Claim ``account`` ahead of its whole queue, then call ``start``. A timeout calls ``start`` too.
+        """Claim ``account`` before all who wait for it, then call ``start``. A timeout calls ``start`` too.
 
-        ``name`` must be no transaction's id. The claim lasts until :meth:`end_turn`.
+        ``name`` identifies the turn, and must differ from all transaction ids. The claim lasts until
+        :meth:`end_turn`.
         """
         request = TurnRequest(
             name, [account], 0, 0, 0, self._ctx.now_us, lambda _: start(), lambda *_: start()
@@ -180,10 +190,10 @@ class Scheduler(LockTable):
         return [turn.accounts[0] for name, turn in self._turns.items() if name != besides]
 
     def _is_too_early_for_a_turn(self, account: AccountId) -> bool:
-        """Whether a turn at ``account`` must wait, since its entry might find the account locked.
+        """Whether a turn must wait although ``account`` seems free, since its log entry might meet a lock.
 
-        A bulk in flight may yet lock the account without a claim, and a lock that was handed over is
-        not released yet.
+        That can happen in two ways. A bulk that is being proposed may lock the account without claiming it
+        first. Or the decision that will unlock the account is proposed, but not applied yet.
         """
         return bool(self.bulk_slot) or account in self.handed_over
 

@@ -30,7 +30,7 @@ def kind_of(waiter: Waiter) -> int:
 
 
 class Lines:
-    """The public fields are read-only for other classes."""
+    """The lock queues of all accounts. Other classes may read the public fields, but not change them."""
 
     def __init__(self) -> None:
         self.clear()

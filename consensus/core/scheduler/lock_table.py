@@ -23,7 +23,10 @@ from consensus.protocol.types import AccountId, Slot, TxId, tx_id
 
 
 class HandOver(NamedTuple):
-    """The decision on ``holder`` is proposed for ``slot``."""
+    """Notes that the decision on the transaction ``holder`` is proposed in ``slot``.
+
+    The holder's accounts already count as free, since later entries are applied after that decision.
+    """
 
     slot: Slot
     holder: TxId
@@ -54,7 +57,7 @@ class LockTable(ABC):
 
     @abstractmethod
     def _on_locked(self, accounts: Sequence[AccountId]) -> None:
-        """A transaction of this cluster that had claimed ``accounts`` is prepared."""
+        """Called when a transaction that this cluster coordinates has locked its claimed ``accounts``."""
 
     @abstractmethod
     def _on_freed(self, accounts: Iterable[AccountId] | None) -> None:

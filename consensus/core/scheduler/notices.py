@@ -1,4 +1,7 @@
-"""Sends waits, wounds and reservations to other clusters. They are repeated, so any message may be lost."""
+"""Tells other clusters about lock conflicts: which prepares wait, who is wounded, and what to reserve.
+
+The messages are repeated periodically, so it does no harm if one is lost.
+"""
 
 from collections.abc import Container, Iterable
 from typing import Final

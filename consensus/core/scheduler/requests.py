@@ -15,8 +15,8 @@ from consensus.protocol.types import AccountId, ClusterId, Slot, TxId
 class Request(Struct, eq=False):
     """A request to use ``accounts``. The scheduler calls ``run`` when the request may start.
 
-    ``abort`` is called instead with a status, and the accounts to blame. ``coordinator`` is 0 without
-    two-phase commit.
+    If the request fails, the scheduler calls ``abort`` instead, with a status and the accounts that blocked
+    it. ``coordinator`` is 0 for a request that needs no two-phase commit.
     """
 
     tx: TxId
@@ -32,7 +32,8 @@ class Request(Struct, eq=False):
 class Transaction(Request):
     """A client's transaction. It shares a convoy only with transactions of the same ``band``.
 
-    The band is None at first. Members of a failed convoy may get one, so that no newcomer fails them again.
+    The band is None at first. Transactions from a failed convoy may get a band of their own, so that a new
+    transaction cannot join their next convoy and make it fail too.
     """
 
     item: Item | CrossItem
@@ -48,7 +49,10 @@ class Prepare(Request):
 
 
 class TurnRequest(Request):
-    """Bulks and migrations skip locked accounts. A turn gets them an account that is always in demand."""
+    """A request of a bulk or a migration for a turn: a place at the head of one account's lock queue.
+
+    Both skip locked accounts, so without a turn they would never get an account that is always in demand.
+    """
 
 
 type Holder = Request | Prepared

@@ -107,7 +107,10 @@ class WoundWait(Scheduler):
             self._notices.report(request)
 
     def on_prepare_repeated(self, tx: TxId, began_us: int) -> None:
-        """Use the latest TxPrepare's age. A deposed leader may have sent another, but soon stops asking."""
+        """Give a waiting prepare the age (``began_us``) that its coordinator has sent most recently.
+
+        A deposed leader may have sent a different age. It soon stops sending, so the right age prevails.
+        """
         waiter = self.waiters.get(tx)
         if waiter and type(waiter.request) is Prepare and waiter.request.began_us != began_us:
             self._admit(replace(self.withdraw(waiter), began_us=began_us))
@@ -128,7 +131,10 @@ class WoundWait(Scheduler):
                 self._advance(name)
 
     def _advance(self, name: LineName) -> None:
-        """Start waiters from the front, or move them to another line, until this account blocks one."""
+        """Work through the lock queue ``name`` from its front, until the queue's account blocks a waiter.
+
+        Each waiter before that one starts, or moves to the queue of another account that blocks it.
+        """
         while first := self._lines.first(name):
             first.first_since_us = first.first_since_us or self._ctx.now_us
             if self.obstacle(first, (first.waits_at,)) is not None:
@@ -167,10 +173,10 @@ class WoundWait(Scheduler):
     # --- rule 2: the older wounds ----------------------------------------------------------------
 
     def _wound_for(self, first: Waiter, trusts_ages: bool = True) -> None:
-        """Wound the younger holders of the accounts that ``first`` needs.
+        """Wound the younger transactions that hold accounts which the waiter ``first`` needs.
 
         A lock may carry the age of an earlier attempt, so the holder's coordinator compares the ages again.
-        Without ``trusts_ages``, only its comparison counts, and holders that seem older are reported too.
+        If ``trusts_ages`` is false, holders that seem older are reported too, and their coordinators decide.
         """
         if kind_of(first) == TURN:  # a turn times out, so it cannot stay in a deadlock
             return
@@ -202,7 +208,7 @@ class WoundWait(Scheduler):
 
     @property
     def awaited(self) -> KeysView[AccountId]:
-        """The accounts at which transactions wait that will take locks; see :meth:`line_at`."""
+        """The accounts whose queues have a transaction that will take locks; see :meth:`line_at`."""
         return self._lines.by_kind[LOCKING].keys()
 
     def line_at(self, account: AccountId) -> Sequence[Waiter]:
@@ -210,7 +216,11 @@ class WoundWait(Scheduler):
         return self._lines.by_kind[LOCKING].get(account, ())
 
     def hand_over(self, slot: Slot, ends: Iterable[tuple[TxId, bool]], being_read: set[AccountId]) -> None:
-        """Free the accounts of the holders that ``slot`` decides, unless a read must see them unlocked."""
+        """Let waiters have the accounts of the transactions ``ends``, whose decisions ``slot`` will hold.
+
+        A transaction is skipped if one of its accounts is in ``being_read``, since a read waits to see that
+        account unlocked.
+        """
         cross = self._state().cross
         if PREPARED_PER_WAITER_MAX * len(self.waiters) < len(cross.prepared):
             return
