@@ -81,7 +81,7 @@ async def recently_moved_accounts(limit: int = 5) -> list[tuple[AccountId, str]]
 def _started_since_reset() -> QuerySet[Redistribution]:
     """The redistributions that started since the last reset, newest first.
 
-    A row's incarnation decides that. Only a row without one is judged by its time.
+    A row is compared by its incarnation. If it has none, its start is compared with the time of the reset.
     """
     is_since = Q(incarnation__gte=incarnation()) | Q(incarnation=None, started__gt=loads().reset_at)
     return Redistribution.objects.filter(is_since, started__isnull=False).order_by("-id")

@@ -52,11 +52,12 @@ class Redistributions(BankView):
         If `dry_run` is false, the plan is carried out immediately.
 
         If too few transactions have been recorded and traffic is still arriving, the request waits up to
-        `wait_s` seconds for more. Thin or changing traffic is planned by periods. A hundred
-        transactions or fewer are refused, unless they are two for each account in them.
+        `wait_s` seconds for more. Sparse or changing traffic is split into periods for planning. With 100
+        transactions or fewer, the plan is refused unless there are at least two for each account that they
+        use.
 
-        With `{"dry_run": false, "traffic": "auto", "background": true}` this is the button *Redistribute*,
-        except that the button asks before it applies a plan that would slow the bank.
+        With `{"dry_run": false, "traffic": "auto", "background": true}` the request does what the button
+        *Redistribute* does, except that the button asks before it applies a plan that would slow the bank.
         """
         body = read_body(request, schemas.PlanOptions)
         options = {name: value for name, value in members(body).items() if value is not None}
@@ -68,9 +69,9 @@ class Redistributions(BankView):
 class MoveAccounts(BankView):
     @documented("Move accounts", body=schemas.AccountsToMove, errors=(409, 503))
     async def post(self, request: HttpRequest) -> schemas.RedistributionDetail:
-        """Moves these accounts, without a planner. `predicted` says what that does to the recent traffic.
+        """Moves the given accounts. `predicted` says how the recent traffic would have fared after the move.
 
-        The move is no pin: a later plan may move the accounts again.
+        The accounts are not pinned to their new cluster: a later plan may move them again.
         """
         body = read_body(request, schemas.AccountsToMove)
         return documents.detail(
@@ -88,9 +89,12 @@ class UploadedPartition(BankView):
         errors=(409, 503),
     )
     async def post(self, request: HttpRequest) -> schemas.RedistributionDetail:
-        """The body has a line for each account with its block, from 0, as hMETIS and KaHyPar write it.
+        """Makes a plan from the output of another partitioner, such as hMETIS or KaHyPar.
 
-        `predicted` (yours) and `ours` are counted on the transactions that `/api/map/traffic/` holds back.
+        The body has one line for each account, with the number of its cluster, counted from 0.
+
+        `predicted` rates your partition, and `ours` rates that of the bank's partitioner. Both are measured
+        on the newest transactions, which `/api/map/traffic/` leaves out of its file.
         """
         name = read_query(request, NAME)["name"]
         row = await redistributions().upload(read_bytes(request), name, actor_of(request))
@@ -126,7 +130,7 @@ class RedistributionCommand(BankView):
 class RedistributionMoves(BankView):
     @documented("Moves and their reasons", params=(CURSOR, LIMIT), errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str) -> schemas.MovePage:
-        """Moves in the order in which they are made."""
+        """The plan's moves of accounts, in the order in which they are made."""
         query = read_query(request, CURSOR, LIMIT)
         moves = documents.moves(await records.find(redistribution))
         page_start = query["cursor"] or 0
@@ -174,7 +178,7 @@ class RedistributionPicture(BankView):
 class RedistributionBatches(BankView):
     @documented("The batches of a redistribution", params=(AFTER,), errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str) -> schemas.MoveBatches:
-        """Which dots of its picture have moved, and when."""
+        """The batches in which the accounts have moved, with their times and their dots on the map."""
         after = read_query(request, AFTER)["after"]
         return await pictures.batches(await records.find(redistribution), after)
 
@@ -182,7 +186,7 @@ class RedistributionBatches(BankView):
 class RedistributionTimeline(BankView):
     @documented("The time line of a redistribution", errors=(404,))
     async def get(self, request: HttpRequest, redistribution: str) -> schemas.Timeline:
-        """The latency of transfers, the faults and the elections during its `batches/`."""
+        """The latency of transfers, the faults and the elections while the accounts were moving."""
         return await costs.timeline(await records.find(redistribution))
 
 
@@ -196,14 +200,14 @@ class Map(BankView):
 class MapNow(BankView):
     @documented("The traffic of the last seconds", params=(SHARED,))
     async def get(self, request: HttpRequest) -> schemas.TrafficNow:
-        """Cheap enough to poll."""
+        """The map's figures for the present traffic. The request is cheap enough to poll."""
         return await map_now.answers().get(**read_query(request, SHARED))
 
 
 class MapAccount(BankView):
     @documented("An account's partners", params=(PARTNERS,), errors=(404,))
     async def get(self, request: HttpRequest, account: int) -> schemas.AccountPartners:
-        """Those with the most transactions in the last ten minutes."""
+        """The accounts with which this account has had the most transactions in the last ten minutes."""
         return await pictures.account(account, **read_query(request, PARTNERS))
 
 
@@ -215,9 +219,12 @@ class TrafficFile(BankView):
         errors=(409,),
     )
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """Vertex n is account n. The newest fifth of the transactions is held back, to judge partitions.
+        """The recent traffic as an hMETIS file for another partitioner. Vertex n is account n.
 
-        Comments before the header have the names that replays gave: `% ACCOUNT "NAME"`.
+        The newest fifth of the transactions is left out, so that an uploaded partition can be tested on them.
+
+        If a replayed file of transfers has named the accounts, comments before the header list the names, as
+        `% ACCOUNT "NAME"`.
         """
         headers = {"Content-Disposition": 'attachment; filename="traffic.hgr"'}
         text = await exchange.traffic_file(**read_query(request, VERTEX_WEIGHTS))

@@ -1,8 +1,8 @@
-"""Keeps clips of a few batches of a redistribution, from which the stage plays all their rounds.
+"""Stores clips of a few batches of a redistribution, so that the stage can replay their migrations.
 
 A clip is ``{"state": …, "events": […]}``, like that of a transfer (:mod:`bankweb.ledger.lookup.clips`). Its
-events are those of the live feed, and those that the nodes have only held (:mod:`consensus.node.held_trace`).
-A clip that lacks a round is not kept.
+events are those of the live feed, and those that the nodes keep in memory without reporting them
+(:mod:`consensus.node.held_trace`). A clip that lacks a round of the migration is not stored.
 """
 
 import asyncio
@@ -68,7 +68,7 @@ class BatchClips:
         ask: Ask,
         faults: Collection[Fault] = (),
     ) -> None:
-        """The caller adds to ``faults``, and corrects their times."""
+        """``faults`` is a live collection: the caller keeps adding faults, and corrects their times."""
         self._row, self._ask, self._faults = row, ask, faults
         self._jobs = Jobs("the clip of a batch")
         self._fed: deque[TraceEvent] = deque(maxlen=FEED_EVENTS_MAX)
@@ -88,13 +88,13 @@ class BatchClips:
                 await self._jobs.close()
 
     async def settle(self, nodes: Iterable[NodeId]) -> None:
-        """Wait until the clips are stored, and until the live feed has what ``nodes`` have counted."""
+        """Wait until the clips are stored, and the latest reports of ``nodes`` have reached the live feed."""
         await self._held_events(nodes, "", time.time())
         while self._jobs:  # one job may start another
             await self._jobs.join()
 
     def note(self, batch: MoveBatch) -> None:
-        """Called when ``batch`` begins, and when it is over."""
+        """Call this when ``batch`` begins, and again when it is over, to have it considered for a clip."""
         if not batch.phase:
             self._states_before[batch.number] = live_feed().state
             return
@@ -183,9 +183,9 @@ def _has_met(batch: MoveBatch, fault: Fault) -> bool:
 
 
 def _with_true_times(events: list[TraceEvent], faults: Iterable[Fault]) -> list[TraceEvent]:
-    """``events``, with each node's fault and return dated to when they happened.
+    """Move the events that say a node went down or came back to the times at which that happened.
 
-    The site had dated them to when it noticed them.
+    The site gave these events the time at which it noticed the change, which is later.
     """
     times_us: dict[int, int] = {}
     for fault in (each for each in faults if len(each.nodes) == 1):
@@ -242,7 +242,7 @@ def _id_of(batch: MoveBatch) -> str:
 
 
 def _identity(event: TraceEvent) -> Hashable:
-    """A key for finding duplicates: the held and the reported copy of an event have the same key."""
+    """A key for finding duplicates, since a node may both report an event and keep it in memory."""
     if event.get("mid"):
         return event["k"], event["mid"], event.get("move"), event.get("tx")
     if event["k"] in _OF_SLOTS:
@@ -251,7 +251,7 @@ def _identity(event: TraceEvent) -> Hashable:
 
 
 def _is_held_loss(event: TraceEvent) -> bool:
-    """Whether ``event`` reports a lost message of a kind that the nodes also hold an event for.
+    """Whether ``event`` reports a lost message for which the node also keeps an event in memory.
 
     A lost message has no id, so :func:`_identity` could not recognise the two events as duplicates.
     """

@@ -1,7 +1,8 @@
-"""Leads a benchmark with ``redistribute`` through its phases: from before the plan until after its moves.
+"""Runs a benchmark that compares the throughput before and after a redistribution.
 
-The benchmark's process sends one load throughout. Each of its reports lets this module look whether a phase
-is over. Phases end by count, because in a fixed time a fast machine would empty the accounts.
+The benchmark's process sends one continuous load. At each of its progress reports, this module checks whether
+the present phase is over. A phase ends after a number of transfers, because in a fixed time a fast machine
+would empty the accounts.
 """
 
 import asyncio
@@ -35,13 +36,14 @@ UNSERVED_SHARE_MAX: Final = 0.05
 
 
 class NoRatioError(Exception):
-    """The message says why, as a sentence."""
+    """The throughput before and after the moves cannot be compared. The message says why."""
 
 
 def transfers_before() -> int:
     """How many transfers to send before the plan: enough to plan from, without emptying the accounts.
 
-    Under transfers of 1 a balance takes a random walk, so it lasts for a number that grows with its square.
+    With random transfers of 1, a balance takes a random walk. The number of transfers until it reaches 0
+    therefore grows with the square of the initial balance.
     """
     bank = topology()
     for_a_plan = TRANSFERS_PER_ACCOUNT * bank.accounts
@@ -51,7 +53,10 @@ def transfers_before() -> int:
 
 
 class BeforeAndAfter:
-    """A :class:`bankweb.benchmarks.service.Conductor`."""
+    """Takes the benchmark ``row`` through its phases: measure, plan, move the accounts, and measure again.
+
+    It implements :class:`bankweb.benchmarks.service.Conductor`.
+    """
 
     def __init__(self, row: Benchmark) -> None:
         self.actor = row.actor

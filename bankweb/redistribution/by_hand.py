@@ -1,9 +1,11 @@
-"""``/shards/by-hand/``: the partitioner, stepped on a small hypergraph that the URL holds.
+"""``/shards/by-hand/``: a page that runs the partitioner step by step on a small hypergraph.
 
-Its script reads the link, and asks here with ``steps=1`` for the planner's steps on a graph. A piece of the
-bank's traffic (``account=N``, or ``account=`` for the busiest) and an uploaded file redirect to such a link,
-in which ``accounts`` and ``clusters`` name the vertices and the two sides. ``unweighted``
-says that a file's vertices had different weights, which a link does not hold.
+The page's URL holds the hypergraph. Its script requests the same address with ``steps=1`` to get the
+partitioner's steps.
+
+A graph can also come from the bank's traffic (``account=N``, or ``account=`` for the busiest account) or from
+an uploaded file. Both redirect to such a URL, in which ``accounts`` names the vertices and ``clusters`` the
+two sides. ``unweighted`` says that the file's vertices had different weights, which a URL cannot hold.
 """
 
 import asyncio
@@ -69,7 +71,7 @@ async def page(request: HttpRequest) -> HttpResponse:
 
 
 def shelf() -> dict[str, Any]:
-    """What a link may name, for ``static/js/pages/byhand.js``."""
+    """The examples, stories and exercises that the page's URL can name, for ``static/js/pages/byhand.js``."""
     return {
         "examples": EXAMPLES,
         "stories": msgspec.to_builtins(graph_stories()),
@@ -146,7 +148,10 @@ async def _query_of_traffic(account: str) -> dict[str, str]:
 
 
 def _query_of_file(data: bytes, name: str) -> dict[str, str]:
-    """A graph of more vertices than can be stepped is represented by a piece around its busiest one."""
+    """Convert an uploaded hMETIS file to the query parameters that hold its graph.
+
+    If the graph is too large for the page, only a piece around its busiest vertex is used.
+    """
     from consensus.redistribution.partitioner import hgr, small
 
     parsed = hgr.parse(data, name, bytes_max=TEXT_BYTES_MAX)

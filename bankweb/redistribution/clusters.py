@@ -49,7 +49,7 @@ async def standings() -> dict[ClusterId, Standing]:
 
 
 def _reports_with_data() -> list[dict[str, Any]]:
-    """The last status of each node that had the state of the present incarnation."""
+    """The latest status of each node that is in the bank's present incarnation and is not a learner."""
     statuses, present = [view.status for view in connections().nodes.values()], connections().incarnation
     return [
         status
@@ -75,9 +75,9 @@ async def rows() -> dict[ClusterId, schemas.ClusterStanding]:
 
 
 def _needs_placement() -> bool:
-    """Whether accounts must be counted from the placement, rather than from the topology's ranges.
+    """Whether each cluster's accounts must be counted from the table of owners, not from the initial ranges.
 
-    The placement loads NumPy, which the site of a bank that never opens or moves an account can do without.
+    That table needs NumPy, which the site avoids loading as long as no account has been opened or moved.
     """
     has_changed = has_any_account_moved() or births.reported() or topology().retired
     return bool(gatherer.cache_info().currsize or has_changed)
@@ -133,7 +133,8 @@ def _senders_in(batches: dict[str, Any]) -> list[ClusterId]:
 async def require_needless(dead: ClusterId) -> None:
     """Raise a Problem (503) unless the other active clusters confirm that ``dead`` has no account.
 
-    The site's placement is not enough: ``dead`` may have flipped a batch, or have been given one, as it died.
+    The site's own table of owners is not enough, because a migration to or from the cluster ``dead`` may have
+    committed just as that cluster went down.
     """
     others = topology().cluster_by_id.keys() - drains().closed - {dead}
     if doubt := outage(others) or await _doubt_about(dead, others):
@@ -165,7 +166,8 @@ async def _ask_leader(cluster: ClusterId, command: str, **arguments: Any) -> Any
 async def _measure(**_: Any) -> list[Metric]:
     """The metrics of the clusters' accounts and moves; none until all counts are known.
 
-    A counter that fell to 0 and rose again would be read as that many new moves.
+    An unknown count must not be reported as 0. When the counter rose again, a monitoring system would take
+    the whole rise for new moves.
     """
     standing_by_cluster = await standings()
     is_known = all(standing.is_known for standing in standing_by_cluster.values())

@@ -58,7 +58,11 @@ def set_throughput(before: dict[str, Any], predicted: dict[str, Any], now_tps: f
 
 
 def measured_tps(own_load: OwnLoad, span_s: float) -> float:
-    """The throughput of ``own_load``, if that is the load; otherwise the bank's in the last ``span_s``."""
+    """The present throughput, in transactions per second.
+
+    If the redistribution's demonstration traffic (``own_load``) runs and no benchmark does, this is the rate
+    of that traffic. Otherwise it is the bank's rate in the last ``span_s`` seconds.
+    """
     return own_load.tps if own_load.is_running and current_load() is None else watch().tps(span_s)
 
 
@@ -80,9 +84,10 @@ def conditions(own_load: OwnLoad | None = None) -> dict[str, Any]:
 def ascribed_speedup(
     before: dict[str, Any] | None, predicted: dict[str, Any] | None, observed: dict[str, Any] | None
 ) -> float | None:
-    """By which factor the moves have changed the throughput; None if something else may have changed it.
+    """The factor by which the moves have changed the throughput; None if the cause may be something else.
 
-    The measured change of the share across clusters must explain most of it, under the same load.
+    The load must be the same before and after, and the measured change in the share across clusters must
+    explain most of the factor.
     """
     if not before or not observed or before.get("load") != observed.get("load"):
         return None
@@ -102,7 +107,7 @@ def how_it_went(
     *,
     is_cut_short: bool = False,
 ) -> str:
-    """A headline with the result, beside the prediction; empty until all three are known."""
+    """A headline that compares the measured share across with the plan's; "" if an argument is missing."""
     if not before or not predicted or not observed:
         return ""
     if any(one.get("window") == 0 for one in (before, predicted, observed)):

@@ -1,6 +1,7 @@
-"""Measures what the moves of a redistribution cost: frozen accounts, transfers that wait, and latency.
+"""Measures what a redistribution's moves cost: how long accounts are blocked, and how transfers are delayed.
 
-The mover's batches give the frozen times. The rest comes from the leaders' exact counts in the live feed.
+An account is *frozen* while it migrates, and its transfers must wait. The batches record how long that took.
+The numbers of delayed transfers and their latency come from the leaders' exact counts in the live feed.
 """
 
 import math
@@ -34,7 +35,7 @@ type Histogram = dict[int, int]
 
 
 class _Stored(msgspec.Struct):
-    """The row's field ``timeline``, from which a resumed redistribution goes on counting."""
+    """The counts in :attr:`Redistribution.timeline`. A resumed redistribution continues from them."""
 
     format: int = 1
     span_us: int = 1_000_000
@@ -130,9 +131,10 @@ class CostMeter:
             counts.spans = dict(wider)
 
     def _add_turned_away(self, reason: str, transfers: list[int]) -> None:
-        """Count ``transfers`` as turned away for ``reason``. Each transfer is counted only once.
+        """Count ``transfers`` as refused by a node for ``reason``. Each transfer is counted only once.
 
-        A transfer that meets both a frozen account and a former owner counts for the frozen account.
+        A transfer may be refused both because its account is migrating and because the account has moved
+        away. It then counts only under the first reason.
         """
         totals, known = self._counts.turned_away, self._reason_by_transfer
         for transfer in transfers:
@@ -145,7 +147,7 @@ class CostMeter:
             totals[reason] = totals.get(reason, 0) + 1
 
     def fields(self) -> dict[str, Any]:
-        """The row's ``costs`` and ``timeline``."""
+        """The values to store in the redistribution's fields ``costs`` and ``timeline``."""
         counts, frozen = self._counts, self._accounts_by_frozen_ms
         costs = schemas.Costs(
             batches=self._batches_by_phase.total(),

@@ -1,4 +1,7 @@
-"""The groups that earlier plans have brought together. A later plan keeps them whole while they are idle."""
+"""Recalls the groups of accounts that earlier plans found to trade with each other.
+
+A later plan keeps such a group in one cluster, even if its accounts have been idle since.
+"""
 
 import asyncio
 from typing import Final
@@ -14,7 +17,7 @@ PLANS_MAX: Final = 10
 
 
 async def earlier_groups(incarnation: int | None, accounts: int) -> Ids:
-    """The group of each account in the newest plan that had one for it, or -1."""
+    """For each account, the number of its group in the newest plan that put it in one; -1 if none did."""
     return await asyncio.to_thread(
         _merged, await records.newest_planner_pictures(incarnation, PLANS_MAX), accounts
     )

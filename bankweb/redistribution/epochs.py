@@ -1,4 +1,4 @@
-"""A replay in epochs on the map: its page, the file that is dropped on the map, and its REST routes."""
+"""The page, the upload and the REST routes that replay a file of transfers on the map, epoch by epoch."""
 
 import asyncio
 from functools import lru_cache
@@ -100,7 +100,11 @@ def _card(row: Benchmark, number: int, epoch: int) -> schemas.AccountPartners:
 class Epochs(BankView):
     @documented("The pictures of a replay in epochs", params=(AFTER,), errors=(404,))
     async def get(self, request: HttpRequest, benchmark: int) -> schemas.EpochPictures:
-        """Up to ten frames. Names are numbered from 1 by their first transfer, not as the bank's accounts."""
+        """Up to ten frames of the map for a replayed file of transfers.
+
+        The file's accounts are numbered from 1 in the order of their first transfers. These numbers are not
+        the ids of the bank's accounts.
+        """
         after = read_query(request, AFTER)["after"]
         return await asyncio.to_thread(_document, await _find(benchmark), after)
 
@@ -108,7 +112,7 @@ class Epochs(BankView):
 class EpochsAccount(BankView):
     @documented("A name's partners in a replay", params=(EPOCH,), errors=(404,))
     async def get(self, request: HttpRequest, benchmark: int, account: int) -> schemas.AccountPartners:
-        """All of them. `cluster` is 0 before the name's first transfer."""
+        """All partners of an account in a replayed file. `cluster` is 0 before its first transfer."""
         epoch = read_query(request, EPOCH)["epoch"]
         return await asyncio.to_thread(_card, await _find(benchmark), account, epoch)
 

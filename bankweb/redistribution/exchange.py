@@ -24,7 +24,7 @@ async def _shown_traffic() -> Sample:
 
 
 async def traffic_file(*, vertex_weights: bool) -> str:
-    """Raises a Problem (409) without traffic."""
+    """The bank's recent traffic as an hMETIS file. Raises a Problem (409) if there is too little traffic."""
     from consensus.redistribution.partitioner.hgr import text_of  # it needs NumPy
 
     def text(sample: Sample) -> str:
@@ -35,7 +35,11 @@ async def traffic_file(*, vertex_weights: bool) -> str:
 
 
 async def read_partition(data: bytes) -> Ids:
-    """Raises a Problem if it is no partition of this bank (400), or no traffic could judge it (409)."""
+    """Parse an uploaded partition file, and return the index of the cluster that it gives each account.
+
+    Raises a Problem if the file does not fit this bank (400), or there is too little traffic to test it
+    (409).
+    """
     from consensus.redistribution.partitioner.hgr import HmetisError, parse_partition
 
     await gatherer().refresh_placement()

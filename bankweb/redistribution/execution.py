@@ -101,7 +101,7 @@ class Execution:
 
     @property
     def delay(self) -> str:
-        """Why no account has moved for a while; "" if they move."""
+        """What has kept the accounts from moving for a while, in words; "" if they are moving."""
         if self.obstacle or self.phase != "migrate":
             return self.obstacle
         awaited = "another experiment to end" if self._awaits_bank else self.mover.awaited
@@ -116,7 +116,7 @@ class Execution:
         return f"its last batch waits for {numbered('cluster', clusters)}" if clusters else ""
 
     def start_load(self) -> None:
-        """Start the own load, if the plan is to be measured with it."""
+        """Start the site's demonstration traffic, if the plan was made from it and no benchmark runs."""
         if self.row.own_traffic and current_load() is None:
             self.load.start()
 
@@ -134,7 +134,7 @@ class Execution:
             await self.load.stop()
 
     def _lost_cluster(self) -> str:
-        """A command can retire a cluster while the moves are paused."""
+        """A message if a cluster that the moves need has been retired, as during a pause; otherwise ""."""
         retired = self._clusters & {cluster.id for cluster in topology().retired}
         return f"cluster {min(retired)} is retired" if retired else ""
 
@@ -179,8 +179,8 @@ class Execution:
     async def _add_newcomers(self) -> bool:
         """Add moves for the accounts that a draining cluster has opened since the plan. True if any.
 
-        The cluster opens accounts until the last initial account has left it. The new accounts follow that
-        one.
+        The cluster that owns the last initial account opens all new accounts. The added moves send them to
+        the cluster to which that account has moved.
         """
         if (
             source := self.row.drained_cluster
@@ -210,7 +210,8 @@ class Execution:
     async def _has_effect_to_measure(self) -> bool:
         """Whether to measure the traffic after the moves.
 
-        A move by hand is not measured: that holds the bank for seconds, and would delay the user's next move.
+        It is not measured after a move by hand, because measuring reserves the bank for seconds, which would
+        delay the user's next move.
         """
         if self.row.purpose == MOVE or self._transfers is not None:
             return False
@@ -222,9 +223,10 @@ class Execution:
         return gatherer().figures(span_s + (now_ms() - began_ms) / 1_000) is not None  # nodes may be slow
 
     async def _effect_on_last_traffic(self, *, is_needed: bool) -> dict[str, Any]:
-        """The row's field ``last_traffic``: how the moves made change the share across of the last traffic.
+        """The share across of the last stored traffic before and after the moves, as a field for the row.
 
-        ``is_needed`` says that neither a measurement nor the plan's prediction tells what the moves achieved.
+        ``is_needed`` is true if neither a measurement nor the plan's prediction tells what the moves
+        achieved.
         """
         last, placement = await (keeper().renewed() if is_needed else keeper().stored()), gatherer().placement
         is_flowing = (gatherer().figures(FLOWING_S) or {"window": 0})["window"] > FEW_MAX
@@ -280,7 +282,10 @@ class Execution:
             await asyncio.sleep(SAMPLE_S)
 
     def _measured(self, finished_ms: float) -> dict[str, Any]:
-        """The row's fields for the traffic since the last move, even if the nodes were slow to report."""
+        """Measure the traffic since the last move (``finished_ms``), and return it as fields for the row.
+
+        The period reaches back to that move even if the nodes were slow to report.
+        """
         from consensus.redistribution.partitioner.traffic import Sample  # it needs NumPy
 
         traffic = gatherer()
@@ -301,7 +306,10 @@ class Execution:
 
 
 def recent_measurements() -> list[list[Any]]:
-    """Rows of a redistribution's ``series`` for the last seconds, with negative times."""
+    """The share across and the throughput in each of the seconds before a redistribution starts.
+
+    The rows have the format of :attr:`Redistribution.series`, with negative times.
+    """
     traffic = gatherer()
     return [
         [-float(ago_s), traffic.cross_shard_share(1.0, ago_s)[0], 0, watch().tps(1.0, ago_s), None]

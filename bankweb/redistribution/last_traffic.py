@@ -1,7 +1,9 @@
-"""Keeps a sample of the last traffic that was not ambient, which the map judges against the present owners.
+"""Keeps a sample of the last real (not ambient) traffic, so that an idle bank's map has something to show.
 
-It is only for showing: no plan and no trigger reads it. It outlasts a restart, but not a reset or a restore.
-More than a few newer transfers replace it, when a map is open or a redistribution ends.
+The map shows how many of the sampled transfers would cross clusters under the present owners. No plan and no
+trigger reads the sample. It survives a restart, but not a reset or a restore. It is replaced by newer traffic
+if that has more than a few transfers, which is checked while a map is open and when a redistribution ends.
+
 The times at which a load began, flowed and ended are explained in :class:`.traffic.Loads`.
 """
 
@@ -67,7 +69,10 @@ class LastTraffic:
         return round(self.sample.cross_shard_pct(blocks), 2)
 
     async def expected_pct(self, blocks: Ids) -> float | None:
-        """The share across to expect of new traffic, if the owners ``blocks`` were fitted to this sample."""
+        """The share across to expect of new traffic, if the owners ``blocks`` were planned from this sample.
+
+        The sample's own share would then be too optimistic. Returns None if no plan in effect has seen it.
+        """
         moved = [(row, row.moved) for row in await records.newest_with_moves(made=True)]
         return overfitting.expected_pct(self.share_pct(blocks), self.ended_ms, moved)
 
@@ -105,9 +110,9 @@ class Keeper(Listener):
         self._result: tuple[float, Sample] | None = None
 
     def note_result(self, measured: Sample) -> None:
-        """Remember the trial transfers on which a redistribution's result was measured.
+        """Remember the demonstration transfers on which a redistribution's result was measured.
 
-        They are the sample to keep until more transfers flow, so that the map agrees with the result.
+        They become the stored sample until more transfers flow, so that the map agrees with that result.
         """
         self._result = now_ms(), measured
 
@@ -123,7 +128,7 @@ class Keeper(Listener):
         return kept if has_its_accounts and kept.incarnation == traffic.incarnation else None
 
     async def renewed(self) -> LastTraffic | None:
-        """The sample, after replacing it if more than a few real transactions have been gathered since."""
+        """Return the stored sample. First replace it if more than a few real transactions are newer."""
         async with self._lock:
             kept = await self.stored()
             since_ms = max(loads().window_from_ms, kept.newer_from_ms if kept else 0.0)
@@ -164,9 +169,10 @@ class Keeper(Listener):
         records.save_only_row(await asyncio.to_thread(_to_row, self._kept))
 
     def _trial_transfers(self, window: Sample) -> Sample:
-        """The trial transfers to keep: those of the measured result, or else the newest in ``window``.
+        """Choose the sample to store when the last traffic was the site's own demonstration traffic.
 
-        The newest came after the plan, so they do not make the plan look better than it is.
+        That is the transfers on which the plan's result was measured, or else the newest in ``window``. The
+        plan has not seen those, so they do not make it look better than it is.
         """
         import numpy as np
 
@@ -201,7 +207,7 @@ def _origin() -> TrafficOrigin:
 
 
 def _sample_of(transactions: Sample, blocks: Ids) -> Sample:
-    """A random part, in which the same share crosses clusters as in the whole."""
+    """A random sample of ``transactions``, of which the same share crosses clusters under ``blocks``."""
     import numpy as np
 
     count = transactions.count

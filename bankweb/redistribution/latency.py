@@ -35,7 +35,10 @@ def p99_ms_of(replies_by_bucket: Mapping[int, int]) -> float | None:
 
 
 class _Interval(NamedTuple):
-    """What a node counted at some time between the arrivals of two of its reports."""
+    """The latencies and commits in one report of a node.
+
+    They happened between the arrival of its previous report (``since``) and of this one (``arrived_at``).
+    """
 
     node: NodeId
     since: float
@@ -85,7 +88,8 @@ class LatencyWatch(Listener):
     def tps(self, span_s: float = 1.0, until_s: float = 0.0) -> float:
         """Commits per second, over a period of ``span_s`` seconds that ended ``until_s`` seconds ago.
 
-        Nodes report at changing intervals, so a node's present is its last report, until the next is due.
+        Nodes report at varying intervals, and the time since a node's last report would count as idle. So
+        each node's period is measured back from its last report, unless its next report is overdue.
         """
         overdue_at = time.monotonic() - 1 / IDLE_HZ
         ends = {node: max(at, overdue_at) - until_s for node, at in self._reported_at.items()}

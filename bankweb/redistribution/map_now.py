@@ -1,7 +1,8 @@
-"""The figures of the map of the present. Its *source* is who sends traffic in these seconds.
+"""Computes the figures that the map shows for the bank's present traffic.
 
-Its *subject* is what the headline is counted on: the first that exists of a flowing load, the stored last
-traffic, a few transfers by hand, and ambient transfers.
+The map's *source* is whoever is sending traffic now. Its *subject* is the transfers from which the headline
+is computed. That is the first of these that exists: a running load, the stored sample of the last traffic, a
+few transfers that were sent by hand, or the ambient transfers.
 """
 
 import asyncio
@@ -48,7 +49,10 @@ LAST_TRANSFERS: Final = {
 
 
 class Recent(NamedTuple):
-    """The transactions of the last ``span_s`` seconds. ``first_span`` has those of ``SPANS_S[0]``."""
+    """The transactions of the last ``span_s`` seconds, and who has sent them (``source``).
+
+    ``first_span`` has only the newest of them, from the last ``SPANS_S[0]`` seconds.
+    """
 
     sample: Sample
     first_span: Sample
@@ -57,7 +61,7 @@ class Recent(NamedTuple):
 
     @property
     def has_load(self) -> bool:
-        """Whether the site knows of a load, or another program sends as much as one."""
+        """Whether a load is running: one that the site started, or many transfers from another program."""
         is_many = self.span_s == SPANS_S[0] and without_ambient(self.sample).count > FEW_MAX
         return self.source in ("own", "load") or is_many
 
@@ -111,7 +115,10 @@ async def subject() -> Subject:
 
 
 def _did_its_best(row: Redistribution) -> bool:
-    """Whether ``row`` is a plan without limits by the user that made all its moves or found none that pay."""
+    """Whether ``row`` shows the best that the partitioner can do, so that planning again would not help.
+
+    That is so if the user set no limits, and the plan made all its moves or found none worth making.
+    """
     is_planners = row.purpose == PLAN and row.origin == "hand" and row.method != "uploaded"
     is_free = not (row.options.keys() & _LIMITS) and row.options.get("traffic") != "few"
     is_complete = (row.status == DONE and row.moved == row.total) or (row.status == REFUSED and not row.cause)

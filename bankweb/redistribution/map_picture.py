@@ -1,4 +1,4 @@
-"""What the map needs to tell of the past: the redistributions of a recording, and a scenario's transfers."""
+"""Data for maps of the past: the redistributions in a recording, and the transfers of a scenario."""
 
 import asyncio
 import datetime
@@ -32,7 +32,10 @@ def _micros(time: datetime.datetime) -> int:
 
 
 def _recorded(path: Path, rows: list[Redistribution], last_us: int | None) -> list[Redistribution]:
-    """Those of ``rows`` that the recording's events name. Another bank's recording of the time names none."""
+    """The redistributions among ``rows`` whose ids appear in the events of the recording at ``path``.
+
+    Comparing times is not enough, because the recording may be of another bank that ran at the same time.
+    """
     summary, recording = recording_summaries.read_summary(path), Recording(path)
 
     def is_named(row: Redistribution) -> bool:
@@ -105,7 +108,10 @@ def _trade_picture(accounts: int, trade: Trade) -> dict[str, Any]:
 
 @require_safe
 async def traded(request: HttpRequest) -> HttpResponse:
-    """The picture of a scenario's ``trade`` step, with all its transfers. The page knows the owners."""
+    """The map of the transfers that a scenario's ``trade`` step sends, as JSON.
+
+    It does not say which cluster owns each account, since the page knows that already.
+    """
     form = TradeForm(request.GET)
     if not form.is_valid() or form.cleaned_data["accounts"] > max(
         topology().accounts, *checking.ACCOUNTS_RANGE

@@ -73,7 +73,7 @@ class Redistribution(models.Model):
 
     @property
     def is_cut_short(self) -> bool:
-        """It has ended without all its moves, so its prediction says nothing about its result."""
+        """Whether it ended before all its moves were made, so that its prediction does not apply."""
         return self.started is not None and self.ended is not None and self.moved < self.total
 
     @property
@@ -110,7 +110,10 @@ class Part(models.Model):
 
 
 class Clip(models.Model):
-    """The rounds of the batch ``number`` (see :mod:`.batch_clips`). A plan has one for each role."""
+    """The trace events of the batch ``number``, from which the stage replays it (:mod:`.batch_clips`).
+
+    ``role`` says why the batch was chosen, such as being the slowest. A plan has one clip for each role.
+    """
 
     redistribution = models.ForeignKey(Redistribution, models.CASCADE)
     number = models.IntegerField()
@@ -163,7 +166,7 @@ class Reset(models.Model):
 
 
 class LastTraffic(models.Model):
-    """What the map shows at rest; see :mod:`.last_traffic`. There is one row."""
+    """The sample of the last traffic, which the map shows while the bank is idle. There is one row."""
 
     incarnation = models.BigIntegerField(primary_key=True)
     bank = models.TextField()

@@ -87,7 +87,10 @@ async def readiness_now(seed: int = 0) -> tuple[Readiness, Sample]:
 
 
 class Observing:
-    """Waits for enough traffic for a plan, as long as more can be expected. It may start ``own_load``."""
+    """Waits until there is enough traffic for a plan, as long as more can be expected.
+
+    If the bank has too little, it starts the site's demonstration traffic (``own_load``), if that is given.
+    """
 
     def __init__(self, wait_s: float, seed: int = 0, own_load: OwnLoad | None = None) -> None:
         self._wait_s, self._seed, self._own_load = wait_s, seed, own_load
@@ -100,7 +103,10 @@ class Observing:
         self._stop_requested.set()
 
     async def wait(self) -> Sample:
-        """The window, once it is large enough, will not become so within ``wait_s``, or on :meth:`stop`."""
+        """Wait until the window of recent traffic is large enough for a plan, and return it.
+
+        This returns early if the window cannot become large enough within ``wait_s``, or on :meth:`stop`.
+        """
         now = asyncio.get_running_loop().time
         deadline = now() + self._wait_s
         while True:
@@ -131,7 +137,10 @@ class Observing:
         return _is_more_coming(self.readiness, left_s)
 
     def _bring_own_traffic(self, left_s: float) -> bool:
-        """Start the own load if it is needed, and revise ``readiness`` for it. Returns whether it runs."""
+        """Start the site's demonstration traffic, unless enough other traffic is there or expected.
+
+        Returns whether it runs. This also updates the estimate in ``readiness``.
+        """
         load, readiness = self._own_load, self.readiness
         if load is None:
             return False
@@ -157,18 +166,21 @@ class Observing:
         return True
 
     def document(self) -> ObservationProgress | None:
-        """None until there is a figure for the transactions needed."""
+        """The progress of the wait, for the REST API; None until it is known how much traffic is needed."""
         transactions, needed, eta_s, _, _ = self.readiness
         return ObservationProgress(min(transactions, needed), needed, eta_s) if needed else None
 
 
 def _is_more_coming(readiness: Readiness, left_s: float) -> bool:
-    """Whether a load runs, or the present rate of any other program brings enough in time."""
+    """Whether a benchmark is running, or the present rate brings enough traffic within ``left_s`` seconds."""
     return current_load() is not None or (readiness.eta_s is not None and readiness.eta_s <= left_s)
 
 
 def _readiness_for_a_good_plan(readiness: Readiness) -> Readiness:
-    """The least traffic that the planner accepts makes a poor plan. Wait for more, if it comes soon."""
+    """Raise the number of transactions to wait for, if the additional ones will arrive soon.
+
+    The smallest number that the planner accepts gives a poor plan.
+    """
     from consensus.redistribution.partitioner.request import TRANSFERS_PER_ACCOUNT_MIN  # it needs NumPy
 
     needed = round(readiness.needed * TRANSFERS_PER_TRADER / TRANSFERS_PER_ACCOUNT_MIN)

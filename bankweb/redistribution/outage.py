@@ -9,9 +9,10 @@ from consensus.protocol.types import ClusterId, majority
 
 
 def outage(among: Collection[ClusterId] | None = None) -> str:
-    """Such as "cluster 2 is down", if it has no majority; otherwise "". An election is no outage.
+    """Name the clusters of which no majority is up, as in "cluster 2 is down"; "" if there are none.
 
-    By default it looks at all clusters but those that a drain has emptied.
+    A cluster that is only electing a leader is not down. By default, all clusters are checked except those
+    that a drain has emptied.
     """
     if among is None and drains().closed:
         among = gatherer().serving().clusters

@@ -1,7 +1,7 @@
-"""What new transfers will meet, if the owners were fitted to the transfers that the map judges.
+"""Corrects a share across that was counted on the very transfers from which a plan was made.
 
 A plan, a fill or a drain does better on the transfers that it has seen than on new ones. Its trial measures
-by how much, and that is added to their share across for as long as its moves stand.
+the difference, which is added to the share across of those transfers until the moves are undone.
 """
 
 import datetime
@@ -19,32 +19,34 @@ SAMPLING_POINTS: Final = 1.0
 
 
 def fitted_to(window: Sample, target: Ids, until_ms: float) -> dict[str, float | str]:
-    """The fields of a row's ``predicted`` that record which traffic the owners ``target`` were fitted to.
+    """Record from which traffic a plan was made, as fields for its ``predicted`` metrics.
 
-    They are the share across of ``window`` under these owners, and the time ``until_ms`` when it was taken.
+    The fields are the share across of ``window`` under the planned owners ``target``, and the time
+    ``until_ms`` at which the window was taken.
     """
     until = datetime.datetime.fromtimestamp(until_ms / 1_000, datetime.UTC)
     return {"fitted_pct": round(window.cross_shard_pct(target), 3), "fitted_until": until.isoformat()}
 
 
 def fitted_until_ms(row: Redistribution) -> float:
-    """The time at which the traffic that ``row`` was fitted to ends; 0 if it was fitted to none."""
+    """The end of the traffic from which the plan ``row`` was made; 0 if it was not made from traffic."""
     until = (row.predicted or {}).get("fitted_until")
     return 1_000 * datetime.datetime.fromisoformat(until).timestamp() if until else 0.0
 
 
 async def newest_fit_ms() -> float:
-    """The latest :func:`fitted_until_ms` of the recent redistributions that have moves, made or not."""
+    """The end of the newest traffic that any recent plan was made from, whether or not it was carried out."""
     return max(map(fitted_until_ms, await records.newest_with_moves()), default=0.0)
 
 
 def expected_pct(share_pct: float, ended_ms: float, moved: list[tuple[Redistribution, int]]) -> float | None:
-    """The share across to expect of new transfers, from that of the traffic that ended at ``ended_ms``.
+    """Estimate the share across of new transfers from that of old ones, which a plan may have seen.
 
-    Returns None if no moves that were fitted to that traffic are still in effect.
+    Returns None if no moves that were planned from the old transfers are still in effect.
 
     Args:
-        share_pct: of that traffic, after all of ``moved``.
+        share_pct: the share across of the old transfers, after all of ``moved``.
+        ended_ms: the time of the last old transfer.
         moved: redistributions, newest first, and how many accounts each has moved.
     """
     undone: Counter[str] = Counter()

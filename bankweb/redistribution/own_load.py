@@ -1,10 +1,11 @@
-"""The traffic that a redistribution brings if the bank has too little: transfers inside communities.
+"""Demonstration traffic, which the site sends for a redistribution if the bank has too little to plan from.
 
-The site sends them itself, so they start at once and never outlive it. They are zero transfers, which take
-the rounds of a payment, but change and lock no account.
+The pages call it *trial transfers*. Accounts trade mostly within fixed groups (communities), so that a plan
+has something to find. The site sends the transfers itself, so they start at once and end when the site does.
+They are zero transfers, which take the rounds of a payment, but change and lock no account.
 
-The traffic pauses while the planner needs the processor, and thins out while the site itself is short of it.
-It stops while a cluster is down, and if the planner has seen none of it for 20 seconds.
+The traffic pauses while the planner needs the processor, and slows down while the site is overloaded. It
+stops while a cluster is down, and if the planner has seen none of it for 20 seconds.
 """
 
 import asyncio
@@ -44,9 +45,10 @@ UNLOCK_SHARE: Final = 1 / 3
 
 
 class ZeroSender:
-    """Lets zero transfers wait for each other as payments wait for locks, which they do not take.
+    """Sends zero transfers, and delays those that would have waited for a lock if they were payments.
 
-    Without that, a bank of ninety accounts would seem twice as fast as it is.
+    Zero transfers take no locks. Without this delay, a bank of ninety accounts would seem twice as fast as it
+    is.
     """
 
     def __init__(self, client: BankClient) -> None:
@@ -88,7 +90,7 @@ class OwnLoad:
 
     @property
     def counted_s(self) -> float:
-        """The period that :attr:`tps` covers. It begins anew whenever transfers begin to flow."""
+        """The seconds since the transfers last started or resumed, over which :attr:`tps` is averaged."""
         return 0.0 if self._counted_from_ms is None else (now_ms() - self._counted_from_ms) / 1_000
 
     @property
@@ -112,7 +114,7 @@ class OwnLoad:
             self._jobs.start(self._send())
 
     def pause(self) -> None:
-        """Send no further transfers. Unlike :meth:`stop`, this does not end the load for others."""
+        """Send no transfers until :meth:`resume`. Unlike after :meth:`stop`, the load counts as running."""
         self._unpaused.clear()
 
     def resume(self) -> None:

@@ -105,7 +105,10 @@ async def shards(request: HttpRequest) -> HttpResponse:
 
 
 async def _tables() -> dict[str, Any]:
-    """The page does not wait for slow nodes, so ``stats`` may lack their latest answers."""
+    """The template context for the tables of traffic statistics on the Shards page.
+
+    It does not wait long for slow nodes, so ``stats`` may lack their latest transactions.
+    """
     traffic = gatherer()
     gather_task = start(traffic.gather())
     await asyncio.wait((gather_task,), timeout=TRAFFIC_TIMEOUT_S)
@@ -174,7 +177,7 @@ async def _map_page(request: HttpRequest, status: int = 200, **shown: Any) -> Ht
 
 @require_http_methods(["GET", "HEAD", "POST"])
 async def redistributions(request: HttpRequest) -> HttpResponse:
-    """``/redistributions/``: takes the forms of the map's page.
+    """``/redistributions/``: handles the forms of the Shards page.
 
     ``?account=`` redirects to the plan that last moved that account, or explains why no plan did. In a POST,
     the field ``do`` selects the action; see :func:`_act`.
@@ -259,7 +262,8 @@ async def _explain_last_move(account_text: str) -> dict[str, str]:
 async def redistribution(request: HttpRequest, redistribution: str) -> HttpResponse:
     """``/redistributions/<id>/``: the map of one redistribution, with its figures below.
 
-    With ``HX-Request``, only the figures, or with ``?account=`` only why that account moves or stays.
+    An htmx request gets only a fragment: the figures, or with ``?account=`` the explanation of why that
+    account moves or stays.
     """
     row = await _get_or_404(redistribution)
     account_text = request.GET.get("account", "")
@@ -273,7 +277,10 @@ async def redistribution(request: HttpRequest, redistribution: str) -> HttpRespo
 
 
 async def _account_context(row: Redistribution, account_text: str) -> dict[str, Any]:
-    """Why the plan moves an account or not. At ``halfway_us`` the account was in transit."""
+    """The template context that explains why the plan moves an account, or why it does not.
+
+    ``halfway_us`` is a time in the middle of the account's migration.
+    """
     plan = records.unpacked(row.plan)
     accounts_in_plan = [move[0] for move in plan["moves"]] if plan else []
     context = {

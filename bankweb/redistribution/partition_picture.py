@@ -103,7 +103,10 @@ def _is_cut(net: list[int], parts: list[int]) -> bool:
 
 
 def _sample(nets: list[list[int]], parts: list[int]) -> tuple[list[list[int]], list[int]]:
-    """Random nets, the same each time, and the parts of their vertices, which are numbered anew."""
+    """Choose random nets to draw of a large graph, the same ones each time.
+
+    Returns those nets and the part of each of their vertices. The vertices are renumbered from 0.
+    """
     drawn, room = [], SAMPLE_PINS
     for net in random.Random(0).sample(nets, min(len(nets), SAMPLE_PINS)):
         if len(net) <= room:
@@ -162,7 +165,10 @@ def _middle(points: list[str]) -> str:
 
 
 def _tree(points: list[str], parts: list[int]) -> str:
-    """A net's path. It forks inside each part, so that only one of its lines leaves that part."""
+    """The SVG path that joins the ``points`` of one net.
+
+    It joins the points within each part first, so that only one line of the net leaves that part.
+    """
     by_part: dict[int, list[str]] = {}
     for point, part in zip(points, parts, strict=True):
         by_part.setdefault(part, []).append(point)
@@ -178,7 +184,10 @@ def _star(points: list[str]) -> str:
 def _layout(
     parts: list[int], part_numbers: list[int]
 ) -> tuple[list[str], list[tuple[int, int, int]], list[tuple[int, int]], int]:
-    """The vertices (in a spiral around the centre of each part), labels, discs and their radius."""
+    """Place each part as a disc, with its vertices in a spiral around the centre.
+
+    Returns the positions of the vertices, the labels, the centres of the discs, and their radius.
+    """
     part_count = max(len(part_numbers), 1)
     # The parts' discs lie on a ring around the centre. Both radii are fractions of SIZE.
     ring_radius = 0.0 if part_count == 1 else 0.28

@@ -77,7 +77,7 @@ def _live_picture() -> _LivePicture:
 
 
 class _LastPicture:
-    """The picture of the last traffic changes only with its sample and with the owners."""
+    """Caches the map of the last stored traffic, until that sample is replaced or an account moves."""
 
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
@@ -174,7 +174,7 @@ async def batches(row: Redistribution, after: int = 0) -> schemas.MoveBatches:
 
 
 async def account(number: AccountId, limit: int = PARTNERS_MAX) -> schemas.AccountPartners:
-    """Raises a Problem (404) if the bank has no such account."""
+    """An account's most frequent recent partners. Raises a Problem (404) if there is no such account."""
     traffic = gatherer()
     placement = traffic.placement
     await traffic.gather_for(number)

@@ -60,11 +60,11 @@ def trace(kind: str, row: Redistribution, **fields: Any) -> None:
 
 
 class Planning:
-    """The making of the plan of ``row``.
+    """Computes the plan of the redistribution ``row``.
 
     Args:
         locked: accounts that must not move.
-        given: a partition that becomes the plan, in place of ours.
+        given: an uploaded partition, which becomes the plan in place of the partitioner's result.
     """
 
     def __init__(self, row: Redistribution, locked: set[int] | None = None, given: Ids | None = None) -> None:
@@ -90,7 +90,10 @@ class Planning:
             self._search_task.cancel()
 
     async def run(self) -> dict[str, Any]:
-        """Returns the fields of the row to store. Raises a Problem (503) if the partitioner fails."""
+        """Collect traffic and compute the plan. Returns the values to store in the redistribution's row.
+
+        Raises a Problem (503) if the partitioner fails.
+        """
         sample = await self._collect_traffic()
         if self._is_stopped:
             return {"status": ABORTED, "reason": OBSERVING_STOPPED, "ended": records.now()}
@@ -219,7 +222,10 @@ class Planning:
         return plan
 
     async def _plan_given(self, sample: Sample, placement: Placement, given: Ids) -> Plan:
-        """Judge the given partition and ours on the transactions that neither has seen."""
+        """Make a plan from the uploaded partition ``given``, and compare it with our partitioner's plan.
+
+        Both are measured on the newest transactions, which neither partitioner has seen.
+        """
         shown, held_back = (part.among(placement.accounts) for part in await gatherer().shown_and_held_back())
         plan = await adopt(sample, placement, given)
         ours, _ = await make_plan(shown, placement, {"period": shown.count} if refusal_of(shown) else {})
@@ -245,7 +251,7 @@ class Planning:
 
 
 async def _plan_few(sample: Sample, placement: Placement) -> Plan:
-    """Bring together exactly the accounts of ``sample``, as PrintReshard does."""
+    """Plan the best moves for a few transfers by an exact search, like the course's command PrintReshard."""
     traffic, transfers = gatherer(), sample.transactions()
     if not transfers:
         reason = "there are no few transfers to plan from: either none since the last load, or too many"
@@ -259,7 +265,10 @@ async def _plan_few(sample: Sample, placement: Placement) -> Plan:
 
 
 async def _misses() -> list[float]:
-    """For the last plans on the user's traffic: the observed share across minus the predicted one."""
+    """By how many points each recent plan's measured share across has exceeded its prediction.
+
+    Rollbacks and plans for the site's demonstration traffic are left out.
+    """
     rows = [row for row in await records.newest(MISSES_MAX) if not (row.own_traffic or row.undoes)]
     return [
         figures.observed.cross_shard_pct - figures.predicted.cross_shard_pct
@@ -275,7 +284,10 @@ def refusal_of(sample: Sample) -> str:
 
 
 def _stays_uneven(plan: Plan, sample: Sample, options: dict[str, Any]) -> bool:
-    """Whether the load will exceed the default limit by more than chance, with no limit of the user's."""
+    """Whether the clusters' loads will stay more uneven than the default limit and chance would allow.
+
+    It is false if the user has set a limit on the plan, since the imbalance is then the user's choice.
+    """
     from consensus.redistribution.partitioner.load_slack import LoadSlack  # they need NumPy
     from consensus.redistribution.partitioner.request import DEFAULT_LIMIT, Limit
 
@@ -285,9 +297,10 @@ def _stays_uneven(plan: Plan, sample: Sample, options: dict[str, Any]) -> bool:
 
 
 def _why_it_would_not_pay(plan: Plan, verdict: Verdict, sample: Sample) -> tuple[str, str]:
-    """The cause and the reason of a refusal. They follow the map's ``verdict``, so that the two agree.
+    """A short code and a sentence that say why a plan is refused as not worth its moves.
 
-    The planner's own sentence has the figures of its trial, which differ from those that are shown.
+    They follow ``verdict``, the map's assessment of the traffic, so that the two agree. The planner's own
+    sentence is replaced because it quotes the figures of its trial, which differ from those on the page.
     """
     from consensus.redistribution.partitioner.request import MORE_TRAFFIC, NOTHING_TO_GAIN, TOO_THIN
 

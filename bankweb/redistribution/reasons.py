@@ -1,4 +1,7 @@
-"""Explains why a plan moves an account, or why it does not. A sample numbers the accounts from 0."""
+"""Explains why a plan moves an account, or why it does not.
+
+Account ids begin at 1, but a sample of traffic numbers the accounts from 0.
+"""
 
 import asyncio
 from collections import Counter
@@ -152,7 +155,10 @@ async def _describe_partners(plan: dict[str, Any], moves: list[Move], index: int
 
 
 def _first_clusters(count: int) -> list[ClusterId]:
-    """The clusters that the bank had when it had ``count``. Starting over may have dropped the last ones."""
+    """The ids of the bank's first ``count`` clusters, which is what an older plan was made for.
+
+    This includes added clusters that have been dropped since, when an admin started the bank over.
+    """
     present = list(topology().cluster_by_id)
     dropped = range(max(present) + 1, max(present) + 1 + count - len(present))  # each add takes the next id
     return [*present[:count], *dropped]

@@ -234,7 +234,7 @@ def _save_clips(clips: list[Clip]) -> list[None]:
 
 
 async def clips_of(row: Redistribution) -> list[BatchClip]:
-    """The batch number and the role of each clip of ``row``.
+    """The clips that are stored for ``row``: each one's batch number, and why that batch was chosen.
 
     The clip of the slowest batch is left out if a batch without a clip has since been slower.
     """

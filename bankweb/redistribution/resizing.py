@@ -34,7 +34,9 @@ class Resizing:
         self._task: asyncio.Task[None] | None = None
 
     async def begin(self, cluster: ClusterId, size: int, actor: str) -> ClusterId:
-        """Returns the new cluster once it serves. The other steps follow in the background.
+        """Start to replace ``cluster`` by a new cluster of ``size`` nodes, and return its id once it serves.
+
+        The old cluster is then drained and retired in the background.
 
         Raises:
             Problem: there is no such cluster (404), or the supervisor refuses (409).
@@ -92,7 +94,10 @@ class Resizing:
 
 
 def heir_of(cluster: ClusterId) -> ClusterId:
-    """The cluster that is taking its place, as of the last ``processes.refresh``; 0 if none is."""
+    """The new cluster that is replacing ``cluster`` in a resizing; 0 if there is none.
+
+    The answer is as of the last call of ``processes.refresh``.
+    """
     status = processes.growth()
     return status.resizing[1] if status and status.resizing and status.resizing[0] == cluster else 0
 

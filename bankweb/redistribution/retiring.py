@@ -21,11 +21,13 @@ from consensus.protocol.types import ClusterId
 
 
 async def retire(cluster: ClusterId, heir: ClusterId, actor: str) -> schemas.Retirement:
-    """Returns when the cluster's machines may be switched off. It can be repeated.
+    """Retire ``cluster`` into ``heir``, and return once its machines may be switched off.
+
+    The call is safe to repeat.
 
     Raises:
         Problem: there is no such cluster (404); it owns accounts, cannot have that heir, or the bank is in
-            use (409); a cluster is down (503); or it has stalled halfway (504).
+            use (409); a cluster is down (503); or the retirement has stalled halfway (504).
     """
 
     async def carry_out() -> None:

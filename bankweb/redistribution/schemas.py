@@ -83,7 +83,7 @@ class Heir(RequestBody):
 
 
 class Retirement(Body):
-    """A cluster that nobody needs any more."""
+    """The result of retiring `cluster`, whose heir is the cluster `into`."""
 
     cluster: int
     into: int
@@ -142,7 +142,11 @@ class Figures(Body):
 
 
 class Prediction(Figures, kw_only=True):
-    """Plans of our own partitioner have the further fields. Fills and drains have those named `fitted`."""
+    """The metrics that a plan is expected to achieve.
+
+    The optional fields are present in plans of the bank's own partitioner. Fills and drains have only
+    `fitted_pct` and `fitted_until`.
+    """
 
     low_pct: (
         Annotated[float, about("The range of `cross_shard_pct`, if traffic stays alike.")] | UnsetType
@@ -183,14 +187,17 @@ class ObservationProgress(Body):
 
 
 class OurFigures(Figures, kw_only=True):
-    """What our partitioner makes of the file from which an uploaded partition was made."""
+    """For comparison with an uploaded partition: what the bank's partitioner achieves on the same traffic."""
 
     moves: int
     method: Annotated[str, about("Empty if it would refuse to plan.")]
 
 
 class EffectOnLastTraffic(Body):
-    """The share across clusters of the `last_traffic` that `/api/map/now/` had at the time."""
+    """How the moves change the share across clusters of the last traffic before them.
+
+    That traffic is the sample which `/api/map/now/` showed as `last_traffic` at the time.
+    """
 
     origin: TrafficOrigin
     before_pct: float
@@ -376,7 +383,7 @@ class BatchClip(Body):
 
 
 class Timeline(Body):
-    """What happened beside the batches. Times are UTC microseconds."""
+    """The latency, faults and elections while accounts were moving. Times are UTC microseconds."""
 
     span_us: Annotated[int, about("The time that an item of `latency` covers.")]
     latency: list[TimelineLatency]
@@ -454,7 +461,10 @@ class AccountPartners(Body):
 
 
 class EpochCast(Body):
-    """The dots of a replay. `opened`, `first_partners` and `follows` have an item for each; -1 is no dot."""
+    """The accounts of a replayed file of transfers, as dots on the map.
+
+    `opened`, `first_partners` and `follows` have an item for each dot. In the last two, -1 means no dot.
+    """
 
     accounts: int
     transfers: int

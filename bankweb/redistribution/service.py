@@ -49,7 +49,11 @@ STATUS_AFTER: Final = {"pause": PAUSED, "resume": RUNNING, "abort": ABORTED}
 
 
 class Redistributions:
-    """At most one of ``planning``, ``resting`` and ``execution`` is set."""
+    """Runs the site's redistributions, one at a time.
+
+    A redistribution is being planned (``planning``), is about to be applied (``resting``), or is moving
+    accounts (``execution``). At most one of these three attributes is set.
+    """
 
     def __init__(self) -> None:
         self.planning: Planning | None = None
@@ -114,7 +118,10 @@ class Redistributions:
     async def _begin_plan(
         self, planning: Planning, rest_s: float | None, *, unless_slower: bool = False
     ) -> asyncio.Task[None]:
-        """Store the row and start to plan. After ``rest_s`` the plan is applied; with None it is not."""
+        """Store the redistribution's row, and start to compute its plan.
+
+        The finished plan is applied after a pause of ``rest_s`` seconds, or not at all if that is None.
+        """
         await _learn_drains()
         self.require_idle()
         row = planning.row
@@ -164,7 +171,10 @@ class Redistributions:
             await self._let_go(planning)
 
     async def _let_go(self, planning: Planning) -> None:
-        """Stop the load of ``planning`` and free the bank, unless an execution has taken them over."""
+        """End the demonstration traffic of ``planning``, and release the bank for other experiments.
+
+        This does nothing if the plan is already being carried out, since its execution then owns both.
+        """
         if planning in (self.planning, self.resting):
             self.planning = self.resting = None
             await planning.load.stop()
@@ -187,13 +197,14 @@ class Redistributions:
         await self.carry_out(row, partial(records.begin, row, entry))
 
     async def rollback(self, row: Redistribution, actor: str, *, is_admin: bool = False) -> Redistribution:
-        """Move back the accounts that are where ``row`` put them, latest first, as a new redistribution.
+        """Undo ``row`` by a new redistribution, which moves its accounts back, the last to move first.
 
-        None goes back into a closed cluster, unless ``row`` is its drain, which then ends.
+        An account that has moved on since stays where it is. No account goes back into a draining or drained
+        cluster, unless ``row`` is that cluster's drain, in which case the cluster rejoins.
 
         Raises:
-            Problem: that needs an admin (403); ``row`` is still running or has no such account, or the bank
-                is in use (409); a cluster is down (503).
+            Problem: the rejoining needs an admin (403); ``row`` is still running, has no account to move
+                back, or the bank is in use (409); a cluster is down (503).
         """
         from consensus.redistribution.picture import taken_back  # it needs NumPy
 
@@ -254,7 +265,7 @@ class Redistributions:
         return back
 
     async def carry_out(self, row: Redistribution, store_as_running: Callable[[], Awaitable[None]]) -> None:
-        """Start the moves of ``row``, unless the bank has come into use since they were checked (409)."""
+        """Start the moves of ``row``. Raises a Problem (409) if another experiment now uses the bank."""
         self.require_idle(unless_resting=row)
         await carry_out_decision(self._begin(row, store_as_running), row.key)
 
@@ -354,7 +365,10 @@ class Redistributions:
         self._compile_if_idle()
 
     def _compile_if_idle(self) -> None:
-        """Compiling would take a core from a redistribution and falsify its measurements, so it waits."""
+        """Start to compile the partitioner in the background, unless a redistribution is running.
+
+        Compiling would take a core from the redistribution, and distort its measurements.
+        """
         is_idle = self.active is None and not self._is_compiler_held
         if self._may_compile and is_idle and not len(self._compiler):
             self._compiler.start(warm())
@@ -435,7 +449,7 @@ def _needs_dropped_cluster(row: Redistribution) -> bool:
 def _figures_of_few(
     transfers: list[list[int]], moves: list[list[int]]
 ) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The figures of ``transfers`` under the present owners, and their figures after ``moves``."""
+    """The metrics of ``transfers``, such as their share across clusters, before and after ``moves``."""
     from consensus.redistribution.partitioner.traffic import Sample  # it needs NumPy
 
     placement = gatherer().serving()
@@ -444,7 +458,10 @@ def _figures_of_few(
 
 
 def _restores(picture: dict[str, Any], moves: list[list[int]]) -> bool:
-    """Whether ``moves`` bring back the owners in a plan's ``picture``. Only then do its figures hold."""
+    """Whether ``moves`` return every account in a plan's ``picture`` to its owner from before that plan.
+
+    Only then can a rollback reuse the plan's initial metrics as its prediction.
+    """
     placement = gatherer().placement
     blocks = placement.after(moves)
     return bool([placement.clusters[blocks[dot - 1]] for dot in picture["dots"]] == picture["owners"])
@@ -461,7 +478,10 @@ async def _learn_drains() -> None:
 
 
 async def require_clusters_to_plan_for() -> None:
-    """Raises a Problem (409) if any plan would be refused, so that nobody does work for one."""
+    """Raise a Problem (409) if no plan is possible: only one cluster is active, or a drain is unfinished.
+
+    Call this before slow preparations for a plan.
+    """
     await _learn_drains()
     _require_several_clusters()
     _require_finished_drains()
@@ -473,7 +493,10 @@ def _require_several_clusters() -> None:
 
 
 def _require_finished_drains() -> None:
-    """The planner knows only the active clusters, so they must own all accounts."""
+    """Raise a Problem (409) if a draining cluster still owns accounts, or drains have left only one cluster.
+
+    The planner knows only the active clusters, so they must own all accounts.
+    """
     if not (closed := drains().closed):
         return
     if unfinished := closed - gatherer().emptied():
@@ -486,7 +509,7 @@ def _require_finished_drains() -> None:
 
 
 def require_feasible(row: Redistribution, moves: list[list[int]]) -> None:
-    """Raises a Problem if the bank has changed since ``row`` was planned (409), or lacks a cluster (503)."""
+    """Raise a Problem if the bank has changed since ``row`` was planned (409), or a cluster is down (503)."""
     if is_outlived(row):
         raise Problem("conflict", "the bank was reset or restored after this plan was made; make a new one")
     drains().require_open({move[2] for move in moves})
@@ -502,7 +525,10 @@ def _require_clusters(moves: list[list[int]]) -> None:
 
 
 async def _store_plan(row: Redistribution, values: dict[str, Any]) -> None:
-    """Raises a Problem (504) if the database has not confirmed it in time; the attempts go on."""
+    """Store the finished plan's ``values`` in ``row``.
+
+    Raises a Problem (504) if the database has not confirmed the write in time. The write is still retried.
+    """
     store = partial(records.change, row, **values, own_traffic=row.own_traffic)
     await carry_out_decision(write_until_stored(store), row.key)
     if row.status == PLANNED:

@@ -1,4 +1,4 @@
-"""Makes the plan of a move, a drain or a fill from the traffic that is there. It sends and awaits none."""
+"""Plans a move by hand, a drain or a fill from the traffic recorded so far, without waiting for more."""
 
 import asyncio
 import hashlib
@@ -30,9 +30,9 @@ METHODS: Final = {MOVE: "by hand", DRAIN: "group by group", FILL: "group by grou
 
 
 async def plan_into(row: Redistribution, ranges: Sequence[tuple[AccountId, AccountId]]) -> list[list[int]]:
-    """Set the plan, the figures and the picture of ``row``, and return its moves.
+    """Plan the move, drain or fill ``row``: set its plan, metrics and map, and return its moves.
 
-    ``ranges`` are the accounts of a move.
+    For a move by hand, ``ranges`` are the accounts to move, as (first, last).
     """
     placement, closed = gatherer().placement.frozen(), drains().closed
     sample, taken_ms = (await gatherer().window()).among(placement.accounts), now_ms()
@@ -72,10 +72,10 @@ class _Planner:
         taken_ms: float,
         expected_pct: float | None,
     ) -> list[list[int]]:
-        """Set the row's plan, figures and picture from the traffic ``sample``, and return the moves.
+        """Set the row's plan, metrics and map from the traffic ``sample``, and return the moves.
 
-        ``expected_pct`` is the share across for new transfers, if the present owners were fitted to
-        ``sample``.
+        If an earlier plan was made from ``sample``, the sample's share across is too optimistic.
+        ``expected_pct`` is then the share to expect of new transfers (:mod:`.overfitting`); otherwise None.
         """
         row, current, clusters = self._row, self._placement.blocks, self._placement.clusters
         name_of = names()
@@ -129,16 +129,18 @@ class _Planner:
     def _with_earlier_groups(self, sample: Sample, groups: Ints) -> Ints:
         """``groups``, plus the groups of earlier plans for accounts about which ``sample`` says too little.
 
-        A sample can be thin because a restart of the bank forgets the traffic, and because a few transfers
-        after a load begin a new window.
+        A group is a set of accounts that trade with each other. The sample may be too small to show one,
+        because the nodes forget their traffic when they restart, and because a few transfers after a load
+        begin a new window.
         """
         is_told = (groups >= 0) | ((sample.uses() > 0) & coverage_of(sample).is_enough)
         return np.where(is_told | (self._earlier_groups < 0), groups, self._earlier_groups + groups.max() + 1)
 
     def _trial(self, sample: Sample) -> tuple[float, float]:
-        """The share across before and after a trial plan, on the newest transactions of ``sample``.
+        """Predict the share across before and after the moves, by a trial on ``sample``.
 
-        The trial is planned from the older transactions, on which it would look too good.
+        The trial is planned from the older transactions and measured on the newest, because a plan looks too
+        good on the transactions that it was made from.
         """
         shown, held_back = sample.shown_and_held_back()
         groups = find_groups(shown) if coverage_of(shown).is_enough else np.full(shown.vertices, -1)
@@ -150,11 +152,12 @@ class _Planner:
 def _after_earlier_fit(
     sample: Sample, target: Ids, trial_pct: float, fit_points: float, *, has_groups: bool
 ) -> float:
-    """Correct the trial's share across, ``trial_pct``, for the overfitting of earlier moves.
+    """Correct the share across that a trial predicts (``trial_pct``) for the overfitting of an earlier plan.
 
-    The trial is too optimistic if earlier moves were fitted to its held-back transfers, and gained
-    ``fit_points`` by that. Whole groups move much as they are, so the two errors overlap. Without groups they
-    add up, but no further than to the share that partners drawn by chance would have.
+    The earlier plan has seen the transfers on which the trial is measured, which makes their share across
+    ``fit_points`` too low. If the accounts trade in groups, these mostly move whole, so the overfitting of
+    the two plans overlaps, and only the larger counts. Otherwise the two add up, but at most to the share
+    that randomly chosen partners would have.
     """
     if has_groups:
         return max(trial_pct, sample.cross_shard_pct(target) + fit_points)

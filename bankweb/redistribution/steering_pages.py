@@ -47,7 +47,10 @@ SIZES: Final = (1, 3, 5, 7)
 def _form_view(
     act: Callable[..., Awaitable[Redistribution | str | None]],
 ) -> Callable[..., Awaitable[HttpResponse]]:
-    """Answers with the redistribution that ``act`` has begun, or with the sentence that it returns."""
+    """Turn the action ``act`` into a view for a form's POST, which answers with JSON or with a redirect.
+
+    ``act`` returns the redistribution that it has begun, a message to show, or None.
+    """
 
     @require_POST
     @wraps(act)
@@ -137,10 +140,10 @@ class Effect(NamedTuple):
 
 @require_POST
 async def move_effect(request: HttpRequest) -> HttpResponse:
-    """Where the accounts of the form can go, and what that does to the share across. It changes nothing.
+    """Preview a move: the clusters to which the form's accounts can go, and the share across for each.
 
-    It is a POST because the accounts of a large group do not fit into a URL. The answer polls, and gets 204
-    while ``seen`` still names the owners and the transfers that it was counted on.
+    It changes nothing, but is a POST because a large group of accounts does not fit into a URL. The returned
+    fragment polls this view with a token ``seen``, and gets 204 until the owners or the traffic change.
     """
     form = MoveForm(request.POST)
     if not form.is_valid():
@@ -177,7 +180,7 @@ async def move_effect(request: HttpRequest) -> HttpResponse:
 
 
 def _whose(subject: map_now.Subject) -> str:
-    """The words for the transfers of ``subject`` in the map's headline; "" if there are no transfers."""
+    """How the map's headline names the transfers of ``subject``, such as "your last 3 transfers"; or ""."""
     if subject.kind == "last_traffic" and subject.last is not None:
         return map_now.LAST_TRANSFERS[subject.last.origin]
     count = subject.sample.count

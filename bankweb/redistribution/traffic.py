@@ -113,9 +113,9 @@ class Gatherer(Listener):
             raise Problem("not_found", f"the bank has accounts 1 to {self.placement.accounts}, not {account}")
 
     def _notice_other_traffic(self) -> None:
-        """Begin a new window if other transfers have come since a redistribution's own load ended.
+        """Begin a new window if other transfers have come since the site's demonstration traffic ended.
 
-        The program that sends them does not announce a load, so only the transfers show that one has begun.
+        An outside program does not tell the site that it starts a load, so only its transfers show that.
         """
         last = loads()
         if last.is_own and last.has_ended and self.since(last.stragglers_until_ms).count > FEW_MAX:
@@ -184,7 +184,10 @@ class Gatherer(Listener):
         return self.figures_of(sample) if sample.count else None
 
     def ties_of(self, sample: Sample, most: int) -> list[list[int]]:
-        """Transactions of ``sample`` drawn at random: two accounts, and the clusters that own them now."""
+        """Up to ``most`` random pairs of accounts that trade in ``sample``, for the lines on the map.
+
+        Each row has the two accounts, and then the two clusters that own them now.
+        """
         import numpy as np
 
         from consensus.redistribution.partitioner.groups import pairs_of
@@ -209,7 +212,7 @@ class Gatherer(Listener):
         }
 
     def serving(self) -> Placement:
-        """A frozen copy of the placement, without the clusters that are :meth:`emptied`."""
+        """A read-only copy of the table of owners, without the clusters that a drain has emptied."""
         return self.placement.without(self.emptied())
 
     async def window(self, seed: int = 0) -> Sample:
@@ -217,11 +220,11 @@ class Gatherer(Listener):
         return await asyncio.to_thread(self._window, seed, is_for_plan=True)
 
     async def counted_window(self) -> Sample:
-        """The window for statistics: with the ambient transfers, and in no order."""
+        """The window for statistics. Unlike :meth:`window`, it is unsorted and has the ambient transfers."""
         return await asyncio.to_thread(self._window, 0, is_for_plan=False)
 
     async def whole_window(self) -> Sample:
-        """The window without fading, so that waiting does not change it."""
+        """All transactions of the window. :meth:`window` drops older ones at random as time passes."""
         return await asyncio.to_thread(self._sample, 0.0)
 
     async def shown_and_held_back(self) -> tuple[Sample, Sample]:
@@ -242,7 +245,7 @@ class Gatherer(Listener):
         return without_ambient(sample) if is_for_plan else sample
 
     def few_transfers(self) -> Sample:
-        """The recent transfers since the last load; none if they are more than ``FEW_MAX``."""
+        """The transfers since the last load, if there are at most ``FEW_MAX``; otherwise an empty sample."""
         from consensus.redistribution.partitioner.traffic import Sample
 
         last, accounts = loads(), self.traffic.accounts
@@ -259,14 +262,15 @@ class Gatherer(Listener):
     def end_of_real_traffic(self, since_ms: float) -> float | None:
         """The time of the newest transaction that is not ambient, if more than a few came after ``since_ms``.
 
-        The ambient accounts never count, since the nodes may hold the transfers of an earlier site.
+        Transfers among the accounts that ambient traffic uses never count, even if this site has sent none.
+        The nodes may still hold those of an earlier site process.
         """
         is_real = _are_not_ambient_accounts(self.traffic.accounts)
         times = self.traffic.newest_times(since_ms, is_real, FEW_MAX + 1)
         return float(times.max()) if len(times) > FEW_MAX else None
 
     def needs_trial(self) -> bool:
-        """Whether a plan with the traffic ``auto`` would send trial transfers."""
+        """Whether the option ``traffic: auto`` would make the site send demonstration traffic for a plan."""
         return loads().is_own or self.end_of_real_traffic(loads().users_window_ms) is None
 
     async def recent_transactions(self) -> Sample:
@@ -334,11 +338,13 @@ class Gatherer(Listener):
 
 
 class Loads(Listener):
-    """Records when the newest load on the live bank began, and when the bank was last reset.
+    """Records when the newest load (a stream of transfers) began and ended, and when the bank was last reset.
 
-    A load passes ``began_ms``, ``flowing_ms``, ``ended_ms`` and ``stragglers_until_ms`` in this order. While
-    it flows, the last two are still those of the load before it. A reset can come at any time.
-    Plans use only the traffic since the load began, as earlier loads do not show who trades with whom now.
+    Plans use only the traffic since that load began, as earlier loads do not show who trades with whom now.
+
+    A load begins (``began_ms``), starts to send (``flowing_ms``) and ends (``ended_ms``), and its last
+    transfers arrive by ``stragglers_until_ms``. While it sends, the last two times are still those of the
+    previous load. A reset can come at any time.
     """
 
     def __init__(self) -> None:
@@ -372,7 +378,7 @@ class Loads(Listener):
 
     @property
     def users_window_ms(self) -> float:
-        """When the window would begin after :meth:`forget_scripts`."""
+        """The start of the window, or the end of the last scenario or test set if that is later."""
         return max(self.window_from_ms, self._script_ended_ms)
 
     def begin_own(self) -> None:
@@ -433,12 +439,15 @@ def coverage_of(sample: Sample) -> Coverage:
 
 
 def without_ambient(sample: Sample) -> Sample:
-    """Transfers among the ambient accounts would make an idle bank seem to have enough traffic."""
+    """``sample`` without the ambient transfers, which would make an idle bank seem to have enough traffic."""
     return sample.select(~are_ambient(sample)) if sample.count and _has_ambient() else sample
 
 
 def are_ambient(sample: Sample) -> Mask:
-    """For each transaction, whether it passes for ambient. The nodes record only its accounts."""
+    """For each transaction, whether it is among the ambient traffic's accounts, and so is taken as ambient.
+
+    The nodes record only a transaction's accounts, not who sent it.
+    """
     import numpy as np
 
     if not sample.count or not _has_ambient():
@@ -463,8 +472,9 @@ def _are_not_ambient_accounts(account_count: int) -> Mask:
 async def ask(node: NodeId, name: str, **arguments: Any) -> Any:
     """Send the request ``name`` to a node. Returns the body of its answer, or None if none came in time.
 
-    A busy site reads every answer late. If it dropped late answers, it could repeat a question for ever. So
-    it waits on while the node's reports arrive, behind which the answer may be.
+    A busy site reads every answer late, and if it gave up on late answers, it could repeat a request for
+    ever. So it waits past the usual deadline as long as the node's reports keep arriving, because the answer
+    may be queued behind them.
     """
     question = start(connections().ask(node, name, deadline_s=ASK_DEADLINE_MAX_S, **arguments))
     try:
@@ -484,7 +494,10 @@ def _reports_of(node: NodeId) -> int:
 
 
 def now_ms() -> float:
-    """The clock for traffic and loads. Nobody can set it, and it goes on while the machine is suspended."""
+    """The time in milliseconds on the clock by which traffic is dated.
+
+    The clock is monotonic, and keeps running while the machine is suspended.
+    """
     return _CLOCK_OFFSET_MS + read_us() / 1_000
 
 

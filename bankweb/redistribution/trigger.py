@@ -1,8 +1,8 @@
-"""Automatic mode: after each window of traffic in which too much crosses or the load is uneven, a plan.
+"""Starts a redistribution automatically if too much traffic crosses clusters, or the load is uneven.
 
-The plan takes the windows as its periods, and moves nothing unless that pays on the newest transactions. So
-that traffic which no plan can improve is not planned for all the time, the trigger *rests* for some
-windows after a refusal. The rest ends early if the share drops below the lower threshold, or jumps.
+The trigger checks the traffic one window (period) at a time. Its plan moves nothing unless that is worthwhile
+on the newest transactions. Some traffic cannot be improved by any plan, so after a refused plan the trigger
+*rests* for some windows. The rest ends early if the share across drops below the lower threshold, or jumps.
 
 The settings also have a *cooldown*: the minimum time between two plans that move accounts. An automatic plan
 does not move an account that has already moved within that time.
@@ -118,9 +118,9 @@ class AutomaticTrigger:
         self._windows_to_rest = self._next_rest = 0
 
     async def check_window(self, settings: Any, figures: dict[str, Any] | None) -> None:
-        """Check one window, and plan if it is above a threshold.
+        """Check the traffic of one period, and start a plan if its share across or imbalance is too high.
 
-        ``figures`` holds the metrics of the window. Its key ``window`` is the number of transactions.
+        ``figures`` holds the metrics of the period. Its key ``window`` is the number of transactions.
 
         Raises:
             Problem: a redistribution could not be started.
