@@ -23,7 +23,11 @@ class Damaged(ValueError):
 
 
 class Change(msgspec.Struct, array_like=True, gc=False):
-    """What one commit did to one account. ``lines`` has (partner, amount); only a bulk has several."""
+    """What one commit did to one account.
+
+    ``lines`` has a (partner account, amount) pair for each line of the account's statement. Only a bulk has
+    several lines.
+    """
 
     version: int
     balance: int
@@ -207,7 +211,7 @@ class Block(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class Sealed(NamedTuple):
-    """A block as it lies in memory and in files, and as it travels."""
+    """A block in its encoded form with a checksum, as it is kept in memory, stored in files, and sent."""
 
     span: Span
     data: bytes
@@ -244,7 +248,7 @@ def seal(value: msgspec.Struct) -> bytes:
 
 
 def checked(sealed: bytes) -> memoryview:
-    """The MessagePack data in what :func:`seal` has made. Raises :class:`Damaged`."""
+    """Verify the checksum of an encoded block, and return its MessagePack data. Raises :class:`Damaged`."""
     data = memoryview(sealed)[_CHECKSUM_BYTES:]
     if not data or crc32c(data).to_bytes(_CHECKSUM_BYTES) != sealed[:_CHECKSUM_BYTES]:
         raise Damaged("wrong checksum")

@@ -36,8 +36,9 @@ class Span(NamedTuple):
 class Holdings(msgspec.Struct, frozen=True):
     """Which slots a node has in its history: the reply to ``history_holdings``.
 
-    If the node ``leads``, it has applied every slot that a client saw. ``aside`` are missing slots whose
-    files the node has set aside as untrusted. It takes them back if all its peers lack these slots too.
+    If the node ``leads``, it has applied every slot that a client saw. ``aside`` lists missing slots for
+    which the node has files that it does not trust, because they may predate a rollback of its folder. It
+    uses these files only if all its peers lack the slots too.
     """
 
     spans: list[Span]
@@ -79,7 +80,7 @@ def common(spans: Iterable[Span], others: Iterable[Span]) -> list[Span]:
 
 
 def edges(spans: Iterable[Span], excuses: Excuses) -> list[Slot]:
-    """The slots at whose end a gap begins, ends or changes its cause, and slot 0, where the log begins."""
+    """The boundaries in a history: each slot after which a gap begins, ends or changes its cause, and 0."""
     return [0, *excuses.values(), *(edge for span in spans for edge in (span.first - 1, span.last))]
 
 
@@ -91,7 +92,7 @@ def widest(*all_excuses: Excuses) -> Excuses:
 
 
 def is_filled(excuses: Excuses, last_slot: Slot) -> bool:
-    """Whether an heir's copy of a retired history is done: whatever it still lacks is gone for good."""
+    """Whether an heir has finished copying a retired cluster's history: what it lacks is gone for good."""
     return max(excuses.get("lost", 0), excuses.get("restore", 0)) >= last_slot
 
 

@@ -1,4 +1,4 @@
-"""A cluster's history on its way into a backup, and from there to the nodes."""
+"""The formats in which a cluster's history is stored in a backup, and uploaded to nodes in a restore."""
 
 import msgspec
 
@@ -9,9 +9,10 @@ from consensus.protocol.types import ClusterId
 
 
 class Inventory(msgspec.Struct, frozen=True):
-    """What a backup has of one cluster's history, and why and when the other slots are missing.
+    """Which slots of a cluster's history a backup has, and the causes and times of the gaps.
 
-    Each of the ``parts`` is the span of one member of the backup, which has the blocks of about one file.
+    ``parts`` has the range of slots of each history file in the backup's archive. Such a file holds about as
+    many blocks as one history file of a node.
     """
 
     parts: list[Span]
@@ -20,7 +21,10 @@ class Inventory(msgspec.Struct, frozen=True):
 
 
 class Parcel(msgspec.Struct, frozen=True):
-    """What a node stores in one step of a restore. ``retired`` is 0 for the history of its own cluster."""
+    """A piece of a backup's history, which a restore uploads to a node in one step.
+
+    ``retired`` is the retired cluster whose history it is, or 0 for that of the node's own cluster.
+    """
 
     inventory: Inventory
     blocks: list[Sealed]

@@ -1,4 +1,4 @@
-"""When the slots of a cluster's log were decided, as far as the ends of its history's gaps need it."""
+"""Timestamps of log slots, kept so that a statement can say when a gap in the history began and ended."""
 
 from bisect import bisect_left
 from collections.abc import Iterable
@@ -12,15 +12,16 @@ type Stamp = tuple[Slot, int]
 
 
 class Times(msgspec.Struct, frozen=True):
-    """Time stamps between slots of the log, from which the times of a gap's ends are estimated.
+    """Timestamps of some log slots, from which the start and the end of each gap are estimated.
 
-    A missing stamp only makes a gap seem longer, so the estimate is cautious for release 0.7, which has no
-    stamps.
+    A missing timestamp only makes a gap seem longer. So the estimate is also safe for a history written by
+    release 0.7, which stored none.
 
-    :func:`merged` sorts the ``stamps``, which the methods rely on. ``restored_bulks_ms`` is when the last
-    bulk committed that was prepared in a backup. Its slot is no gap, but its transfers are missing.
-    ``began_with_bank`` says that restores have carried this history on from a bank's first incarnation, so
-    that no reset lies before it.
+    * ``stamps``: (slot, time in ms) pairs. The methods need them sorted, as :func:`merged` leaves them.
+    * ``restored_bulks_ms``: a bulk that was prepared when a backup was taken commits after the restore, but
+      its transfers are missing although its slot is no gap. This is the time of the last such commit.
+    * ``began_with_bank``: whether the history goes back to the bank's first incarnation, through restores
+      only and no reset.
     """
 
     stamps: list[Stamp] = []
@@ -28,12 +29,12 @@ class Times(msgspec.Struct, frozen=True):
     began_with_bank: bool = False
 
     def stamp_before(self, slot: Slot) -> Stamp | None:
-        """The latest stamp that precedes the commits of ``slot``."""
+        """The last (slot, time) pair from before the commits of ``slot``; None if there is none."""
         index = bisect_left(self.stamps, (slot,))
         return self.stamps[index - 1] if index else None
 
     def stamp_after(self, slot: Slot) -> Stamp | None:
-        """The earliest stamp that follows the commits of ``slot``."""
+        """The first (slot, time) pair from after the commits of ``slot``; None if there is none."""
         index = bisect_left(self.stamps, (slot,))
         return self.stamps[index] if index < len(self.stamps) else None
 
@@ -43,7 +44,10 @@ class Times(msgspec.Struct, frozen=True):
         return None if before is None else before[1], None if after is None else after[1]
 
     def near(self, edges: Iterable[Slot]) -> Times:
-        """A copy with only the nearest stamps on both sides of the end of each slot in ``edges``."""
+        """A copy with only the timestamps next to the boundaries of gaps: one on each side of a boundary.
+
+        ``edges`` has the last slot before each boundary.
+        """
         nearest = {stamp for edge in edges for stamp in (self.stamp_before(edge + 1), self.stamp_after(edge))}
         return Times(sorted(filter(None, nearest)), self.restored_bulks_ms, self.began_with_bank)
 

@@ -1,4 +1,4 @@
-"""Decides for the connections in both directions whether a peer is of this node's bank."""
+"""The interface through which incoming and outgoing connections check that a peer is of this node's bank."""
 
 from typing import Protocol
 
@@ -18,6 +18,9 @@ class Doorkeeper(Protocol):
     def on_hello(self, hello: Hello) -> None: ...
 
     def on_answer(self, welcome: Welcome) -> None:
-        """A dialled node has answered, even if only to refuse. The answer holds until :meth:`on_silence`."""
+        """Called with the Welcome of a node that this one has dialled, even if that node then refuses it.
+
+        The Welcome counts as that node's current answer until :meth:`on_silence` is called.
+        """
 
     def on_silence(self, node: NodeId) -> None: ...

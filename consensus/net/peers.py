@@ -144,20 +144,23 @@ class Peers:
             task.add_done_callback(self._stopping.discard)
 
     def close_strangers(self) -> None:
-        """Check the peers again, because the node's label has changed."""
+        """Disconnect the peers that are not of this node's bank. Called when the node's label has changed."""
         for node, welcome in list(self._welcomes.items()):
             if objection := self._owner.membership.objection(welcome):
                 self.wires[node].turn_away(objection)
 
     def redial(self) -> None:
-        """Close all connections and dial again, so that no Welcome counts which was sent before now."""
+        """Close all connections and dial again, so that new Welcomes replace the peers' earlier ones."""
         self._welcomes.clear()
         for wire in list(self.wires.values()):
             wire.on_frame = lambda incarnation, messages: None
             wire.close(reason="dialling anew")
 
     def repeat_welcomes(self) -> None:
-        """Pass each peer's latest Welcome to ``owner.follow`` again, which may have had to ignore it."""
+        """Pass each peer's latest Welcome to ``owner.follow`` again.
+
+        The node may have ignored a Welcome when it arrived, for example while it simulated a failure.
+        """
         for welcome in list(self._welcomes.values()):
             if not self._owner.membership.objection(welcome):
                 self._owner.follow(welcome)

@@ -1,4 +1,4 @@
-"""Says why two processes of different protocol versions refuse each other, by the names of their releases."""
+"""Builds the error messages for two processes whose protocol versions differ, naming their releases."""
 
 from functools import cache
 from typing import Final
@@ -36,7 +36,10 @@ def mismatch(other: str, version: int, me: str) -> str:
 
 
 def is_refused_by_older(wire: Wire) -> bool:
-    """Whether the answer to a hello is that of a node or a site up to 0.10, which name no release."""
+    """Whether a node or site of release 0.10 or older has closed ``wire`` because of the protocol version.
+
+    Those releases do not name themselves, so they are recognised by their close code and reason.
+    """
     by_node = wire.close_code == UNKNOWN_VERSION and wire.close_reason.startswith("version ")
     return by_node or (wire.close_code, wire.close_reason) == (MALFORMED, "")
 

@@ -202,7 +202,7 @@ class Server:
             wire.discard()
 
     def set_incarnation(self, incarnation: int) -> None:
-        """Announce the node's new incarnation on every connection, and drop what clients were yet to get.
+        """Announce the node's new incarnation on every connection, and drop the unsent replies to clients.
 
         Operators still get their replies, because they do not send a command again.
         """
@@ -214,7 +214,7 @@ class Server:
                 wire.send(welcome)
 
     def close_strangers(self) -> None:
-        """Check the peers again, because the node's label has changed."""
+        """Disconnect the peers that are not of this node's bank. Called when the node's label has changed."""
         for wire, hello in list(self._peer_hellos.items()):
             if objection := self._owner.membership.objection(hello):
                 wire.turn_away(objection)

@@ -206,10 +206,10 @@ class Wire(asyncio.Protocol):
         self._transport.write(self._masker.frame(payload, first_byte))
 
     def begin_incarnation(self, incarnation: int) -> None:
-        """Stamp later messages with ``incarnation``.
+        """Mark all later frames as belonging to ``incarnation``.
 
-        A frame has one stamp, so the messages that are queued leave first, under the old one. If the other
-        end reads too slowly, they wait in the transport's buffer.
+        All messages in a frame share its incarnation, so the queued messages are sent first, under the old
+        one. If the other end reads too slowly, they wait in the transport's buffer.
         """
         if self.open:
             self._queue[:0], self._urgent_queue = self._urgent_queue, []

@@ -61,11 +61,12 @@ class Host(Protocol):
     ) -> None:
         """Send an encoded message to other nodes.
 
-        An ``urgent`` message overtakes those that are queued for a slow peer. ``is_idle`` is as in ``Send``.
+        An ``urgent`` message overtakes those that are queued for a slow peer. A message that ``is_idle`` only
+        shows that this node is alive, so the receiver may handle it late.
         """
 
     def process_idle(self) -> None:
-        """Pass the idle messages that the connections have buffered to :meth:`Engine.enqueue`."""
+        """Pass the buffered heartbeats and acknowledgements (*idle* messages) to :meth:`Engine.enqueue`."""
 
     def reply(self, replies: list[ReplyTo], now_us: int) -> None: ...
 

@@ -1,8 +1,8 @@
-"""Holds what a node has lately done for migrations, for the operator's command ``held``.
+"""Keeps cheap notes on recent migrations, from which the operator command ``held`` makes trace events.
 
-Which batch of a redistribution is the slowest shows only when it is over, so all must be recorded. But all
-that a node does for this delays the batch. So it only takes *notes*, and makes events of them for the few
-batches that the site asks for.
+The site wants to show the slowest batch of a redistribution. That batch is known only at the end, so all
+batches must be recorded. But full tracing would slow them down. So the node only takes short *notes*, and
+turns them into events for the few batches that the site asks for.
 """
 
 import time
@@ -71,10 +71,10 @@ class HeldTrace:
             self._size -= self._notes.popleft().size
 
     def page(self, move: str, span_ms: float, after: int) -> tuple[list[dict[str, Any]], int | None]:
-        """One page of the last ``span_ms`` of events, and the ``after`` of the next page (None at the end).
+        """One page of trace events about the batch ``move``, from the last ``span_ms``.
 
-        The events are those of the batch ``move``, and of the noted slots that are not known to belong to
-        another batch.
+        The events of recorded slots that cannot be attributed to any batch are included. The second value
+        returned is the ``after`` of the next page, or None on the last page.
         """
         wanted = {move, *(slot for slot, moves in self._slots.items() if move in moves or not moves)}
         since_ns = time.time_ns() - 1e6 * span_ms
@@ -139,10 +139,10 @@ class HeldTrace:
             self.note("msg.drop", (head.slot,), fields.copy)
 
     def _slots_of(self, message: Message, peer: NodeId) -> list[Slot]:
-        """The noted slots that ``message``, which was exchanged with ``peer``, is about.
+        """Which of the recorded slots ``message``, sent to or received from ``peer``, is about.
 
-        These are the slot that it names, and those that no earlier message between the two reported as
-        chosen.
+        A message is about the slot that it names. It is also about the slots that its watermark announces as
+        chosen for the first time between these two nodes.
         """
         slot, watermark = getattr(message, "slot", 0), getattr(message, "watermark", 0)
         slots = [slot] if slot in self._slots else []

@@ -1,7 +1,7 @@
 """A node's history: the newest blocks in memory, the others in files, and the queries for them.
 
-The files are durable before the checkpoint is. So whatever a crash takes from memory is still in the journal,
-and is noted again when that is applied.
+The history's files are written before each checkpoint. So the commits that a crash wipes from memory are
+still in the journal, and they enter the history again when the node applies the journal.
 """
 
 import asyncio
@@ -69,7 +69,10 @@ async def on_a_thread[T](job: Callable[[], T]) -> T:
 
 
 class StoredHistory(ABC):
-    """What a node has of one log's history. ``may_have_gaps`` is set whenever a gap may have opened."""
+    """A node's stored history of one cluster: its own cluster, or a retired one.
+
+    The event ``may_have_gaps`` is set whenever slots may have gone missing, so that they get fetched.
+    """
 
     def __init__(self, files: HistoryFiles) -> None:
         self.files = files
@@ -109,9 +112,9 @@ class StoredHistory(ABC):
         self._new_excuses = widest(self._new_excuses, excuses)
 
     def learn_from(self, peer: Holdings) -> None:
-        """Copy a peer's record of why slots are missing, and of the times at which the gaps lie.
+        """Copy a peer's record of why slots are missing from the history, and of the times of these gaps.
 
-        That record must still exist when all nodes have been replaced.
+        Statements need that record to explain a gap, even after all the nodes that saw it have been replaced.
         """
         self.excuse(peer.excuses)
         self._new_times = merged(self._new_times, peer.times).near(
@@ -124,14 +127,17 @@ class StoredHistory(ABC):
         return without(Span(first, self.applied), self._spans())
 
     async def check(self) -> None:
-        """See ``HistoryFiles.check``."""
+        """Look for history files that were deleted or cut short, so that their slots are fetched again."""
         await on_a_thread(self.files.check)
         self.may_have_gaps.set()
 
     # --- queries -----------------------------------------------------------------------------
 
     async def search(self, account: AccountId, low: int, high: int, lines: int) -> Found:
-        """The account's versions from ``high`` down to ``low``, until they have ``lines`` lines."""
+        """Find the account's changes, from version ``high`` down to version ``low``.
+
+        The search stops early once the changes amount to ``lines`` lines of a statement.
+        """
 
         def find(sources: list[File | Sealed | Block]) -> list[Change]:
             found: list[Change] = []
@@ -198,7 +204,8 @@ class StoredHistory(ABC):
 class History(StoredHistory):
     """The history of the node's own cluster. It lasts for one incarnation.
 
-    ``is_new`` says that the incarnation has just begun, so that a state can only be from a backup.
+    ``is_new`` says that the incarnation has just begun. Any slots that the state already covers must then
+    come from a restored backup.
     """
 
     def __init__(self, replica: Replica, files: Files, incarnation: Path, is_new: bool) -> None:
@@ -226,10 +233,11 @@ class History(StoredHistory):
             _log.exception("the history has a gap: commits could not be packed")
 
     def _on_unknown_bulk(self, prepared: Prepared, slot: Slot) -> bool:
-        """Handle the commit of a bulk whose transfers this node lacks. Returns whether to keep the slot.
+        """Handle the commit of a bulk whose transfers this node does not know.
 
-        If the bulk was prepared before a restore, no node knows its transfers, so the slot is kept without
-        them. Otherwise, such as after an upgrade, a peer may know them, so the slot becomes a gap.
+        Returns whether ``slot`` goes into the history all the same. It does if the bulk was prepared before a
+        restore, because then no node knows the transfers. Otherwise, such as after an upgrade, a peer may
+        know them, so the slot becomes a gap that is fetched later.
         """
         if prepared.slot <= self.excuses.get("restore", 0):
             self._new_times = merged(self._new_times, Times(restored_bulks_ms=self._notes.latest_stamp[1]))
@@ -250,9 +258,10 @@ class History(StoredHistory):
         )
 
     def write_soon(self) -> None:
-        """Start to write the blocks that are in memory, because a peer is getting this node's state.
+        """Start to write the blocks that are in memory, because a peer is getting a state transfer from here.
 
-        That peer skips slots. If this node then crashed, no node might ever apply these slots again.
+        That peer skips slots, and so has no history of them. If this node then crashed, and skipped them as
+        well, their history could be lost on all nodes.
         """
         if self._early_writer is None or not self._early_writer.is_alive():
             self._seal()
@@ -287,9 +296,11 @@ class History(StoredHistory):
         )
 
     def gaps_aside(self) -> list[Span]:
-        """The parts of the gaps that the files which were set aside could fill (``HistoryFiles.begin``).
+        """The missing slots that this node could recover from the history files that it has set aside.
 
-        Slots that a peer has dropped are left out: nobody can tell any more whether they are of another log.
+        A starting node sets aside the files beyond its checkpoint, since they may describe slots that were
+        undone (``HistoryFiles.begin``). Slots that a peer has dropped as too old are not returned, because
+        nobody can tell any more whether the files are right about them.
         """
         undropped = Span(self.excuses.get("retention", 0) + 1, self._replica.applied)
         return common(common((file.span for file in self.files.aside), [undropped]), self.gaps())

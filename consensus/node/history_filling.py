@@ -1,6 +1,6 @@
 """Fills the gaps in a node's history from the other members of its cluster, newest slots first.
 
-It asks with operator commands. Nothing waits for it.
+It runs in the background, and fetches the missing blocks with operator commands.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ class Filling:
 
     @property
     def is_active(self) -> bool:
-        """Whether there is a gap that a peer may still have, or that this node may take back."""
+        """Whether any gap might still be filled, from a peer or from files that this node has set aside."""
         return bool(self._history.gaps_aside()) or any(
             without(gap, lacked) for gap in self._history.gaps() for lacked in self._lacked_by.values()
         )
@@ -53,7 +53,8 @@ class Filling:
     def status(self, awaits_state: bool) -> dict[str, Any]:
         """The history's part of the node's status.
 
-        A node that ``awaits_state`` counts as filling, since it will skip slots and must then fetch them.
+        A node that waits for a state transfer (``awaits_state``) is reported as filling gaps, since it will
+        skip slots and must then fetch their history.
         """
         return {
             "filling": awaits_state or self.is_active,
@@ -118,7 +119,7 @@ class Filling:
             self._lacked_by[peer] = without(Span(1, holdings.applied), [*holdings.spans, *holdings.aside])
 
     async def _take_back(self, peers: Replicas) -> None:
-        """Fill gaps from this node's files that were set aside, where these are the only copy.
+        """Fill gaps from the files that this node set aside as untrusted, if no peer has a better copy.
 
         That is so if all peers have answered, and each has applied the slots but lacks their history.
         """

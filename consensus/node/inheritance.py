@@ -1,7 +1,8 @@
 """What an heir's node keeps of the retired clusters: a copy of each one's history, and its origin.
 
 A copy is fetched from the other members, and from the *donors*: the nodes of the retired cluster and of its
-former heirs. Once it is *filled*, the donors are never asked again. See docs/protocol/history.md.
+former heirs. A copy is *filled* once it has all slots that can still be had. From then on, the donors are
+never asked again. See docs/protocol/history.md.
 """
 
 import time
@@ -31,7 +32,7 @@ type Connect = Callable[[ClusterId, Sequence[NodeId]], Replicas | None]
 class Copy(StoredHistory):
     """A copy of a retired cluster's history, up to ``last_slot``.
 
-    Once it is filled, it answers queries as the leader of that cluster would.
+    Once it has all slots that can still be had, it answers queries as that cluster's leader would.
     """
 
     def __init__(self, files: HistoryFiles, last_slot: Slot) -> None:
@@ -50,7 +51,10 @@ class Copy(StoredHistory):
         return Holdings(self._spans(), self.excuses, self._last_slot, self.is_filled, self.times())
 
     def learn_from(self, peer: Holdings) -> None:
-        """Learn why the peer lacks slots, except the cause ``lost``, which would mark this copy filled."""
+        """Copy the peer's record of why slots are missing, except for the cause ``lost``.
+
+        That cause means that the search for slots is over, which would end this node's copying too early.
+        """
         excuses: Excuses = {cause: slot for cause, slot in peer.excuses.items() if cause != "lost"}
         super().learn_from(replace(peer, excuses=excuses))
 
@@ -137,10 +141,10 @@ class Inheritance:
                         files.write([], {"restore": last_slot})
 
     def _last_slots(self) -> dict[ClusterId, Slot]:
-        """The last slot of each retired cluster that this cluster has inherited.
+        """The last log slot of each retired cluster whose heir this cluster is.
 
-        A cluster that retired before a reset has no log, so its last slot is 0. A node that has applied
-        nothing leaves such clusters out, since its state may be a placeholder.
+        A cluster that retired before a reset has no log, so its last slot is 0. Such clusters are left out
+        until this node has applied a slot, since it may not have the cluster's real state yet.
         """
         replica = self._replica
         topology, retired = replica.ctx.topology, replica.machine.state.retired

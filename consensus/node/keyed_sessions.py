@@ -1,6 +1,6 @@
-"""Lists the highest transaction number of each session in which a site pays under idempotency keys.
+"""Lists the highest transaction number of each session that a site uses for requests with idempotency keys.
 
-The site compares these numbers with its own records.
+The site compares these numbers with its own database, to notice if it has lost keys.
 """
 
 from heapq import nsmallest
@@ -35,9 +35,10 @@ def page(state: BankState, after: SessionId) -> dict[str, Any]:
 
 
 def _highest_sent(session: Session) -> int:
-    """The session's highest number that is settled or has an outcome, apart from outcomes of resolves.
+    """The highest transaction number under which the site has sent a payment in this session.
 
-    A resolve has paid nothing. And after a restore, the site also resolves ids from after the backup's cut.
+    Aborts and fences that a resolve has stored do not count. They have paid nothing, and after a restore the
+    site also resolves ids that it first used after the backup.
     """
     sent = (
         number

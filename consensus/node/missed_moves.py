@@ -1,11 +1,11 @@
-"""Lets a node learn of the moves between other clusters whose announcement it has missed.
+"""Updates a node's shard map with migrations between other clusters whose announcement it has missed.
 
-A coordinator with an old shard map asks an account's former owner to prepare, and that names the new one.
-If the former owner is down, the transaction aborts instead. The map is not stored, so a node fetches what it
-lacks after its start, and again while any cluster is silent (docs/protocol/migration.md).
+Usually an outdated map corrects itself: a coordinator asks an account's former owner to prepare, and is told
+the new owner. But if the former owner is down, the transaction aborts needlessly. The map is also lost at a
+restart. So a node asks the other clusters twice a second: for the first five seconds after its start, and
+whenever any cluster is silent (docs/protocol/migration.md).
 
-It asks twice a second, and for five seconds after its start. Catching up takes up to two seconds, and a
-round trip plus 5 ms for each thousand accounts of the bank.
+Catching up takes up to two seconds, plus a round trip and 5 ms for each thousand accounts of the bank.
 """
 
 import asyncio
@@ -31,7 +31,10 @@ _log = logging.getLogger(__name__)
 
 
 class MissedMoves:
-    """``connected`` has the nodes to which this one has a connection, and is kept current by its owner."""
+    """The background task that asks other clusters for the migrations that this node has missed.
+
+    ``connected`` has the nodes to which this node has a connection. The caller keeps it up to date.
+    """
 
     def __init__(
         self,

@@ -37,10 +37,10 @@ class Notes:
     """Collects the commits that the state machine reports to it (see ``core/bank/witness.py``).
 
     Args:
-        prepared_bulks: the transfers of the bulks that wait for their decision, which the state lacks.
+        prepared_bulks: the transfers of the prepared bulks. The replicated state has only their sums.
         on_full: called when the current block has to end. It must call :meth:`take`.
-        on_unknown_bulk: called with a bulk that commits, but was prepared before the state that this node
-            began with. Returns whether the slot is whole without it.
+        on_unknown_bulk: called when a bulk commits whose prepare entry this node has never applied. Returns
+            whether to record the slot without that bulk's transfers.
     """
 
     def __init__(
@@ -131,7 +131,7 @@ class Notes:
         return [whole.within(span) for span in spans]
 
     def take(self) -> list[Block]:
-        """The :meth:`blocks`, which are then forgotten. Call it between two slots."""
+        """Return the :meth:`blocks` collected so far, and start a new one. Call this only between slots."""
         try:
             return self.blocks()
         finally:

@@ -1,6 +1,7 @@
 """Receives the history of a backup, and stores it beside the state that a restore has uploaded.
 
-That folder becomes the new incarnation's by one rename, so a node begins with both or with neither.
+Both are in one folder, which a single rename turns into the new incarnation's folder. So a node starts with
+both or with neither.
 """
 
 from collections.abc import Coroutine
@@ -21,7 +22,7 @@ from consensus.storage.history import HistoryFiles
 
 
 class RestoredHistory:
-    """Collects the chunks of one :class:`Parcel` at a time, and stores the parcel when it is whole."""
+    """Receives a backup's history in *parcels*, one at a time, and stores each once it is complete."""
 
     def __init__(self) -> None:
         self._id, self._received = "", bytearray()
@@ -45,9 +46,10 @@ class RestoredHistory:
 
 
 def _store(files: Files, folder: Path, topology: Topology, received: bytearray) -> dict[str, Slot]:
-    """Write a received parcel into ``folder``. The reply has the last slot that the history has dropped.
+    """Write a received part of a backup's history into ``folder``, and return the reply to the operator.
 
-    Old slots may be dropped to keep the limit ``history_bytes``. If a full disk drops any, this refuses.
+    The oldest slots may be dropped to stay within the limit ``history_bytes``, and the reply names the last
+    dropped slot. If slots would be dropped because the disk is full, this raises :class:`Refused`.
     """
     try:
         parcel = msgspec.msgpack.decode(received, type=Parcel)

@@ -1,8 +1,8 @@
-"""Bounds what tracing costs a node.
+"""Limits the time that a node spends on tracing.
 
-:mod:`consensus.core.tracing` decides what is traced. This module gives it the size of the sample, which
-follows the traffic (:class:`Sampler`). It also limits the rate of the events that no sample bounds: those of
-kept transactions (:class:`KeptLimit`), and of aborts, slow replies and the like (:class:`ClassLimits`).
+:mod:`consensus.core.tracing` decides what is traced. This module adapts the size of its sample to the traffic
+(:class:`Sampler`). It also limits the rate of the events that are traced outside the sample: those of kept
+transactions (:class:`KeptLimit`), and of aborts, slow replies and the like (:class:`ClassLimits`).
 """
 
 import math
@@ -34,7 +34,7 @@ def is_kept(tx: str) -> bool:
 
 
 def level_of(tx: str) -> int:
-    """The lowest level of the watchers that get the events of a traced transaction."""
+    """The trace level that a subscriber needs to get the events of ``tx``: 0 for a kept transaction."""
     return 0 if is_kept(tx) else SAMPLE_LEVEL
 
 

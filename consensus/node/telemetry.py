@@ -228,7 +228,7 @@ class Telemetry:
             dropped = 0
 
     def report_now(self, wire: Wire) -> None:
-        """Send what waits for the watcher on ``wire``, if there is one."""
+        """If ``wire`` has subscribed to telemetry, send its next report now instead of at its timer."""
         watcher = self._watchers.get(wire)
         if watcher is not None and watcher.timer is not None:
             watcher.timer.cancel()
@@ -364,9 +364,10 @@ class Telemetry:
         self._schedule_window_close()
 
     def _catch_up_window(self) -> None:
-        """Close the window if it has transactions that no measured reply announced, such as those of bulks.
+        """While no timer runs for the counting window, close the window if it has any traffic.
 
-        Otherwise they would pile up, and be counted as the traffic of the next window.
+        Normally a measured reply starts that timer, but bulks, for example, are not measured. Without this
+        check, their counts would pile up and be reported as the traffic of a later window.
         """
         if self._read_totals() == self._totals_at_window_start and not self.replies.turned_away:
             self._window_started_s = time.monotonic()
@@ -380,8 +381,8 @@ class Telemetry:
     def _close_window(self) -> None:
         """Record the counts of the window as an "agg" (aggregate) event, and start the next window.
 
-        If the only traffic was heartbeats, or any messages while the sample is thin, the window is extended
-        instead, up to ``IDLE_WINDOWS`` times its normal length.
+        A window without transactions is extended instead, up to ``IDLE_WINDOWS`` times its normal length, if
+        it has only heartbeats or if the watchers have asked for a reduced sample.
         """
         self._window_timer = None
         if self.level < 0:

@@ -1,8 +1,8 @@
-"""A busy leader sends each Accept at once only to a majority. The *spare* followers get several together.
+"""Lets a busy leader send each Accept promptly only to a majority, and in batches to the *spare* followers.
 
-That saves them most of their wake-ups and syncs, and the leader as many messages. To Paxos, it is only a
-delay on the network. The spare followers get their Accepts every ``commit_delay_ms``, or more often if
-``HEARTBEATS_MAX`` requires it.
+That saves the spare followers most of their wake-ups and syncs, and the leader as many messages. To Paxos, it
+is only a delay on the network. The spare followers get their Accepts every ``commit_delay_ms``, or more often
+if ``HEARTBEATS_MAX`` requires it.
 
 An Accept still goes to all followers at once if it is traced or exceeds 2 KiB, if the previous slot is not
 chosen yet, or if that slot was chosen before the leader's own disk had synced it.
