@@ -1,8 +1,10 @@
-"""Replaces a file in one step, so that neither a reader nor a killed writer sees half of it.
+"""Replaces a file in one step, so that a reader never sees half of it, even if the writer is killed.
 
-The caller names the *draft*, because its store must recognise those that a killed process leaves behind.
-Nothing here syncs. What must outlast a power cut uses ``supervisor.folder.write_durably``, or in a node
-``storage.files.Files.replace_file``, whose steps the tests' disks can forget.
+The content is first written to a temporary file, the *draft*. The caller chooses its name, so that it can
+recognise drafts that a killed process has left behind.
+
+Nothing here syncs. A file that must survive a power cut needs ``supervisor.folder.write_durably``, or in a
+node ``storage.files.Files.replace_file``, for which tests can simulate a power cut.
 """
 
 from collections.abc import Iterator

@@ -21,7 +21,10 @@ FREE_BYTES_MIN: Final = 16 << 20
 
 
 def lock(fd: int) -> None:
-    """Lock ``fd`` exclusively. Waits for a shared lock, since only :func:`is_locked` takes one, briefly.
+    """Lock ``fd`` exclusively.
+
+    If another process has only a shared lock, this waits, since only :func:`is_locked` takes one, and
+    briefly.
 
     Raises:
         BlockingIOError: another process holds the exclusive lock.
@@ -48,10 +51,11 @@ def is_locked(path: Path) -> bool:
 
 
 def is_stopped(folder: Path) -> bool:
-    """Whether ``folder`` holds a bank of this machine, and none of its nodes runs.
+    """Whether ``folder`` is the data folder of a local bank, and none of its nodes runs.
 
-    False for a folder that only names a bank, with the topology file and the secret. The supervisor's lock
-    is not enough: a copy that is starting holds it before it has ports of its own.
+    It is False for a folder that has only the topology file and the secret of a bank elsewhere. The nodes'
+    locks are tested, and not just the supervisor's: a copied bank that is starting holds that lock while its
+    topology still has the original's ports.
     """
     if not (folder / CREATED_FILE).exists() and not (folder / PID_FILE).exists():
         return False
@@ -59,7 +63,7 @@ def is_stopped(folder: Path) -> bool:
 
 
 def why_nodes_are_down(folder: Path) -> str:
-    """For a bank whose nodes are silent: what to tell the user if its supervisor runs, and otherwise ""."""
+    """A message for the user when no node answers although the supervisor runs; "" if it does not run."""
     if not is_locked(folder / PID_FILE):
         return ""
     down = f"the bank in {folder} runs, but all its nodes are down"
@@ -73,7 +77,7 @@ def is_disk_full(folder: Path) -> bool:
 
 
 class HeldFolder:
-    """An open data folder. It stays the same one when it is moved, or when a new folder takes its name."""
+    """Holds a data folder open, so that it is still found after a rename, or when another takes its name."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

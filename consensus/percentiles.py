@@ -1,4 +1,4 @@
-"""The rule for every percentile of measured values: the nearest rank, so each is a value that occurred."""
+"""Computes percentiles by the nearest-rank method, so that each is a value that was really measured."""
 
 import math
 from collections.abc import Sequence

@@ -66,8 +66,9 @@ async def _save(options: dict[str, Any]) -> int:
 
 
 async def _add_books(draft: Draft, options: dict[str, Any]) -> list[str]:
-    """Add the site's keys, references and paid files, and the shell's record of paid files, to a backup.
+    """Add to a backup the records that prevent paying twice, which the nodes do not hold.
 
+    These are the site's idempotency keys, references and paid files, and the shell's record of paid files.
     Returns a message for each part that is missing, since the balances are worth saving without it.
     """
     site, folder, gaps = target_bank.site(options), target_bank.folder_of(options), []

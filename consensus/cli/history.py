@@ -68,7 +68,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Exit status 1: no file was written or, with ``--status``, a node is filling or does not answer."""
+    """The exit status is 1 if no file was written.
+
+    With ``--status``, it is 1 if a node does not answer, or is still fetching missing parts of its history.
+    """
     return command.run(NAME, command.until_sigterm((_status if options["status"] else _export)(options)))
 
 

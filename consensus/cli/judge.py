@@ -188,7 +188,10 @@ async def _main(options: dict[str, Any], write_page: WritePage | None) -> int:
 
 
 class _Results:
-    """The files of ``--results``: ``path`` itself, or for a class one file for each program in it."""
+    """Writes the marks to the file ``path`` that ``--results`` names.
+
+    If a whole class of students is judged, ``path`` is a folder, and gets one file for each program.
+    """
 
     def __init__(self, path: Path | None, is_class: bool) -> None:
         self._path, self._is_class = path, is_class

@@ -98,7 +98,7 @@ async def _add_only_keys(admin: AdminClient, archive: Archive, books: _Books) ->
 
 
 class _Books:
-    """Restores what a backup holds beside the nodes' data: the site's records, and the shell's paid files.
+    """Restores the parts of a backup that the nodes do not hold: the site's and the shell's payment records.
 
     Errors are collected in ``failures``, since a site that is down must not prevent a restore.
     """

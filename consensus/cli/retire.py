@@ -48,8 +48,8 @@ async def _run(options: dict[str, Any]) -> int:
 def _record(path: Path, bank: Topology, cluster: ClusterId) -> None:
     """Record the retirement in the topology file ``path``. If that cannot be written, only warn.
 
-    The file only helps programs to find the bank, so the retirement stands without it.
-    The file gets no other retirement, since the machines of that cluster may still be needed.
+    The file only helps programs to find the bank, so the retirement stands without it. Other clusters are not
+    marked as retired in it, since their machines may still be needed.
     """
     try:
         listed = [

@@ -129,7 +129,11 @@ def _apply(options: dict[str, Any]) -> None:
 
 
 def _dedicate(folder: Path, namespace: str, *, is_deployed: bool, may_reuse: bool) -> None:
-    """Record where the folder's credentials go. A second bank with them could be mistaken for the first."""
+    """Record for which Kubernetes namespace the credentials in ``folder`` are used.
+
+    Two banks with the same credentials could be mistaken for each other. So using them for a second bank
+    raises UsageError, or prints a warning if it may be the same bank.
+    """
     server = _kubectl("config view --minify -o jsonpath={..cluster.server}")
     destination = f"{namespace} at {server}" if server else namespace
     path = folder / AUTHORITY / DESTINATION_FILE
@@ -157,7 +161,7 @@ def _dedicate(folder: Path, namespace: str, *, is_deployed: bool, may_reuse: boo
 
 
 def _read_values(paths: Sequence[Path]) -> Values:
-    """Later files override earlier ones, key by key."""
+    """Read the Helm chart's default values, then the files ``paths``. Later files override single keys."""
     merged: dict[str, Any] = {}
     for path in (project.folder() / "config" / "kubernetes" / "chart" / "values.yaml", *paths):
         try:
@@ -222,7 +226,10 @@ def _new_topology(values: Values) -> Topology:
 
 
 def _fitted(topology: Topology, values: Values) -> Topology:
-    """``topology`` with the clusters that ``values`` adds. No other change of its size is possible."""
+    """Extend ``topology`` to the number of clusters that the chart's ``values`` ask for.
+
+    Raises UsageError if the values change anything else about the bank's size.
+    """
     count = len(topology.clusters)
     for name, has, wanted in (
         ("nodesPerCluster", len(topology.clusters[0].nodes), values.nodes_per_cluster),

@@ -227,10 +227,10 @@ def _search_exhaustively(scope_name: str, as_json: bool, disabled_rule: str, lin
 
 
 def _search(scope: str, disabled_rule: str) -> tuple[Found, StepBefore | None]:
-    """Run the exhaustive search of ``scope``. Returns its result, and the step before a violation, if any.
+    """Run the exhaustive search of the model that ``scope`` names, and return its result.
 
-    That step is for a link to the site's board. It is None for the scopes that the board cannot show, such as
-    those of the abstract log and of seals.
+    If an invariant is violated, the state one step earlier is returned too, for a link to the site's board.
+    It is None for the models that the board cannot show, such as those of the abstract log and of seals.
     """
     if scope in seal_search.SCOPES:
         return seal_search.SealSearch(scope, _print_search_progress).run(), None

@@ -151,7 +151,7 @@ def select_sets(sets: list[TestSet], wanted: str) -> list[TestSet]:
 
 
 class AutoSizingBackend:
-    """The shell's back end on one bank at a time, of the size that the set needs.
+    """A back end for the shell that starts a new private bank whenever a test set needs another size.
 
     Methods that are not defined here are forwarded to the back end of the running bank.
     """
@@ -178,7 +178,10 @@ class AutoSizingBackend:
         return getattr(self._backend, name)
 
     async def prepare(self, test_set: TestSet) -> str:
-        """Start a bank of the set's size, unless it runs. Returns a note if that is not the chosen size."""
+        """Start a bank of the size that ``test_set`` needs, unless one of that size is running.
+
+        Returns a note for the user if this is not the size that they chose.
+        """
         size, size_note = bank_for(test_set, self._chosen_size)
         if size != self._running_size:
             await self._exit_stack.aclose()  # stops the previous bank

@@ -8,7 +8,7 @@ from consensus import project
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    """It has none."""
+    """This command has no arguments."""
 
 
 def main(options: dict[str, Any]) -> int:

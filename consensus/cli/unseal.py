@@ -1,6 +1,7 @@
 """Free the nodes that an interrupted reset or restore has sealed, and keep their data.
 
-It changes nothing once a node has begun anew. A running site does the same by itself.
+It changes nothing if a node has already carried out that reset or restore. A running site frees such nodes by
+itself.
 """
 
 import argparse
@@ -19,7 +20,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 1 if a seal stays, or if no node answers."""
+    """The exit status is 1 if a node stays sealed, or if no node answers."""
     return command.run("unseal", _unseal(options))
 
 

@@ -50,7 +50,7 @@ def merged(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
 
 
 def describe(ranges: Sequence[tuple[int, int]]) -> str:
-    """What was understood, such as ``12 accounts: 21, 30–40``."""
+    """Summarise parsed ``ranges`` for the user, as in ``12 accounts: 21, 30–40``."""
     count = sum(last - first + 1 for first, last in ranges)
     named = [str(first) if first == last else f"{first}–{last}" for first, last in ranges[:_NAMED_RANGES_MAX]]
     rest = ", …" if len(ranges) > _NAMED_RANGES_MAX else ""

@@ -22,7 +22,7 @@ SMALL_BYTES: Final = 1 << 20
 def is_due(workbook: IO[bytes]) -> bool:
     """Whether to read ``workbook`` in another process: it is large, and this is not the main thread.
 
-    A caller on the main thread is a command, or is that other process, and has nothing else to do.
+    Code on the main thread belongs to a command, or to that other process, so it delays no other work.
     """
     if threading.current_thread() is threading.main_thread():
         return False

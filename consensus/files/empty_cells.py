@@ -1,7 +1,8 @@
 """Takes long runs of empty rows and cells out of a sheet's XML, since parsing them would take seconds.
 
-A spreadsheet stores every cell that has a format, so a coloured column may add a million. Yet they cannot
-simply go: a row or cell without its own number (``r``) is the one after the previous.
+A spreadsheet stores every cell that has a format, so a coloured column may add a million empty cells. They
+cannot simply be deleted, because a row or cell without a number (the attribute ``r``) gets its position by
+counting on from the one before it. So each run is replaced by a placeholder.
 """
 
 import re

@@ -1,6 +1,6 @@
-"""Remarks on the columns that are not read: their statuses, currencies, references and amounts.
+"""Recognises statuses, currencies, references and amounts in the unused columns of a table of transfers.
 
-A replay only remarks on them. :mod:`.payable` decides what they mean for a payment.
+A replay only warns of such columns. For a payment, :mod:`.payable` decides what they mean.
 """
 
 import re
@@ -28,7 +28,7 @@ _NO_MONEY_TITLE: Final = re.compile(r"\b(?:date|day|month|year|period|hours|days
 
 
 def may_matter(title: str, cells: Collection[str]) -> bool:
-    """Whether a column with these cells, or first cells, may have statuses or currencies."""
+    """Whether the column ``title`` may hold statuses or currencies, judging by (some of) its ``cells``."""
     values = set(map(str.strip, cells))
     is_named = names_statuses(title) or words(title) == "state"
     return is_named or has_currencies(title, values) or any(map(is_status, values))

@@ -1,8 +1,9 @@
-"""Reads a legend: a comment or a title that says what the values of the bare rows below it are.
+"""Checks the *legend* of a file of transfers without a header: a comment or title that names its columns.
 
-Bare rows are paid as sender, receiver and amount. A legend never changes that, since it is free text, and
-can be misunderstood. But one that says otherwise refuses the file. So this module knows more names than a
-header may have, and must tell ``to from amount`` from prose such as ``amount to pay from March``.
+The rows of such a file are paid as sender, receiver and amount. A legend never changes that order, since it
+is free text and could be misunderstood. But if it states another order, the file is refused. So this module
+knows more column names than a header may use, and must tell ``to from amount`` from prose such as ``amount to
+pay from March``.
 """
 
 import re
@@ -119,7 +120,10 @@ def _misplaces_a_numbered_column(text: str) -> bool:
 
 
 def _lists_of_headings(phrase: str) -> Iterator[list[Role]]:
-    """The parts of a phrase between commas and the like, or its words, or each run of known words in it."""
+    """Yield the ways to read ``phrase`` as a list of column headings, each as the roles of its headings.
+
+    It is split at commas and similar marks, then at spaces, and last into runs of known words.
+    """
     parts = [part for part in _BETWEEN_HEADINGS.split(phrase) if _WORD.search(part)]
     roles = [_role_of_part(part, is_third=place == 2) for place, part in enumerate(parts)]
     is_all_known = len(roles) >= len(PLAIN_ORDER) and "unknown" not in roles

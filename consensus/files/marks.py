@@ -1,10 +1,8 @@
-"""Decides which columns beside sender, receiver and amount may stop a row from being paid.
+"""Recognises the columns of a table, such as "Status" or "Approved", that may say not to pay a row.
 
-It also says what the values of such a column mean.
-
-No list of words is complete, so none decides alone that a row is paid. A value that is not understood stands
-for itself, and the user is asked as soon as rows differ. A missing word thus costs a question. It can cost
-money only if every row has that word.
+It also interprets their values. No list of words is complete, so an unknown value means neither "pay" nor
+"stop". Instead, the user is asked whenever the rows have different values. A word that this module lacks
+therefore only causes a question. It can cause a wrong payment only if every row has that word.
 """
 
 import re
@@ -109,9 +107,10 @@ def has_currencies(title: str, values: Collection[str]) -> bool:
 
 
 def meanings(header: Sequence[str], place: int, cells: Sequence[str]) -> dict[str, str]:
-    """What each value of a column means: ``PAY``, ``STOP``, or a text that equal values share.
+    """Map each value in the column ``place`` to its meaning for payment: ``PAY``, ``STOP``, or another text.
 
-    The result is empty if the column can hold neither statuses, nor approvals, nor currencies.
+    Values that are not understood map to the same text if they are equivalent. The result is empty if the
+    column holds neither statuses, nor approvals, nor currencies.
     """
     name, values = words(header[place]), Counter(filter(None, cells))
     if not values or (is_only_own(name, values) and set(values) != {"invalid"}):  # which anybody may write
@@ -173,7 +172,7 @@ def _stops(text: str) -> bool:
 
 
 def _is_question_to_stop(name: str, among: str = _HALTED) -> bool:
-    """Whether a yes under this title stops a row, as under "Paid?", but not under "Paid leave"."""
+    """Whether "yes" in the column ``name`` means not to pay the row: true of "Paid?", not of "Paid leave"."""
     return bool(re.fullmatch(among, _point_of(name)) or _FORBIDDEN.search(name))
 
 
@@ -182,7 +181,10 @@ def _point_of(name: str) -> str:
 
 
 def is_own(title: str, values: Collection[str]) -> bool:
-    """Whether this may be the status column that the site adds to a bulk's download, even if renamed."""
+    """Whether a column may be the status column that the site itself adds when a paid bulk is downloaded.
+
+    If it was renamed, it is recognised by its ``values``.
+    """
     name, statuses = normalise(title), {value.lower() for value in values} - {""}
     is_renamed = "committed" in statuses and statuses <= _OWN_STATUSES and not _TEXT_TITLE.search(name)
     return is_renamed or name in map(normalise, OWN_TITLES)

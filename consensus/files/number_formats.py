@@ -48,7 +48,10 @@ def section_for(code: str, value: object) -> str:
 
 @lru_cache(maxsize=256)
 def shows_the_number(section: str) -> bool:
-    """Whether a whole number keeps its digits, its size and its sign under this part of a format."""
+    """Whether this section of a spreadsheet's number format shows a whole number as it is.
+
+    It does not if it hides or scales the digits, or changes the sign.
+    """
     tokens = _TOKEN.findall(section)
     if len(section) > _CHARS_MAX or any(map(_ALTERING.fullmatch, tokens)):
         return False

@@ -1,4 +1,4 @@
-"""What a site keeps of a file that it pays, and that file again with a status for each row."""
+"""Stores an uploaded file of transfers for the site, and returns it with a payment status for each row."""
 
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -39,7 +39,7 @@ class Sheet(msgspec.Struct):
         return sorted(range(len(self.header)), key=lambda place: (place not in self.places, is_other[place]))
 
     def shown_columns(self) -> list[tuple[str, str]]:
-        """Each column's title, and what it was read as, if at all."""
+        """The title of each column, with the field that was read from it: "from", "to", "amount", or ""."""
         roles = dict(zip(self.places, ("from", "to", "amount"), strict=True))
         return [(self.header[place], roles.get(place, "")) for place in self.shown_places()]
 
@@ -49,7 +49,11 @@ class _Remarks(msgspec.Struct):
 
 
 def decode(stored: bytes | None, columns: Iterable[Sequence[int]]) -> Sheet:
-    """Decode a stored sheet. Transfers that came without a file get a sheet of their three ``columns``."""
+    """Decode the stored form of an uploaded file.
+
+    If the transfers came without a file, ``stored`` is None, and a table is built from their three
+    ``columns``.
+    """
     return of_columns(columns) if stored is None else msgspec.msgpack.decode(stored, type=Sheet)
 
 
@@ -58,9 +62,9 @@ def remarks_of(stored: bytes | None) -> list[str]:
 
 
 def of_table(table: TransferTable, decision: Decision, source: bytes) -> Sheet:
-    """The sheet with the rows of ``table`` that ``decision`` selects.
+    """Build the stored form of an uploaded ``table``, with the rows that ``decision`` selects for payment.
 
-    A column of earlier statuses is left out, since the result has the new ones.
+    A status column from an earlier download is left out, since the new statuses will replace it.
     """
     titles = table.header or [""] * table.places[0] + _PLAIN_HEADER
     rows = [table.rows[index] for index in decision.rows]

@@ -1,8 +1,9 @@
-"""Decides which rows of a table may be paid. The page, REST and the shell's ``load`` all ask here.
+"""Decides which rows of a table of transfers may be paid, for the site and for the shell's ``load``.
 
-Rows that the download of a bulk marks as committed or unknown are never paid. Where a further column casts
-doubt on the rest, nothing is paid until the user has made a :class:`Choice`. What has no cell of its own,
-such as being struck out or a copy, becomes a further column too: its cells give the cause, or are empty.
+A table that was downloaded from the site has a status column, and its rows marked committed or unknown are
+never paid. If another column casts doubt on some rows, for example by saying "cancelled", nothing is paid
+until the user has made a :class:`Choice`. Rows that are struck out or are duplicates are handled in the same
+way, through an added column that names the cause.
 """
 
 from collections import Counter, defaultdict
@@ -20,9 +21,10 @@ _LOOKS: Final = "hidden or struck out"
 
 
 class Choice(NamedTuple):
-    """A row must have one of the values that ``where`` gives for a column, in each column that it names.
+    """The user's choice of which rows of a table to pay.
 
-    With ``all_rows``, nothing is asked about the rows that are left.
+    ``where`` has conditions like ``Status=approved``. For each column that they name, a row must have one of
+    the given values. With ``all_rows``, the remaining rows are paid without any further question.
     """
 
     where: tuple[str, ...] = ()
@@ -31,9 +33,9 @@ class Choice(NamedTuple):
 
 
 class Offer(NamedTuple):
-    """A possible answer to a :class:`Question`.
+    """One answer that the user can give when asked which rows of a table to pay (:class:`Question`).
 
-    It selects ``size`` rows for payment. ``is_risky`` says that these include the rows in doubt.
+    It selects ``size`` rows. ``is_risky`` says that these include the rows that caused the question.
     """
 
     label: str
@@ -43,10 +45,10 @@ class Offer(NamedTuple):
 
 
 class Question(NamedTuple):
-    """A doubt that the user must settle before a table is paid.
+    """A question that the user must answer before a table is paid, because some rows may not be meant for it.
 
-    ``line`` is the first line that raises the doubt, and ``title`` names the column. The last offer is to pay
-    all rows. Any other offers divide the rows among them.
+    ``line`` is the first such row, and ``title`` names the column that suggests it. ``offers`` are the
+    possible answers. The last is to pay all rows, and each of the others selects a separate part of them.
     """
 
     cause: str
@@ -55,7 +57,10 @@ class Question(NamedTuple):
     title: str | None = None
 
     def answer(self, numbers: list[str]) -> Choice | None:
-        """The choice that leaves the rows of these offers, which count from 0."""
+        """Turn the answers that the user has ticked into a choice of rows; None if none was ticked.
+
+        ``numbers`` are indexes into ``offers``, as text.
+        """
         choices = [offer.choice for number, offer in enumerate(self.offers) if str(number) in numbers]
         where = dict.fromkeys(text for choice in choices for text in choice.where)
         return choices[0]._replace(where=tuple(where)) if choices else None
@@ -78,10 +83,9 @@ class Question(NamedTuple):
 
 
 class Decision(NamedTuple):
-    """Which rows of a table to pay.
+    """Which rows of a table to pay, unless the user must first answer a ``question``.
 
-    ``rows`` has their indexes, and holds only if there is no ``question``. The rows in ``paid_before`` are
-    left out of it.
+    ``rows`` has their indexes. It leaves out ``paid_before``, the rows marked as committed or unknown.
     """
 
     rows: list[int]
@@ -91,7 +95,10 @@ class Decision(NamedTuple):
 
 
 def decide(table: TransferTable, choice: Choice) -> Decision:
-    """Raises TableError if the choice leaves no row, or leaves one whose amount cannot be read."""
+    """Decide which rows of ``table`` to pay under the user's ``choice``, or what to ask the user first.
+
+    Raises TableError if no row is left to pay, or if the amount of a chosen row cannot be read.
+    """
     titles, columns = _columns_of(table)
     further = [place for place in range(len(titles)) if place not in table.places]
     own = (columns[place] for place in further if marks.is_own(titles[place], set(columns[place])))

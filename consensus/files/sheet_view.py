@@ -1,4 +1,4 @@
-"""How a workbook's sheet presents its cells: their formats, and what it keeps from sight."""
+"""Finds out how a spreadsheet displays its cells: their number formats, and which of them are hidden."""
 
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
@@ -15,7 +15,10 @@ _BLACK: Final = "000000"
 
 
 class Look(NamedTuple):
-    """The part of its number format that applies to a cell, and what its font does to it."""
+    """How one cell is displayed: the section of its number format that applies, and what its font does.
+
+    The font may strike the value out, or make it invisible.
+    """
 
     format: str = GENERAL
     is_invisible: bool = False
@@ -33,10 +36,11 @@ class Area(NamedTuple):
 
 
 class View:
-    """The areas are known once the sheet has been read to its end.
+    """Collects how one sheet of a workbook is displayed: its cell styles, hidden columns and links.
 
     Attributes:
-        covered: the cells that lie under a merged cell, or that a conditional format may disguise.
+        covered: the cells that lie under a merged cell, or that a conditional format may disguise. They are
+            known only once the sheet has been read to its end.
     """
 
     def __init__(self, sheet: Any = None) -> None:
@@ -70,7 +74,7 @@ class View:
         return look if look.format == GENERAL else look._replace(format=section_for(look.format, value))
 
     def links(self) -> dict[tuple[int, int], str]:
-        """The target of each link, by the row and the place of its first cell."""
+        """The target of each hyperlink in the sheet, by the row and the column of the link's first cell."""
         from openpyxl.packaging.relationship import get_dependents, get_rels_path
         from openpyxl.worksheet.cell_range import CellRange
 
@@ -143,7 +147,10 @@ def _style(sheet: Any, style_id: int) -> Look:
 
 
 def _colour(colour: Any, default: str) -> str:
-    """A text that is equal for equal colours. The first two of a theme are taken for white and black."""
+    """Convert an openpyxl colour to a string, so that two colours can be compared.
+
+    The first two colours of a theme are assumed to be white and black.
+    """
     from openpyxl.styles.colors import COLOR_INDEX
 
     if colour is None or colour.type == "auto":

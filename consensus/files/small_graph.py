@@ -1,9 +1,11 @@
-"""A hypergraph in two clusters that is small enough to partition by hand, and how a link writes it.
+"""A hypergraph that is small enough to split in two by hand, and its notation in a URL.
 
-``nets=A-B,B-C-Dx5`` lists the nets by their vertices and weight, where 1 may stand for A, 2 for B, and so on.
-Small letters, other dashes and the weight as the page prints it, ``B–C–D (5)``, mean the same.
-``sides=0011`` says where each vertex starts, and ``limit=3`` how many vertices a side may hold.
-Without ``sides``, the first half of the vertices starts on side 0.
+``nets=A-B,B-C-Dx5`` lists the nets (hyperedges): one joins A and B, and one of weight 5 joins B, C and D.
+Vertices may also be small letters, or numbers (1 for A). Other dashes are accepted, and so is a weight as the
+page prints it: ``B–C–D (5)``.
+
+``sides=0011`` says on which side each vertex starts; by default, the first half starts on side 0. ``limit=3``
+says how many vertices a side may hold.
 """
 
 import re
@@ -29,9 +31,10 @@ class Net(msgspec.Struct):
 
 
 class SmallGraph(msgspec.Struct):
-    """Each vertex lies on side 0 or 1. A graph that cannot be stepped raises ValueError.
+    """A small hypergraph with each vertex on side 0 or 1. An invalid or too large graph raises ValueError.
 
-    ``limit`` is the most vertices on one side. By default it is the least that lets a vertex move.
+    ``limit`` is the maximum number of vertices on one side. By default it is the lowest limit under which a
+    vertex can still change sides.
     """
 
     sides: list[int]

@@ -39,9 +39,9 @@ _COMMENT_LINE: Final = re.compile(r"^(?:#+|//) +\w.*", re.MULTILINE)
 
 
 class QuoteError(ValueError):
-    """A quoted cell in the row of ``line`` takes in the rows below it.
+    """A quote that opens a cell in ``line`` is not properly closed, so the cell would swallow later rows.
 
-    ``is_open`` says that the text ends inside the cell, so that more text may close it.
+    ``is_open`` says that the text ends inside the cell, so that more text might still close it.
     """
 
     def __init__(self, line: int, *, is_open: bool) -> None:
@@ -67,11 +67,12 @@ def find_header[Row](
 def find_separator(
     text: str, rank_with: Callable[[str], Rank], others: Sequence[str] = ()
 ) -> tuple[str, int]:
-    """The separator, and the offset of the first row: 0, or that after a first line like ``sep=;``.
+    """Detect the separator of a CSV text. Also returns the offset at which its first row begins.
 
-    Without such a line, the separator that gives the best header wins, since memos and links are full of
-    commas. Next counts how many lines it splits into three cells, outside quotes, brackets and comments, and
-    then how frequent it is. The ``others`` can win only by their header.
+    A first line like ``sep=;`` states the separator, and is skipped. Otherwise the separator that gives the
+    best header wins, since memos and links are full of commas. A tie goes to the one that splits more lines
+    into three or more cells, outside quotes, brackets and comments, and then to the more frequent one. The
+    extra candidates in ``others`` can win only by their header.
     """
     if stated := _STATED.match(text):
         return stated[1], stated.end()

@@ -5,7 +5,7 @@ from typing import Any
 
 
 def render(template: Path, /, **context: Any) -> str:
-    """Values are escaped as HTML, and printing a missing one is an error."""
+    """Render a Jinja ``template``. Values are escaped as HTML, and printing an undefined one is an error."""
     import jinja2  # here, so that a command that writes no report does not wait for it
 
     environment = jinja2.Environment(

@@ -31,7 +31,7 @@ class Decoded(NamedTuple):
     encoding: str
 
     def advice_on(self, line: int) -> str:
-        """The end of a message that refuses this line, if the cause may be a wrong code page."""
+        """Advice on encodings to append to an error about ``line``; "" if the encoding is not at fault."""
         is_ascii = "".join(self.text.split("\n")[line - 1 : line]).isascii()
         return NOT_UTF8 if is_guess(self.encoding) and not is_ascii else ""
 
@@ -63,7 +63,10 @@ def is_guess(encoding: str) -> bool:
 
 
 def plain_forms(text: str) -> str:
-    """NFKC, which makes "１２" "12". But "5³" stays: it is not 53, and may be "5ł" in another code page."""
+    """Normalise unusual Unicode forms (NFKC), so that "１２" becomes "12".
+
+    Latin-1 characters stay as they are: "5³" is not 53, and may be a misread "5ł" from another code page.
+    """
     return _BEYOND_LATIN1.sub(lambda run: unicodedata.normalize("NFKC", run[0]), text)
 
 
@@ -86,7 +89,10 @@ def read_text(source: Path | IO[bytes], bytes_max: int) -> Decoded:
 
 @contextmanager
 def open_text(source: Path | IO[bytes], bytes_max: float, errors: str = "strict") -> Iterator[TextIO]:
-    """As :func:`read_text`, but in pieces. ``errors`` handles bytes that do not fit the beginning."""
+    """Open a file, packed or not, as a stream of text. Its encoding is detected from its beginning.
+
+    ``errors`` says how to handle later bytes that do not fit that encoding, as in :func:`open`.
+    """
     with kinds.unpacked(source) as content:
         start = content.read(BEGINNING_BYTES)
         for _ in range(kinds.START_BYTES):
@@ -102,7 +108,10 @@ def open_text(source: Path | IO[bytes], bytes_max: float, errors: str = "strict"
 
 
 class _Rejoined(io.RawIOBase):
-    """The beginning that has been read already, and then the rest. A pipe cannot be read twice."""
+    """A stream of the bytes ``start``, which were already read from a file, followed by the file's ``rest``.
+
+    It replaces seeking back to the beginning, which a pipe does not allow.
+    """
 
     def __init__(self, start: bytes, rest: IO[bytes], bytes_max: float) -> None:
         self._start, self._rest, self._bytes_max, self._count = io.BytesIO(start), rest, bytes_max, 0

@@ -1,8 +1,9 @@
-"""Finds a row of totals among transfers. A spreadsheet also sums the accounts, so such a row could be paid.
+"""Finds a spreadsheet's row of totals among the transfers of a table, so that it is not paid.
 
-Numbers may be sums by chance, and a memo may say "total". A row counts only if it sums the others and also
-looks unlike them. An optional column often makes a row look unlike the others, so a row without a label
-needs sums that chance rarely gives.
+A spreadsheet also sums the columns of account numbers, so such a row can look like a valid transfer. But a
+real transfer may equal a sum by chance, or have "total" in its memo. So a row counts only if it sums the
+others and also looks different from them. An optional column often makes a row look different, so a row
+without a label such as "Total" must also have sums that are unlikely to be chance.
 """
 
 import math
@@ -59,7 +60,7 @@ def _sums_among(amounts: Sequence[int]) -> Iterator[tuple[int, slice]]:
 
 
 def _odds_against(amounts: Sequence[int], accounts: list[tuple[int, Sequence[int]]]) -> int:
-    """Estimate the odds against a real transfer having a row's sums by chance.
+    """Estimate how unlikely it is, as n in "n to 1", that a real transfer equals these sums by chance.
 
     The row's amount is the sum of ``amounts``. For the sender and the receiver, ``accounts`` has the row's
     own account and those of the summed rows.
@@ -79,8 +80,9 @@ def _odds_against(amounts: Sequence[int], accounts: list[tuple[int, Sequence[int
 def _is_total(cells: list[list[str]], accounts: list[tuple[int, Sequence[int]]], *, is_rare: bool) -> bool:
     """Whether a row whose amount is the sum of other rows is a row of totals.
 
-    Each list of ``cells`` is a further column, with that row's cell first. The more of the row's numbers can
-    be derived from the other rows, the less it must differ from them to count as a total.
+    ``cells`` has a list for each column other than sender, receiver and amount, with that row's cell first.
+    The row must look different from the others there, for example by a label. Less difference is required if
+    its account numbers are sums too.
     """
     sums_accounts = all(own == sum(others) and len(others) > 1 for own, others in accounts)
     has_no_new_account = all(own in (sum(others), len(others), *others) for own, others in accounts)

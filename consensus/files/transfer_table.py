@@ -41,10 +41,10 @@ _PIECE_OF_NUMBER: Final = re.compile(r"\d+(\.\d+)?")
 
 
 class TableError(ValueError):
-    """A file is refused. Without a ``line``, the message goes on from the file's name: "is a PDF".
+    """A file of transfers is refused. Without a ``line``, the message is to follow its name, as "is a PDF".
 
-    ``is_of_transfers`` says that its header or its first row shows the file to be a table of transfers.
-    ``place`` is the index of the faulty cell in its row, if one is at fault.
+    ``is_of_transfers`` says that the file's header or first row shows that it was meant as a table of
+    transfers. ``place`` is the index of the faulty cell in its row, if one is at fault.
     """
 
     def __init__(self, cause: str, line: int | None = None, place: int | None = None) -> None:
@@ -61,12 +61,12 @@ class TransferTable:
         lines: the line on which each transfer begins, or its row in a workbook.
         header: the titles of the columns; empty if the file has none.
         rows: the cells of each transfer as they are written, one for each column.
-        places: the columns of sender, receiver and amount.
+        places: the indexes of the columns of sender, receiver and amount.
         titles: the rows above the header, or the comments above a table without one.
-        header_line: 0 if there is no header.
-        currencies: that of each amount, from its text or its format; "" if it shows none.
-        looks: for each row, what a sheet hides of it, or that it is struck out; else "".
-        faults: by index, why an amount cannot be read. It is then 0.
+        header_line: the line number of the header; 0 if there is none.
+        currencies: the currency of each amount, from its text or its format; "" if it shows none.
+        looks: for each row, a note if the workbook hides any of it or strikes it out; else "".
+        faults: for the index of each amount that cannot be read, the reason. Such an amount is stored as 0.
     """
 
     senders: list[int]
@@ -90,10 +90,13 @@ class TransferTable:
 
 
 def read(data: bytes, rows_max: int, *, allows_letters: bool = False, is_whole: bool = True) -> TransferTable:
-    """A header names the columns, and others are then ignored. Without one, there are just these three.
+    """Parse ``data``, the content of a CSV file or a workbook, as a table of transfers.
 
-    ``allows_letters`` lets accounts be letters, as in test sets. Unless the file ``is_whole``, rows are yet
-    to be chosen from it, so its amounts may have ``faults`` and several currencies.
+    A header must name the columns of sender, receiver and amount, and other columns are ignored. A file
+    without a header must have just these three. ``allows_letters`` lets accounts be letters, as in test sets.
+
+    Pass ``is_whole=False`` if only some rows will be paid. Unreadable amounts and mixed currencies are then
+    recorded in the result, and do not refuse the file.
 
     Raises:
         TableError: the file cannot be read, is ambiguous, or does not have 1 to ``rows_max`` transfers.
@@ -180,7 +183,7 @@ def _text_rows(text: str) -> tuple[Iterator[Row], str]:
 
 
 def rank_of_header(text: str, separator: str) -> Rank:
-    """Whether, with this separator, a header stands right above a transfer."""
+    """Score a candidate ``separator``: ``(1,)`` if it yields a header right above a transfer, else ``()``."""
     lines = text[: tables.SAMPLE_CHARACTERS].split("\n")
     rows = (cells for cells, _ in tables.read_rows(lines, separator) if any(map(str.strip, cells)))
     pairs = itertools.pairwise(rows)
@@ -188,7 +191,10 @@ def rank_of_header(text: str, separator: str) -> Rank:
 
 
 def _split_at_spaces(rows: list[Row], separator: str) -> list[Row]:
-    """Rows like ``1 2 5`` get three cells. No other number of values will do, since 1 200 may be one."""
+    """If the rows are typed with spaces, like ``1 2 5``, split each into its three cells.
+
+    A row with another number of values is refused, since ``1 200`` might be one number or two.
+    """
 
     def split(row: Row) -> Row:
         if _is_comment(row):
@@ -227,7 +233,11 @@ def _filled_width(cells: Sequence[str]) -> int:
 def _check_shape(
     body: list[Row], header: list[str], places: tuple[int, int, int], width: int, separator: str
 ) -> None:
-    """Refuse rows that hold further rows, or whose cells may have shifted, as by 1,200 without quotes."""
+    """Refuse rows that were not split as their author meant.
+
+    Stray quotes may have joined several rows into one cell, or a value like 1,200 without quotes may have
+    shifted the cells after it.
+    """
     after_amount = places[2] + 1
     for line, cells, *_ in body:
         if separator and "\n" in (text := separator.join(cells)):
@@ -258,7 +268,10 @@ def _check_shape(
 
 
 class _Layout(NamedTuple):
-    """``places`` are the columns of sender, receiver and amount."""
+    """A table divided into its title rows, its header, and its rows of data.
+
+    ``places`` has the indexes of the columns of sender, receiver and amount.
+    """
 
     titles: list[Row]
     header: Row | None
@@ -350,7 +363,10 @@ def _may_be_transfer(cells: list[str]) -> bool:
 
 
 def _is_mistyped_transfer(row: Row) -> bool:
-    """A first row with three cells is no header if one is a number, and none is the name of a column."""
+    """Whether a file's first row is a transfer with a typing error, and not a header.
+
+    It is if it has three cells, of which at least one is a number, and none is a known column name.
+    """
     return (
         _filled_count(row) == len(_FIELDS) and any(map(_is_number, row.cells)) and not _field_count(row.cells)
     )
@@ -481,7 +497,7 @@ def make_numbers_readable(rows: list[list[str]], places: tuple[int, int, int]) -
 
 
 def _mark_among(texts: Iterable[str]) -> str:
-    """The one decimal mark that a file's numbers prove it to have, if any."""
+    """Deduce from the numbers in ``texts`` whether the decimal mark is "." or ","; "" if that is unclear."""
     marks = set()
     for match in filter(None, map(_NUMBER.fullmatch, {text for text in texts if not text.isdecimal()})):
         with suppress(RowError):  # 1,200 proves nothing

@@ -18,7 +18,7 @@ class Where(NamedTuple):
 
     @classmethod
     def of(cls, text: str, names: Sequence[str], file: str) -> Where:
-        """Raises ValueError unless ``text`` names one of the columns ``names``."""
+        """Parse ``text`` as ``COLUMN=VALUE``. Raises ValueError unless the column is one of ``names``."""
         name, has_value, value = map(str.strip, text.partition("="))
         index = find_column(names, name) if name and has_value else None
         if index is None:

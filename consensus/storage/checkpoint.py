@@ -4,7 +4,8 @@ Other programs may open the file with ``sqlite3`` while the node runs (see :mod:
 SQLite's setting ``synchronous=FULL`` makes the commit durable. The node's connection is open only while a
 checkpoint is written. Closing it merges SQLite's write-ahead log into the file.
 
-The event loop reads a capture's rows in pieces, and a thread writes each piece to the file.
+A *capture* is a snapshot of the state in memory. The event loop reads its rows in pieces, and a thread writes
+each piece to the file.
 """
 
 import logging
@@ -56,7 +57,7 @@ class CheckpointDamaged(Exception):
 
 
 class CheckpointWriter:
-    """Writes one capture at a time on a thread. The public methods and the callbacks run on the event loop.
+    """Writes one checkpoint at a time, on a thread. The public methods and callbacks run on the event loop.
 
     Args:
         path: the SQLite file; created if it does not exist.
@@ -87,7 +88,7 @@ class CheckpointWriter:
         return self._capture is not None
 
     def begin(self, capture: Capture, first: Callable[[], object] = lambda: None) -> None:
-        """Start to write ``capture`` on a thread. The thread calls ``first`` before it writes."""
+        """Start to write ``capture``, a snapshot of the state, on a thread that first calls ``first``."""
         assert self._capture is None, "one checkpoint at a time"
         self._capture = capture
         self._pieces = SimpleQueue()

@@ -138,11 +138,12 @@ class NodeFolder:
                 the node has lost all its data.
             life: how many times this node has been replaced, according to the topology. A replacement
                 begins with an empty folder, as a learner.
-            topology: that of the node's file. Its shape is compared with the label, and recorded.
+            topology: the node's configuration. It is checked against the folder's label, and recorded there.
 
         Raises:
             StorageError: the disk fails.
-            WrongFolder: the data are of another shape, a newer release or two times. They were not changed.
+            WrongFolder: the data are for another topology or a newer release, or are a mixture of older and
+                newer copies. They were not changed.
             FolderOutdated: the folder is left over from before the node was replaced.
         """
         try:
@@ -178,7 +179,10 @@ class NodeFolder:
         return placeholder._replace(loss="the node's folder is missing")
 
     def _sync_names(self, incarnations: list[int]) -> None:
-        """Sync the folders, since a killed process may have left new names that a power cut would undo."""
+        """Sync the node's folders, since a killed process may have created or renamed files without syncing.
+
+        A power cut could otherwise undo those changes after this process has relied on them.
+        """
         if not incarnations:
             self.files.sync_name(self.path)
         active = self._incarnation_folder(max(incarnations, default=UNKNOWN_INCARNATION))
@@ -186,9 +190,10 @@ class NodeFolder:
             self.files.sync_folder(folder)
 
     def _record_shape(self, topology: Topology, has_data: bool) -> None:
-        """Check the topology's shape against the label, and store the shape in the label.
+        """Check that the folder's data belong to ``topology``, and record that topology in the label.
 
-        The feature level is stored with it, so that older releases are stopped before this one writes data.
+        This release's feature level is recorded too, before any data are written. An older release, which
+        could misread those data, then refuses the folder.
         """
         changed = difference(self.label.shape, shape_of(topology))
         if changed and has_data:
@@ -266,8 +271,9 @@ class NodeFolder:
             learner: whether to start as a learner. That is necessary if the node may have voted in this
                 incarnation before and lost the record of its votes.
             lives: how many times each member has been replaced. These counts survive a reset.
-            id: that of the command. A voter begins with the state that was uploaded under it, if any was.
-            clusters: the list with which it begins.
+            id: the id of the reset or restore. If a state was uploaded under this id, a node that is no
+                learner begins with that state.
+            clusters: the bank's list of clusters at the start of the incarnation.
 
         Raises:
             StorageError: the disk fails.
@@ -303,9 +309,9 @@ class NodeFolder:
         return opened_incarnation
 
     def restore(self, id: str, rows: list[Row]) -> None:
-        """Durably store the uploaded state with which the command ``id`` will begin an incarnation.
+        """Durably store ``rows``, the state from a backup, until the restore ``id`` begins its incarnation.
 
-        Earlier uploads are removed, unless the node has a seal for them.
+        States that earlier restores have uploaded are removed, unless such a restore has sealed this node.
 
         Raises:
             StorageError: the disk fails.
@@ -327,7 +333,7 @@ class NodeFolder:
         return self.upload_folder(id).exists()
 
     def discard_uploads(self) -> None:
-        """Free the room that an abandoned restore has taken. An upload with a seal stays."""
+        """Delete the states that abandoned restores have uploaded, unless the restore sealed this node."""
         try:
             self._remove_restored_folders()
         except OSError as error:
@@ -337,9 +343,10 @@ class NodeFolder:
         return self.path / f"restored-{id}"
 
     def _remove_restored_folders(self) -> None:
-        """Remove the uploaded states for which the node has no seal.
+        """Remove the states that restores have uploaded, except for a restore that has sealed this node.
 
-        Each is first renamed durably, since a folder that a crash left half deleted would pass for a state.
+        Each folder is first renamed durably. Otherwise a crash could leave it half deleted, and it would
+        later be taken for a whole state.
         """
         discarded = self.path / "restored.new"
         if discarded.exists():

@@ -153,7 +153,10 @@ def encode_record(record: Record, seed: int) -> bytes:
 
 
 def marked(records: bytes) -> bytes:
-    """Mark the first of these encoded records."""
+    """Flag the first of these encoded records as the start of a write, by inverting its checksum.
+
+    The flag tells recovery that all bytes before that record had been synced.
+    """
     length_word, crc = _RECORD_PREFIX.unpack_from(records)
     return _RECORD_PREFIX.pack(length_word, crc ^ _MARK) + memoryview(records)[_RECORD_PREFIX.size :]
 

@@ -1,18 +1,18 @@
-"""The files of a node's history. They are never changed, and the oldest make room for new ones.
+"""Stores a node's history of transfers in immutable files. The oldest are deleted to make room for new ones.
 
 Layout, in the folder of an incarnation::
 
-    history/<first>-<last>.blocks   the blocks of these slots; see history_file.py
-    history/<first>-<last>.aside    the same, but perhaps of another log; see ``HistoryFiles.begin``
-    history.marks                   the ``Marks``
+    history/<first>-<last>.blocks   the transfers of these slots, in blocks; see history_file.py
+    history/<first>-<last>.aside    the same, but perhaps undone since; see ``HistoryFiles.begin``
+    history.marks                   metadata; see ``Marks``
     history.floor-<bytes>           see history_room.py
     history-<id>/, history-<id>.marks   the same for a retired cluster
 
-*Excuses* say why slots are missing: for each cause, the last slot that it explains. The *bound* is how
-much of the disk the history may take (``history_room.py``).
+*Excuses* say why slots are missing: for each cause, the last slot that it explains. The *bound* is how much
+of the disk the history may take (``history_room.py``).
 
-A failing disk stops nothing here: ``trouble`` says what has happened, and the slots become a gap.
-Only ``__init__`` and ``begin`` are for the event loop; the other methods are for threads.
+A disk error here does not stop the node: ``trouble`` says what has happened, and the slots become a gap. Only
+``__init__`` and ``begin`` run on the event loop; the other methods run on threads.
 """
 
 import logging
@@ -52,10 +52,11 @@ class Unreadable(Exception):
 
 
 class Marks(msgspec.Struct, frozen=True):
-    """What a history stores beside its blocks. ``dropped`` is the last slot that was dropped for room.
+    """The metadata of a node's history, which are stored beside its files of transfers.
 
-    ``prepared_bulks`` has the transfers of the bulks that were undecided when the newest file was written.
-    ``written`` is the last slot that the files had then. Release 0.7 wrote neither that nor ``times``.
+    ``dropped`` is the last slot that was deleted to save space. ``prepared_bulks`` has the transfers of the
+    bulks that were undecided when the newest file was written, and ``written`` is the last slot that the
+    files had then. Release 0.7 stored neither ``written`` nor ``times``.
     """
 
     excuses: Excuses = {}
@@ -74,10 +75,12 @@ def make_room_for_start(files: Files, topology: Topology, incarnation: Path) -> 
 
 
 class HistoryFiles:
-    """The files of one history. Attributes are replaced and never changed, so any thread may read them.
+    """The files of one cluster's history. Any thread may read the attributes, as they are never mutated.
 
-    A new history begins with ``first_excuses``. With ``is_in_use``, ``files`` asks this history to make room
-    from now on. ``retired`` is the retired cluster whose history this is, or 0 for the node's own cluster.
+    Args:
+        first_excuses: for a new history, the reasons why earlier slots are missing.
+        is_in_use: whether ``files`` may from now on ask this history to free disk space for other writes.
+        retired: the retired cluster whose history this is, or 0 for the node's own cluster.
     """
 
     def __init__(
@@ -152,10 +155,11 @@ class HistoryFiles:
     # --- slots that may be of another log ----------------------------------------------------
 
     def begin(self, checkpoint: Slot, times: Times) -> None:
-        """Set aside the slots beyond the checkpoint, and apply the bound.
+        """At the node's start, set aside the history after slot ``checkpoint``, and apply the size limit.
 
-        If a copy was put back over the folder, these slots were undone, and the log will use their numbers
-        again. After a mere crash they are still valid, and may be the only copy; see :meth:`take_back`.
+        Those slots may be wrong: if an older copy was put over the node's folder, they were undone, and the
+        log will reuse their numbers. But after a mere crash they are valid, and may be the only copy. So they
+        are kept for :meth:`take_back`.
         """
         marks, retention = self.marks, self.marks.excuses.get("retention", 0)
         self.marks = replace(
@@ -186,7 +190,10 @@ class HistoryFiles:
         self._set_files(self.stored, (*others, File(path, file.span, file.size)))
 
     def take_back(self, spans: list[Span]) -> bool:
-        """Store these slots from the files that were set aside. Returns whether it has them now."""
+        """Return the slots ``spans`` to the history, from the files that :meth:`begin` has set aside.
+
+        The result says whether the history now has all these slots.
+        """
         with self._lock, self._surviving("reading", self._folder):
             for file in self.aside:
                 if not (wanted := common([file.span], spans)):
@@ -210,7 +217,10 @@ class HistoryFiles:
         ]
 
     def _superseded(self, new: Sequence[Sealed] = ()) -> list[File]:
-        """The files set aside whose slots are all stored, or dropped by this node or a peer."""
+        """The files that were set aside at the start, and are no longer needed.
+
+        Each of their slots is stored again, is in ``new``, or was deleted as too old by this node or a peer.
+        """
         settled = [Span(0, self.marks.excuses.get("retention", 0)), *self.spans, *map(_by_span, new)]
         return [file for file in self.aside if not without(file.span, settled)]
 
@@ -223,9 +233,10 @@ class HistoryFiles:
         times: Times = Times(),  # noqa: B008  (it is frozen)
         prepared_bulks: list[tuple[TxId, PackedBulk]] | None = None,
     ) -> bool:
-        """Store those of ``blocks`` that are neither stored nor dropped. Returns False if the disk fails.
+        """Store the ``blocks`` of transfers that are new, and the metadata. Returns False if the disk fails.
 
-        The prepared bulks are written last: until then, the journal from the last checkpoint on has them.
+        Blocks whose slots were deleted as too old are not stored again. ``prepared_bulks``, the undecided
+        bulks, are written last. Until then, they can be recovered from the journal since the last checkpoint.
         """
         is_written = False
         with self._lock, self._surviving("writing", self._folder):
@@ -251,9 +262,9 @@ class HistoryFiles:
     def write_before_checkpoint(
         self, blocks: Sequence[Sealed], excuses: Excuses, times: Times, bulks: list[tuple[TxId, PackedBulk]]
     ) -> None:
-        """Like :meth:`write`, but free disk space for the checkpoint, before the write and after it.
+        """Like :meth:`write`, but delete old history if the coming checkpoint needs the disk space.
 
-        The marks need some of that space too.
+        That is done both before and after the write, since the history's own metadata need some space too.
         """
         with self._surviving("making room in", self._folder):
             needed = self.room.checkpoint_bytes()
@@ -262,7 +273,7 @@ class HistoryFiles:
             self.make_room(needed, is_exact=False)
 
     def _groups(self, blocks: list[Sealed]) -> Iterator[list[Sealed]]:
-        """Consecutive blocks, each group for one file."""
+        """Divide ``blocks`` into groups, one per file. A group ends at a gap, or when its file is full."""
         group: list[Sealed] = []
         size = 0
         for block in sorted(blocks):
@@ -298,9 +309,10 @@ class HistoryFiles:
             self._written_marks = self.marks
 
     def _stamps_at_gaps(self) -> Iterator[Stamp]:
-        """The (slot, time) at both ends of each run of stored slots, unless the marks have it already.
+        """Yield a (slot, time) for both ends of each run of stored slots, so that the gaps can be dated.
 
-        The times are those of the run's first and last commit.
+        The times are those of the run's first and last commit. Ends that the metadata have already are
+        skipped.
         """
         stamped = dict(self.marks.times.stamps)
         for span in self.spans:
@@ -339,7 +351,10 @@ class HistoryFiles:
                     self._write_marks()
 
     def _keep_within_bound(self, superseded: list[File], *new: File) -> None:
-        """Drop the oldest slots, which may be those of ``new``, until the rest is within the bound."""
+        """Delete the oldest slots until the history, with the files ``new``, is within its size limit.
+
+        Slots in ``new`` may be among those that are given up. The files in ``superseded`` do not count.
+        """
         gave_way = self.room.gives_way
         room = self.room.bound(_size_on_disk(*self.stored, *self.aside), _size_on_disk(*new))
         if self.room.gives_way and not gave_way:
@@ -357,7 +372,10 @@ class HistoryFiles:
         self._remove([file for file in self.stored if file.span.last <= self.marks.dropped])
 
     def _drop_through(self, file: File) -> None:
-        """Drop ``file`` and all older ones. The slots of a file that was set aside may yet be noted again."""
+        """Delete ``file`` and all older files, and record their slots as deleted for good.
+
+        That is not recorded for a file that was set aside, since the log may still fill its slots anew.
+        """
         older = [each for each in (*self.stored, *self.aside) if each.span.last <= file.span.last]
         trusted = [each for each in (*older, file) if each not in self.aside]
         if trusted:
@@ -382,7 +400,7 @@ class HistoryFiles:
             return file.block_of(slot)
 
     def check(self) -> None:
-        """Notice files that were deleted or cut short, and whether the disk has the reserve."""
+        """Check for history files that were deleted or truncated, and for a disk that is nearly full."""
         for file in self.stored:
             with suppress(Unreadable), self._discarding_if_damaged(file):  # ``trouble`` has the reason
                 file.check_length()
@@ -413,9 +431,10 @@ def _size_on_disk(*files: File) -> int:
 
 
 def _stamp_of(files: list[File], slot: Slot, is_last: bool) -> list[Stamp]:
-    """Pair ``slot`` with the time of the first or last commit in the first of ``files`` that has any.
+    """Return ``[(slot, time)]`` with the time of the first commit in ``files``, or the last if ``is_last``.
 
-    The result is empty if there is none. An unreadable file is no error here, since queries report it.
+    Only the first file that has commits is used. The result is empty if there is none. An unreadable file is
+    no error here, since queries report it.
     """
     with suppress(OSError, Damaged):
         for file in files:

@@ -1,4 +1,8 @@
-"""One file of a node's history: the length of its head, the head, and the blocks of consecutive slots."""
+"""The format of one file of a node's history of transfers.
+
+The file has the length of its index (the *head*), the head, and then *blocks* with the transfers of
+consecutive slots.
+"""
 
 import itertools
 import math
@@ -23,7 +27,10 @@ _LENGTH_BYTES: Final = 4
 
 
 class _Head(msgspec.Struct, array_like=True):
-    """The span and size of each block, and the lowest version of each account, so that queries skip files."""
+    """The index of a history file: the slots and size of each block, and each account's lowest version.
+
+    With the versions, a query can skip a file without reading its blocks.
+    """
 
     blocks: list[tuple[Span, int]]
     accounts: Column
@@ -42,7 +49,10 @@ def encode(blocks: Sequence[Sealed]) -> bytes:
 
 
 def _head_of(blocks: Sequence[Sealed]) -> _Head:
-    """An account's versions rise along the log, so the first block that has it has the lowest."""
+    """Build the index of a file with these ``blocks``.
+
+    An account's versions rise along the log, so its lowest version is in the first block that has it.
+    """
     is_seen = np.zeros(ACCOUNTS_MAX + 1, np.bool_)  # only the pages that are written take memory
     all_accounts, all_versions = [np.zeros(0, np.int64)], [np.zeros(0, np.int64)]
     for block in blocks:
@@ -58,7 +68,7 @@ def _head_of(blocks: Sequence[Sealed]) -> _Head:
 
 
 class File:
-    """A file never changes, and one statement asks it many times. So it remembers what it has read.
+    """Reads one history file. It caches what it reads, since the file never changes and is queried often.
 
     The methods raise :class:`Damaged` and OSError.
     """
@@ -103,7 +113,7 @@ class File:
                     yield _read_sealed(stream, place)
 
     def outermost_time_ms(self, is_last: bool) -> int | None:
-        """The time of its first or its last commit; None if it has none."""
+        """The time of the file's first commit, or with ``is_last`` of its last; None if it has no commit."""
         with self.path.open("rb") as stream:
             for place in self._layout()[:: -1 if is_last else 1]:
                 if times_ms := _read_block(stream, place).outer_times_ms():

@@ -1,11 +1,12 @@
-"""How much of its disk a node's history may take. It gives way to the journal and the checkpoint.
+"""Limits the disk space of a node's history, so that the journal and the checkpoint can still be written.
 
-While less than the *reserve* is free, the history stays below a *ceiling*: it drops as much as it writes. For
-a write that would fail, it gives up more, but only down to a *floor* that lies one reserve lower. Otherwise
-another program that fills the disk could wipe the history. It gives up nothing unless that helps the write.
+The *reserve* is the free space that those two need. While less is free, the history stops growing: its size
+becomes its *ceiling*, and it deletes as much as it writes. If one of their writes would still fail, the
+history deletes more, but only if that lets the write succeed. It never shrinks below a *floor*, which is one
+reserve lower, since otherwise another program that fills the disk could wipe it out.
 
-The floor must outlast the restarts of a node whose disk is full. So it is the name of an empty file,
-``history.floor-<bytes>``, which needs no room.
+The floor must survive the restarts of a node whose disk is full. So it is stored in the name of an empty
+file, ``history.floor-<bytes>``, which needs no space.
 """
 
 import re
@@ -44,7 +45,10 @@ class Room:
         return 0
 
     def bound(self, size: int, incoming: int = 0) -> int:
-        """What the history may take once it has written ``incoming`` bytes more."""
+        """The maximum size in bytes of a history that now takes ``size``, and is about to add ``incoming``.
+
+        It is the configured limit, or less while the disk is nearly full.
+        """
         bytes_max, reserve, floor = self._limits.history_bytes, self._reserve(), self._floor()
         free, nodes = self._files.free_bytes(self._incarnation), self._nodes_on_disk()
         allowed = size + free - reserve * nodes
@@ -64,15 +68,16 @@ class Room:
         return min(bytes_max, max(self._ceiling, allowed, harmless))
 
     def lack(self, needed: int) -> int:
-        """How much to free for a write of ``needed`` bytes. Other nodes on this disk may write too."""
+        """The bytes to free before a write of ``needed`` bytes, if all nodes on this disk write as much."""
         needed += SPARE_BYTES
         return min(needed, max(0, needed * self._nodes_on_disk() - self._files.free_bytes(self._incarnation)))
 
     def can_help(self, needed: int, is_exact: bool, oldest_first: list[int]) -> bool:
-        """Whether dropping files of these sizes can make room for a write of ``needed`` bytes.
+        """Whether deleting old history files can make room for a write of ``needed`` bytes.
 
-        If the write fits, dropping is a precaution for the case that all nodes on this disk write at once.
-        That helps if it makes room for all their writes, provided that they give up as much.
+        ``oldest_first`` has the files' sizes. If the write fits already, deleting is only a precaution, in
+        case all nodes on this disk write at once. It then counts as help if all their writes would fit,
+        provided that each node deletes as much.
         """
         if not is_exact:  # it may need far less, so a part of the room helps too
             needed = min(needed, SPARE_BYTES)
@@ -96,7 +101,11 @@ class Room:
         return count
 
     def _lowest_size(self, size: int) -> int:
-        """The floor, or what it would be if it were set now. The bound may have been lowered since."""
+        """The size below which the history does not shrink for the sake of other writes (its *floor*).
+
+        If no floor is stored yet, it is computed from ``size``. It also respects the configured size limit,
+        which may have been lowered since the floor was stored.
+        """
         reserve, floor = self._reserve(), self._floor()
         return max(0, min(size - reserve if floor is None else floor, self._limits.history_bytes - reserve))
 

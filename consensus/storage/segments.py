@@ -162,7 +162,10 @@ def create(
 
 
 def begin_after(files: Files, folder: Path, slot: Slot) -> None:
-    """Record that a new journal builds on a checkpoint at ``slot``, so that its loss shows."""
+    """Record that a new journal continues from a checkpoint at ``slot``.
+
+    Recovery can then tell if that checkpoint has been lost.
+    """
     _write_first_file(files, folder, 1, slot, has_last=False)
 
 
@@ -316,7 +319,10 @@ def _write_first_file(files: Files, folder: Path, number: int, slot: Slot, has_l
 
 
 def _recorded_last(files: Files, folder: Path) -> list[int]:
-    """The numbers in the names of the ``*.last`` files. At most one is left after ``stamp.py`` has run."""
+    """The segment numbers in the names of the ``*.last`` files, which mark the journal's newest segment.
+
+    There are several only if a copy was put over the folder, and ``stamp.py`` has not cleaned up yet.
+    """
     return [int(name.removesuffix(".last")) for name in files.names(folder) if _LAST_NAME.fullmatch(name)]
 
 

@@ -1,13 +1,14 @@
-"""The *stamp* of a node's folder, which shows that a copy was put over it.
+"""Detects that a copy of a node's folder was put over the folder, by means of a *stamp* file.
 
 Such a copy replaces the files that it has, and leaves the others. An earlier copy over a later folder leaves
 a later checkpoint beside an earlier journal. That looks healthy, so one cluster could go back in time while
 another does not. A later copy over an earlier one, as in a backup folder that is refreshed, is harmless.
 
-The stamp is an empty file, which is renamed at each start, and before each checkpoint and incarnation. So a
-copy brings its own under another name. A journal's ``*.last`` does the same for its segments. Every copy
-replaces the label, which lists the stamps that the node's starts have found. If it lists all but one, the
-last copy descends from the others.
+The stamp is an empty file, which is renamed at each start, and before each checkpoint and incarnation. A copy
+therefore adds a second stamp with another name. The journal's ``*.last`` file shows a copy in the same way.
+
+The label lists the stamps that the node has found at its starts, and every copy overwrites the label. So if
+the label lists all stamps in the folder but one, the copy that was made last is also the newest, and is safe.
 """
 
 import hashlib
@@ -36,9 +37,9 @@ def paths(files: Files, folder: Path) -> list[Path]:
 
 
 def former_after_start(files: Files, folder: Path, label: Label, journal: Path) -> dict[str, str]:
-    """The new value of ``Label.former``: its earlier stamps, and those that this start has found.
+    """Add the stamps that are now in ``folder`` to those that the label lists, and return the new list.
 
-    Call this before the journal is opened.
+    The result is the new ``Label.former``. Call this at the node's start, before the journal is opened.
     """
     newest = "".join(segments.fingerprints(files, journal)[-1:])
     former = label.former | {path.name: newest for path in paths(files, folder)}
@@ -46,10 +47,12 @@ def former_after_start(files: Files, folder: Path, label: Label, journal: Path) 
 
 
 def sort_out_copies(files: Files, folder: Path, label: Label, journal: Path) -> None:
-    """Remove what earlier copies have left beside the latest one. ``journal`` is the active incarnation's.
+    """If a newer copy of a node's folder was put over older ones, remove the older ones' marker files.
+
+    ``journal`` is the journal folder of the active incarnation.
 
     Raises:
-        WrongFolder: the folder may have files of two times. It was not changed.
+        WrongFolder: the folder may be a mixture of older and newer data. It was not changed.
     """
     stamps, lasts = paths(files, folder), sorted(journal.glob("*.last"))
     is_label_older = 0 < label.level < _LEVEL and bool(stamps)

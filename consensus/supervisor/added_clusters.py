@@ -1,10 +1,10 @@
-"""``added.json`` in the data folder: the clusters that a local bank has gained, and who asked for each.
+"""Keeps ``added.json``: the clusters that were added to a local bank, and each request's idempotency key.
 
-A cluster is recorded here before ``nodes.yaml`` gets it. An entry whose cluster the topology lacks is
-therefore an adding of which nothing has happened, and does not count.
+A cluster is recorded here before it is written to ``nodes.yaml``. If the topology lacks a recorded cluster,
+the request was interrupted before it had any effect, and the entry is ignored.
 
-When the bank starts over, the keys move to ``former-keys.json``, so that a repeated request adds nothing to
-the new bank.
+When the bank is replaced by a new one (it *starts over*), the keys move to ``former-keys.json``, so that a
+repeated request adds nothing to the new bank.
 """
 
 from typing import Final, Literal
@@ -42,7 +42,7 @@ class _FormerKeys(msgspec.Struct):
 
 
 def load(folder: DataFolder, topology: Topology) -> list[AddedCluster]:
-    """The added ones among the clusters of ``topology``.
+    """Read the records of those clusters of ``topology`` that were added after the bank was created.
 
     Raises:
         FolderError: the file is damaged.
@@ -70,7 +70,7 @@ def store(folder: DataFolder, clusters: list[AddedCluster]) -> None:
 
 
 def former_keys(folder: DataFolder) -> list[str]:
-    """The keys that added clusters to the earlier banks of this folder, oldest first.
+    """The idempotency keys of the requests that added clusters to earlier banks in this folder, oldest first.
 
     Raises:
         FolderError: the file is damaged.
@@ -85,7 +85,10 @@ def former_keys(folder: DataFolder) -> list[str]:
 
 
 def retire(folder: DataFolder) -> None:
-    """Forget the clusters, but not their keys. It can be repeated after a kill."""
+    """Clear the record of added clusters for a new bank, but keep the requests' idempotency keys.
+
+    It is safe to call this again after a crash.
+    """
     if keys := [key for cluster in _recorded(folder) for key in cluster.keys]:
         kept = list(dict.fromkeys([*former_keys(folder), *keys]))[-FORMER_KEYS_MAX:]
         write_durably(folder.path / FORMER_KEYS_FILE, msgspec.json.encode(_FormerKeys(1, kept)) + b"\n")

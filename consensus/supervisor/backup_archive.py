@@ -95,7 +95,7 @@ class Draft:
 
     @contextmanager
     def member(self, name: str) -> Iterator[Callable[[bytes], None]]:
-        """Yields the function that appends to the new member."""
+        """Add a file called ``name`` to the archive, and yield a function that appends bytes to it."""
         info = ZipInfo(name, max(time.localtime()[:6], (1980, 1, 1, 0, 0, 0)))
         info.compress_type, info.compress_level = ZIP_DEFLATED, 1
         with _writing(self._path):
@@ -154,9 +154,9 @@ def drafted(path: Path) -> Iterator[Draft]:
 
 
 def _delete_abandoned_drafts(folder: Path) -> None:
-    """Delete the drafts that killed backups have left in ``folder``.
+    """Delete the unfinished archives (*drafts*) that killed backup commands have left in ``folder``.
 
-    A draft in use is empty or locked: its process locks it before the first byte, and until it ends.
+    A running backup locks its draft before it writes the first byte, so empty and locked drafts are kept.
     """
     for draft in folder.glob(f".*{_DRAFT_SUFFIX}"):
         with suppress(OSError), draft.open("r+b") as file:

@@ -162,7 +162,7 @@ def _inventory(parts: list[Span], heard: list[Holdings], last: Slot, incarnation
 
 
 def verify_all_else(archive: Archive) -> None:
-    """Check the checksums of all members but the history's, whose damage must not prevent a restore."""
+    """Verify the checksums of all files in a backup except the history, which a restore can do without."""
     archive.verify(lambda member: not member.startswith(_PREFIX))
 
 

@@ -66,7 +66,10 @@ def choose(
 
 
 def _difference(folder: DataFolder, stored_topology: Topology, sizes: Sizes) -> tuple[str, int, int] | None:
-    """The first size that the topology contradicts: its name, the stored value and the given one."""
+    """Find a size, such as the number of nodes, in which ``sizes`` differs from the existing bank.
+
+    Returns its name, the bank's value and the given value; None if all agree.
+    """
     stored_sizes = Sizes(
         clusters=len(stored_topology.listed),
         nodes=len(stored_topology.listed[0].nodes),

@@ -73,7 +73,10 @@ class _NodeReport(NamedTuple):
 
 
 class _LastCut(NamedTuple):
-    """What a cluster's leader says, after a majority has confirmed it."""
+    """The number of a cluster's latest cut, and what else its leader reports with it.
+
+    A majority has confirmed that this node is still the leader.
+    """
 
     incarnation: int
     number: int
@@ -180,7 +183,11 @@ async def _attempt_cut(
 def _require_same_clusters(
     topology: Topology, reports: list[_NodeReport], afterwards: list[_LastCut]
 ) -> None:
-    """Any node may hear late that a cluster came or went, except the leader of the log that decided it."""
+    """Raise an error if a cluster was added or retired, or the bank was reset, while the cut was taken.
+
+    ``afterwards`` has what each cluster's leader said after the cut. All are checked, since only the leader
+    of the cluster that decided such a change is sure to know of it.
+    """
     if added := {id for each in afterwards for id in each.serving} - topology.listed_by_id.keys():
         raise CutError(f"the bank has just gained {numbered('cluster', added)}; try again")
     for (incarnation, report, _), now in zip(reports, afterwards, strict=True):

@@ -93,7 +93,10 @@ def commands(folder: Path) -> list[dict[str, Any]]:
 
 
 def ask_to_end(folder: Path, command_id: str) -> None:
-    """Have a command interrupt itself. A signal could miss: process ids differ between containers."""
+    """Ask the command that holds an experiment lock to stop, by writing its id to a file that it watches.
+
+    A signal could reach the wrong process, since process ids differ between containers.
+    """
     (folder / FOLDER / END_REQUEST).write_text(command_id, encoding="utf-8")
 
 

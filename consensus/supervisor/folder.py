@@ -225,7 +225,10 @@ def cause_of(error: Exception) -> str:
 
 
 def require_running(folder: Path) -> None:
-    """Refuse a data folder in which nothing runs: its ports may be those of the bank it was copied from."""
+    """Raise FolderError if the bank in ``folder`` is stopped.
+
+    Trying its ports would not do: if the folder is a copy, the original bank may answer on them.
+    """
     if bank_folder.is_stopped(folder):
         raise FolderError(
             bank_folder.why_nodes_are_down(folder) or f"no bank runs in {folder}; start it first"
@@ -258,7 +261,8 @@ def _hash_of(data: bytes) -> str:
 def _fits(stored: Topology, wanted: Topology) -> bool:
     """Whether the bank that has the topology ``stored`` may start with ``wanted``.
 
-    Clusters may be added, but only with ``init``. Otherwise their nodes would start a new bank.
+    ``wanted`` may have further clusters only if it sets ``init``, which makes their nodes wait to be
+    initialised. Otherwise those nodes would start a new bank.
     """
     return _fixed_parts(stored) == _fixed_parts(wanted) or (wanted.init and _has_grown(stored, wanted))
 

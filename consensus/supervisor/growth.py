@@ -155,9 +155,9 @@ class Growth:
     # --- at the start and the stop of the bank -----------------------------------------
 
     def review(self) -> None:
-        """Read the record, and enter the clusters that ``grow`` has added while the bank was stopped.
+        """Load the record of added clusters, and enter any that ``grow`` added while the bank was stopped.
 
-        Call this before the nodes start, since these clusters are known by their lack of folders.
+        Call this before the nodes start: such a cluster is recognised by its nodes having no folders yet.
         """
         folder, topology = self._bank.folder, self._bank.topology
         created = folder.created_nodes()
@@ -191,7 +191,10 @@ class Growth:
     # --- a request -----------------------------------------------------------------------
 
     async def begin(self, key: str, size: int = 0) -> ClusterId:
-        """Return the cluster that answers this request. :meth:`status` tells when it is complete.
+        """Begin to add a cluster of ``size`` nodes, and return its id. :meth:`status` tells when it is done.
+
+        By default it has as many nodes as the first cluster. No new cluster is begun if an earlier request
+        had the same idempotency ``key``, or if a cluster is still being added; that cluster's id is returned.
 
         That is the cluster of an earlier request with the same ``key``, or else the one whose adding is not
         complete, or else a new one of ``size`` nodes; by default, it has as many as the first.
@@ -215,7 +218,10 @@ class Growth:
                 raise GrowthError(f"no cluster can be added: {cause_of(error)}") from error
 
     async def begin_resizing(self, cluster: ClusterId, size: int) -> ClusterId:
-        """Like :meth:`begin`, for a cluster that takes the place of ``cluster``. It can be repeated."""
+        """Begin to add a cluster of ``size`` nodes that will replace ``cluster``, and return its id.
+
+        A repeated call returns the same cluster.
+        """
         async with self._beginning:
             earlier = next((each for each in self._added if each.replaces == cluster), None)
             if earlier and len(self._bank.topology.listed_by_id[earlier.id].nodes) != size:
@@ -289,8 +295,8 @@ class Growth:
     def _extend_topology(self, listed: Topology, key: str, size: int, replaces: ClusterId) -> ClusterId:
         """Record a new cluster of ``size`` nodes, add it to the stored topology, and return its id.
 
-        ``listed`` has the nodes' own list of clusters, in which a restore may have used ids that the file
-        lacks.
+        ``listed`` has the list of clusters that the nodes report. A restore may have added clusters to it
+        that the topology file lacks, and their ids must not be used again.
         """
         file = self._bank.topology
         further = (cluster for cluster in listed.retired if cluster.id not in file.listed_by_id)
@@ -327,7 +333,10 @@ class Growth:
         return tuple(id for id in self._bank.topology.cluster_by_id if id not in self._first().cluster_by_id)
 
     def _first(self) -> Topology:
-        """The topology with which the bank began. A cluster without nodes has come with a backup."""
+        """The bank's original topology, before any cluster was added or retired.
+
+        Clusters without nodes are left out too, since they came from a restored backup.
+        """
         added, topology = {cluster.id for cluster in self._added}, replace(self._bank.topology, init=False)
         first = takewhile(lambda cluster: cluster.nodes and cluster.id not in added, topology.listed)
         return topology.with_clusters(replace(cluster, retired_into=0, retired_in=0) for cluster in first)
@@ -429,7 +438,7 @@ class Growth:
 
 
 def commands_for_hosts(topology: Topology) -> str:
-    """How an operator adds a cluster to a bank that no supervisor runs alone."""
+    """Instructions for adding a cluster by hand, for a bank whose nodes no single supervisor runs."""
     hosts = ",".join(node.host for node in topology.clusters[0].nodes)
     return (
         "this bank's nodes are started on their hosts, so a cluster is added there: run "

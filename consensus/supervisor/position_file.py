@@ -1,11 +1,11 @@
-"""The file of ``history --position``: how far exports have read, and which of them still lacks its name.
+"""Keeps the file of ``history --position``, which lets each export continue where the last one ended.
 
-An export and its position are two files, which cannot change at once. So an export takes these steps, each of
-which is durable before the next:
+No transfer may be exported twice or skipped, but the exported file and the position file cannot change at
+once. So an export takes these steps, each of which is durable before the next:
 
 1. It writes a hidden file. If it is killed now, the next export deletes that, and reads the transfers again.
-2. It notes the hidden file in the position as *pending*. From now on, the next export does the rest.
-3. It gives the file its name as a second link, which fails if the name is taken, and reports its gaps.
+2. It notes the hidden file in the position as *pending*. If it is killed now, the next export finishes it.
+3. It hard-links the file to its final name, which fails if that is taken, and reports gaps in the history.
 4. It advances the position, and deletes the hidden name.
 """
 
@@ -36,7 +36,10 @@ class PositionError(OSError):
 
 
 class Piece(msgspec.Struct, frozen=True):
-    """What one export has written. ``began_anew`` says that a reset or a restore lies before it."""
+    """Describes the file that one export of the history has written.
+
+    ``began_anew`` says that the bank was reset or restored since the previous export.
+    """
 
     file: str
     bank: str
@@ -68,9 +71,10 @@ def _document(reached: Position, pending: _Pending | None = None) -> _Document:
 
 
 class PositionFile:
-    """Holds the position's lock while it is entered. Raises :class:`PositionError`.
+    """A context manager that locks and reads an export's position file. Raises :class:`PositionError`.
 
-    The lock is a file of its own, since the position is replaced. It has the path of the newest hidden file.
+    The lock is on a separate file, because each write replaces the position file. That lock file holds the
+    path of the latest export's temporary (*hidden*) file.
     """
 
     def __init__(self, path: Path) -> None:
@@ -122,7 +126,10 @@ class PositionFile:
         self._files.sync_folder(path.parent)
 
     def note_pending(self, path: Path, export: Export) -> Piece:
-        """Step 2: record the hidden file as pending. Call this once :meth:`hidden_file` has been written."""
+        """Record that the export is fully written to its temporary file, and only needs the name ``path``.
+
+        Call this once :meth:`hidden_file` has been written.
+        """
         end = export.end
         piece = Piece(
             str(path.resolve()), end.bank, end.incarnation, export.began_anew, export.transfers, export.gaps
@@ -132,10 +139,10 @@ class PositionFile:
         return piece
 
     def complete(self, report: Callable[[Piece], None]) -> bool:
-        """Give the pending file its name, and advance the position.
+        """Give the export's temporary file its final name, and advance the position past its transfers.
 
-        If the file is gone or its name is taken, the position stays, and the result is False. ``report`` is
-        called before the position forgets the piece, so that a kill cannot hide the piece's gaps.
+        If the file is gone or the name is taken, the position stays, and the result is False. ``report`` is
+        called before the position advances, so that a kill cannot keep the export's gaps from being reported.
         """
         pending = self._stored.pending
         assert pending is not None

@@ -77,8 +77,8 @@ def die_with_parent(parent: int, by: signal.Signals = signal.SIGKILL) -> None:
 def make_die_with_parent_hook() -> Callable[[], None]:
     """Return a ``preexec_fn`` that makes the child process die when this process exits.
 
-    The child does not inherit an ignored SIGTERM, with which this process stops it. The returned function
-    takes no lock, so it is safe even if this process has other threads.
+    The function also resets SIGTERM to its default, so that the child can be stopped even if this process
+    ignores that signal. It takes no lock, so it is safe even if this process has other threads.
     """
     if _LIBC is None:
         tie_to_parent = partial(_register_with_guardian, _guardian_stdin_fd())

@@ -1,6 +1,7 @@
-"""Stops the local nodes of a retired cluster once nobody needs them, whoever has retired it.
+"""Watches for retired clusters, and stops their nodes on this machine once they are no longer needed.
 
-The topology file then says so too, and the next start leaves these nodes out. Their folders stay.
+The retirement is then recorded in the topology file, so that the next start leaves these nodes out. Their
+folders are kept.
 """
 
 import asyncio

@@ -48,7 +48,7 @@ def runbank(
 ) -> Iterator[tuple[str, Child]]:
     """Run ``manage.py runbank`` on a free port, and yield the site's URL with its token, and the process.
 
-    Starting and stopping block. The log lies beside ``data_path``.
+    Entering and leaving the context both block the calling thread. The log is written beside ``data_path``.
     """
     (port,) = free_ports(1)
     url_path = DataFolder(data_path).url_path

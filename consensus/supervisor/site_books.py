@@ -1,7 +1,7 @@
-"""Carries the site's *books* (keys, references and paid files) into a backup, and back.
+"""Copies the site's *books* (idempotency keys, references and paid files) into a backup, and back.
 
-The site writes and merges them (:mod:`bankweb.ledger.books`), so its database may be of any kind and on any
-host. Here they are only lines, of which one at a time is in memory.
+The site itself exports and merges them (:mod:`bankweb.ledger.books`), so its database may be of any kind and
+on any host. This module only passes them on as lines (*chunks*), of which one at a time is in memory.
 """
 
 import asyncio
@@ -52,9 +52,10 @@ class _Answer(NamedTuple):
 
 
 class Merged(msgspec.Struct):
-    """The site's answer to a chunk of the books.
+    """The site's answer after it has merged one chunk of a backup's records into its database.
 
-    If it ``has_disputes`` about keys, the chunk must be sent again after the restore, which settles them.
+    ``has_disputes`` says that the backup and the site disagree about some idempotency keys. Only the restored
+    bank can settle that, so the chunk must be sent again after the restore.
     """
 
     has_disputes: bool
@@ -62,7 +63,7 @@ class Merged(msgspec.Struct):
 
 
 class Site:
-    """The first of a bank's sites that answers, and has the bank's keys."""
+    """An HTTP client for the bank's site. Of several, it uses the first that answers and has the keys."""
 
     def __init__(self, topology: Topology, secret: str, folder: Path | None) -> None:
         self._certificates, self._secret = topology.tls, secret
@@ -153,14 +154,18 @@ async def save(site: Site, draft: Draft, report: Report) -> None:
 
 
 async def has_lost_keys(site: Site) -> bool:
-    """Whether the bank knows of payments that the site's database lacks. Raises SiteError."""
+    """Whether the site's database has lost idempotency keys of payments that the bank has made.
+
+    Raises SiteError.
+    """
     return msgspec.json.decode((await site.ask(cursor="lost")).data, type=bool)
 
 
 class Restoration:
-    """Hands the books of ``archive`` to the site. The methods raise SiteError.
+    """Sends the site's records in the backup ``archive`` back to the site. The methods raise SiteError.
 
-    Call :meth:`add` before the nodes are restored, so that no kill leaves a payment without its key.
+    Call :meth:`add` before the nodes are restored. Otherwise a crash could leave a restored payment without
+    its idempotency key, and a retry would pay it again.
     """
 
     def __init__(self, site: Site, archive: Archive, report: Report) -> None:
@@ -173,7 +178,10 @@ class Restoration:
         await self._send(self._chunks(None), incarnation=0)
 
     async def conclude(self, incarnation: int) -> None:
-        """Send the disputed chunks again, now that the bank is restored and has begun ``incarnation``."""
+        """Resend the chunks of records whose idempotency keys conflicted with the site's own.
+
+        Call this once the bank is restored and has begun ``incarnation``, so that the site can settle them.
+        """
         await self._send(self._chunks(self._disputed.copy()), incarnation)
 
     def _chunks(self, numbers: set[int] | None) -> Iterator[tuple[int, bytes]]:

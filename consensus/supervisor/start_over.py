@@ -1,15 +1,15 @@
-"""Replaces a local bank that has gained or retired clusters by a new one with its first topology.
+"""Replaces a local bank that has gained or retired clusters by a new one with the original topology.
 
-1. While the bank runs, :func:`decide` writes ``start-over.json``. That decides it. The record names the old
-   bank and its nodes, and the identity, the incarnation and the topology of the new one.
+1. While the bank runs, :func:`decide` writes the record ``start-over.json``, which is the commit point. It
+   names the old bank and its nodes, and the identity, the incarnation and the topology of the new one.
 2. The supervisor stops the nodes and the site, and starts the bank as after any other stop.
 3. Before each start, :func:`complete` looks for the record. It gives each node of the new topology a new
    state, deletes that of the other nodes, writes the files that list nodes, and removes the record. Only
    what a node has written is deleted.
 
 No node runs while the record exists, so step 3 can be repeated after a kill at any point. A node's label
-changes last, and at once from the old identity to the new. So as long as the data folder holds either bank,
-some label says so, and any other bank that was put there meanwhile is left alone.
+changes last, and atomically, from the old bank's identity to the new one's. So if no label names either bank,
+somebody has put another bank into the folder meanwhile, and that bank is left alone.
 """
 
 import errno
@@ -79,10 +79,10 @@ def decide(folder: DataFolder, old_bank: str, grown: Topology, first: Topology) 
 
 
 def complete(folder: DataFolder, report: Callable[[str], None]) -> bool:
-    """Carry out the record, if there is one. Returns whether the folder now holds a new bank.
+    """Replace the bank in ``folder`` if ``start-over.json`` says so. Returns whether it was replaced.
 
     Raises:
-        FolderError: the folder is in use, or cannot be written. The record stays for the next call.
+        FolderError: the folder is in use, or cannot be written. The next call then tries again.
     """
     if not folder.start_over_path.exists():
         return False

@@ -299,7 +299,7 @@ class Supervisor:
         self._start_watching(process)
 
     def run_node(self, node: NodeId) -> None:
-        """Have a node run that is new, or that has stayed down."""
+        """Start the process of ``node``, whether the node is new or is down. A running node is left alone."""
         if node not in self.processes:
             self._supervise(node)
         elif not self.processes[node].child.running:
@@ -410,7 +410,10 @@ class Supervisor:
         return reason
 
     async def until_start_over(self) -> None:
-        """Wait until the bank is to start over. The caller then stops it, and starts its folder again."""
+        """Wait until a user has asked to replace the bank by a new one (to *start over*).
+
+        The caller then stops the bank, and starts it again from the same folder, which creates the new one.
+        """
         await self._starts_over.wait()
         if self.site_process is not None:
             with contextlib.suppress(TimeoutError):

@@ -61,7 +61,10 @@ LOADS: Final = (
 
 
 def load_like(load: Load) -> Load:
-    """The entry of ``LOADS`` with the same parameters, so that its targets apply; else ``load`` itself."""
+    """Find the standard load in ``LOADS`` with the same parameters as ``load``, and so its targets.
+
+    Returns ``load`` itself if there is none.
+    """
     if load.connections:  # no entry sets the number of connections
         return load
     get_parameters = attrgetter("clients", "cross_pct", "read_pct", "clusters", "nodes", "connections")
@@ -80,9 +83,11 @@ async def against_floor(
     only: str = "",
     commit: str = "",
 ) -> Report:
-    """Measure the floor and a new bank alternately under each load. With all loads, hubs and bulks follow.
+    """Under each load, measure in turns a new bank and the *floor*, an imitation without protocol logic.
 
-    ``only`` selects the groups that have it in their name. ``commit`` is measured in each round, too.
+    If all standard loads run, measurements of hubs and of bulks follow. ``only`` selects the measurements
+    whose group has that text in its name. If a git ``commit`` is given, its bank is measured in each round
+    too.
     """
 
     async def on_new_bank(

@@ -1,4 +1,4 @@
-"""The rows of ``make bench`` that compare bulk calls with single transfers."""
+"""The measurements of ``make bench`` that compare bulk calls with single transfers."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping

@@ -1,4 +1,7 @@
-"""The rows of ``make bench`` that compare hubs which conflict across clusters with one hub."""
+"""The measurements of ``make bench`` in which transactions compete for busy accounts in several clusters.
+
+Loads with two or more such accounts (*hubs*) are compared with a simpler load, in which one hub always pays.
+"""
 
 import asyncio
 import time

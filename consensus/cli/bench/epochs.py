@@ -112,7 +112,7 @@ def _describe(trace: Trace, trace_rows: rows.Rows) -> list[str]:
 
 
 class _Reporter:
-    """After each epoch: a line of progress, and the files that the options ask for."""
+    """A callback for the end of each epoch. It prints the progress, and writes the requested output files."""
 
     def __init__(self, options: dict[str, Any], transfers: int) -> None:
         self._options, self._transfers = options, transfers

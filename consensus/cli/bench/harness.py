@@ -45,9 +45,10 @@ class Figure(NamedTuple):
 
 
 class Group(NamedTuple):
-    """Measurements that are compared with each other, and are therefore interleaved.
+    """Measurements that are compared with each other, and therefore take turns in each round.
 
-    Each is called with the round number. ``figures`` gets the results of one round, by name.
+    Each measurement is a function of the round number. ``figures`` turns the results of one round, keyed by
+    the measurements' names, into the metrics to report.
     """
 
     name: str
@@ -56,7 +57,7 @@ class Group(NamedTuple):
 
     @classmethod
     def single(cls, name: str, label: str, measurement: Callable[[int], Awaitable[list[Figure]]]) -> Group:
-        """A group of one measurement that makes its own figures."""
+        """Build a group of just one ``measurement``, which returns the metrics to report directly."""
         return cls(name, {label: measurement}, itemgetter(label))
 
 
@@ -199,7 +200,10 @@ class Report:
             )
 
     def deliver(self, as_json: bool, strict: bool = False) -> int:
-        """Print the report. The exit status is 1 unless all audits passed and, with ``strict``, targets."""
+        """Print the report, and return the exit status.
+
+        That is 1 if an audit has failed or, with ``strict``, if a target was missed.
+        """
         if as_json:
             print_json(self.document())
         else:

@@ -223,7 +223,7 @@ def _checked_load(options: dict[str, Any]) -> BenchOptions:
 
 
 def _check_run(options: dict[str, Any]) -> None:
-    """Find what can be found wrong with a run before a bank is started."""
+    """Check a run's options before any bank is started, so that a mistake is reported at once."""
     options = with_workload(options)
     bench = _checked_load(options)
     if not options["bank"] and not options["replay"]:
@@ -447,7 +447,10 @@ async def _measure_via_site(options: dict[str, Any]) -> int:
 
 
 async def _run_at_site(site: SiteBackend, request: dict[str, Any]) -> dict[str, Any]:
-    """Ctrl-C cancels this task, and with it the run. Other signals end only this process."""
+    """Have the site run the benchmark ``request``, print its progress, and return its final state.
+
+    Ctrl-C cancels the run on the site too. Other signals end only this process, and the run goes on.
+    """
     # "shown" is the REST API's name for the site's live bank.
     starting = asyncio.create_task(site.post("benchmarks/", {**request, "bank": "shown"}))
     try:

@@ -53,7 +53,9 @@ async def run_series(
     check: Callable[[Options], None],
     measure: Callable[[Options], Awaitable[dict[str, Any]]],
 ) -> int:
-    """Each round runs every combination once, so that a slow minute of the machine hits all of them.
+    """Run every combination of the ``--vary`` values once per round, and return the exit status.
+
+    The combinations take turns so that a slow period of the machine affects all of them.
 
     Round r adds r - 1 to the seed, unless the seed is varied. The CSV file is written anew after each run, so
     an interrupted series keeps what it has measured.

@@ -1,4 +1,4 @@
-"""What the commands share that run a user's program: its command line, its limits, the page of its run."""
+"""Helpers for the commands that run a user's program: its command line, its limits, and a page of its run."""
 
 import os
 import shlex
@@ -44,11 +44,11 @@ def resolve_command(text: str) -> list[str]:
 
 
 def own_files(command: list[str]) -> Path:
-    """The folder or file that an isolated program may see, if it is not one of a class's submissions.
+    """Choose the folder or file that a single sandboxed program may see. A class's programs do not use this.
 
-    That is the current folder. If ``command`` is just a path outside the current folder, it is the folder of
-    that path. A folder that holds much else, such as the home folder, is never shown: the result is narrowed
-    to the program's own folder or file, or SandboxError is raised if ``command`` has arguments.
+    Normally it is the current folder. If ``command`` is just a path outside the current folder, it is that
+    path's folder. A folder with many other files, such as the home folder, is never chosen. The program then
+    sees only its own folder or file, or SandboxError is raised if ``command`` has arguments.
     """
     program, folder = Path(command[0]), Path.cwd()
 

@@ -30,7 +30,7 @@ class BackendError(Exception):
 
 
 class OvertakenError(BackendError):
-    """Another load or request is paying the same file."""
+    """Another ``load`` command or REST request has begun to pay the same file."""
 
 
 class Transfer(msgspec.Struct, frozen=True):
@@ -76,7 +76,10 @@ class Summary(msgspec.Struct, frozen=True):
 
 
 class NodeAccounts(msgspec.Struct, frozen=True):
-    """The accounts on one node that changed since the reset, as (id, balance, version); ``more`` if cut."""
+    """The accounts on one node that have changed since the last reset, as (id, balance, version).
+
+    ``more`` says that the list was truncated.
+    """
 
     node: NodeId
     applied: int
@@ -107,17 +110,20 @@ class FileRecord(Protocol):
         """Select the file with the digest ``file`` for the other methods, and return each row's status."""
 
     async def overlaps(self, columns: Columns, rows: list[int]) -> list[Overlap]:
-        """Find other requests that have transfers equal to some of these rows.
+        """Find other requests that may have paid some of these rows, since they have equal transfers.
 
-        The payments that :meth:`open` has reported are left out. If the newest :meth:`renew` covers all these
-        rows, the requests before it are left out too.
+        This file's own payments, which :meth:`open` reports, are left out. If the latest :meth:`renew` has
+        marked all these rows to be paid again, the requests before it are left out too.
         """
 
     async def renew(self, rows: list[int]) -> None:
-        """Record that these rows are due again. Raises OvertakenError if another request has got ahead."""
+        """Record that these rows of the file are to be paid once more, as ``load --again`` asks.
+
+        Raises OvertakenError if another request has begun to pay the file meanwhile.
+        """
 
     async def pay(self, columns: Columns, rows: list[int]) -> BulkResult:
-        """Record these rows of the file as its next part, and pay them as a bulk."""
+        """Pay these rows of the file as one bulk, and record that bulk as the file's next *part*."""
 
 
 class Backend(Protocol):
@@ -132,7 +138,7 @@ class Backend(Protocol):
     async def open_accounts(self, count: int, tx_id: str | None = None) -> Transfer: ...
 
     def file_record(self, name: str) -> AbstractAsyncContextManager[FileRecord]:
-        """For one ``load`` of the file called ``name``."""
+        """Open the bank's record of paid files for one ``load`` command, which pays the file ``name``."""
 
     async def balance(
         self, account: AccountId, level: Level = Level.LINEARIZABLE, bound_ms: int = 0

@@ -420,7 +420,7 @@ def usage(name: str) -> str:
 
 
 def _without_call_brackets(line: str) -> str:
-    """The course writes its print commands as calls, such as ``PrintBalance(100)``."""
+    """Rewrite a call such as ``PrintBalance(100)``, as the course writes it, to ``PrintBalance 100``."""
     call = _CALL.match(line)
     if call is None or _OTHER_NAMES.get(call[1].lower(), call[1].lower()) not in PRINT_COMMANDS:
         return line

@@ -1,7 +1,8 @@
-"""The record of loaded files that a bank without a site keeps in its data folder.
+"""Records which rows of which files the shell's ``load`` has paid, for a bank that has no site.
 
-A part is stored with the progress of its ``transfer_many``, which is saved before anything is sent. From
-that, the bank can tell what became of each row, also after a kill, a reset or a restore.
+The record is a database in the data folder. A file is paid in *parts*, each with one ``transfer_many`` call,
+whose progress is saved before anything is sent. From that, the bank can tell what became of each row, even
+after a kill, a reset or a restore.
 """
 
 import sqlite3

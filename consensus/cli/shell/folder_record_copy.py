@@ -1,4 +1,4 @@
-"""Copies the record of loaded files (:mod:`.folder_record`) into a backup, and adds a backup's to it."""
+"""Copies the shell's record of paid files (:mod:`.folder_record`) into a backup, and merges it back."""
 
 import asyncio
 import sqlite3
@@ -22,7 +22,10 @@ POLL_S: Final = 0.25
 
 
 class _Line(msgspec.Struct):
-    """A row of the table ``part``. Every later release must read it, so a new field needs a default."""
+    """One line of the backup: a stored bulk (*part*) of a paid file.
+
+    Every later release must be able to read it, so a new field needs a default.
+    """
 
     file: str
     name: str
@@ -47,7 +50,10 @@ async def save(folder: Path, draft: Draft, report: Callable[[str], None]) -> Non
 
 
 async def restore(folder: Path, archive: Archive, report: Callable[[str], None], wait_s: float) -> None:
-    """Add the parts that the record lacks, all or none. Raises BackendError if it cannot be written."""
+    """Merge the backup's record of paid files into the record in ``folder``, in one transaction.
+
+    Raises BackendError if the record cannot be written.
+    """
 
     def add_all() -> None:
         with locked(folder) as database:
@@ -66,7 +72,7 @@ async def restore(folder: Path, archive: Archive, report: Callable[[str], None],
 
 
 class _File:
-    """What the record had of one file before the restore."""
+    """The bulks of one paid file that the data folder had recorded before the restore."""
 
     def __init__(self, database: sqlite3.Connection, file: str) -> None:
         stored = database.execute("SELECT progress FROM part WHERE file = ?", [file])
@@ -76,7 +82,7 @@ class _File:
         """Such a part begins a ``load --again``. Only its place among the others identifies it."""
 
     def lacking(self, line: _Line) -> _Line | None:
-        """The line to add to the record for ``line``, a part from the backup; None if the record has it."""
+        """Return what to insert for ``line``, a bulk from the backup; None if it is recorded already."""
         sent = _transactions_of(line.progress)
         if not sent:
             self._empty_parts -= 1

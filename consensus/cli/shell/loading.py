@@ -44,7 +44,10 @@ async def load(
 
 
 async def _overlaps(record: FileRecord, listed: Payments) -> list[Overlap]:
-    """Find other requests with transfers equal to the ``listed`` ones, and name those by line number."""
+    """Find other requests that may have paid some of the ``listed`` transfers, since they have equal ones.
+
+    The result gives those transfers by their line numbers in the file.
+    """
     found = []
     for start in range(0, len(listed.lines), PART_ROWS_MAX):
         some = listed.only(range(len(listed.lines))[start : start + PART_ROWS_MAX])
@@ -67,7 +70,7 @@ def _on_waiting(overlaps: list[Overlap]) -> str:
 def _refuse_repeats(overlaps: list[Overlap]) -> None:
     """Raise BackendError if another request has paid, or may still pay, transfers equal to some rows.
 
-    Nothing tells whether such a row is the payment that the other request has made, or a further one.
+    The bank cannot tell whether such a row is a duplicate, or is meant as a second payment.
     """
     causes = []
     if lines := [line for each in overlaps for line in each.paid]:
@@ -84,10 +87,10 @@ def _refuse_repeats(overlaps: list[Overlap]) -> None:
 
 
 async def _renew(record: FileRecord, listed: Payments) -> None:
-    """Record that the ``listed`` rows are due again, as ``--again`` asks.
+    """Record that the ``listed`` rows are to be paid once more, as ``--again`` asks.
 
-    This is a request of its own, before any payment, so that the right advice is known whichever answer gets
-    lost.
+    This is a separate request, made before any payment. So whichever answer gets lost, the shell knows
+    whether the user should repeat the command with ``--again`` or without it.
     """
     try:
         await record.renew(listed.rows)
@@ -123,7 +126,10 @@ async def _pay(backend: Backend, record: FileRecord, rest: Payments, tell: Tell,
 
 
 async def _is_renewal_undone(record: FileRecord, listed: Payments, statuses: list[str]) -> bool:
-    """Whether a restore has undone :func:`_renew`: rows that this load has not paid count as paid again."""
+    """Whether a restore during ``load --again`` has erased the note that the rows are to be paid once more.
+
+    It has if rows that this load has not sent yet are recorded as paid.
+    """
     try:
         now = await record.open(listed.file, listed.file_size)
     except BackendError:

@@ -1,4 +1,4 @@
-"""What ``load`` finds in a file, in which order it pays a list of transfers, and what it says then."""
+"""The parts of the shell's ``load`` that read a file, order its transfers into bulks, and report outcomes."""
 
 import argparse
 import asyncio
@@ -35,9 +35,9 @@ type ReadBalance = Callable[[AccountId], Awaitable[Balance]]
 
 
 class Payments(NamedTuple):
-    """Transfers to pay, the line of each in its file, and what the reader should know of that file.
+    """Transfers from a file that are to be paid, with their line numbers, and ``remarks`` for the user.
 
-    ``rows`` are their indexes among the file's ``file_size`` transfers, of which ``file`` is the digest.
+    ``file`` is a digest of all ``file_size`` transfers in the file, and ``rows`` are indexes among them.
     """
 
     senders: list[AccountId]
@@ -73,7 +73,7 @@ def parse_options(arguments: list[str]) -> argparse.Namespace:
 
 
 def read(path: Path, choice: Choice = ALL_ROWS) -> Payments | list[TestSet]:
-    """A plain list that has only transfers is to be paid. Anything else is read as test sets.
+    """Read a file for ``load``: as transfers to pay if it is a plain list of them, and else as test sets.
 
     Raises:
         OSError: the file cannot be read.
@@ -130,10 +130,12 @@ def rounds(senders: Sequence[AccountId], receivers: Sequence[AccountId]) -> list
 
 
 class _Rounds:
-    """Hands out the rounds, and joins those whose order cannot change an outcome.
+    """Groups a file's transfers into bulks, as few as possible without changing any outcome.
 
-    The order matters only to a payer who has several partners in a bulk, and not even to that one if its
-    balance covers all that it pays there, without the money that it receives there.
+    A bulk may reorder its transfers, so those that share an account are first put into separate *rounds*.
+    Consecutive rounds are then joined if their order cannot matter. It matters only for a payer that has
+    several partners in the bulk, and whose balance does not cover all its payments there without the money
+    that it receives there.
     """
 
     def __init__(self, payments: Payments, read_balance: ReadBalance | None) -> None:
@@ -191,10 +193,12 @@ async def pay(
     statuses: list[str],
     read_balance: ReadBalance | None = None,
 ) -> None:
-    """Pay bulk by bulk. ``statuses`` begins as all ``not_run``, and is true whenever this ends.
+    """Pay the transfers, one bulk after another, and keep each transfer's status in ``statuses``.
+
+    The caller fills that list with ``not_run``. It is accurate even if this call fails or is cancelled.
 
     Raises:
-        BackendError: a transfer did not run or has no known outcome, so no later round was sent.
+        BackendError: a transfer did not run or has no known outcome, so no later bulk was sent.
     """
 
     def note(indexes: list[int], new_statuses: list[str]) -> None:

@@ -28,7 +28,7 @@ _CODES: Final = {name: code for code, name in STATUS_NAMES.items()}
 
 class SiteRecord:
     def __init__(self, api: RestApi, request: Request, name: str, touched: set[int]) -> None:
-        """The accounts of each part are added to ``touched``."""
+        """Every account in a bulk that this object pays is added to the set ``touched``."""
         self._api, self._request, self._touched = api, request, touched
         self._next: dict[str, Any] = {"name": name.encode(errors="replace").decode()[:100]}
         self._renewed: set[int] = set()
@@ -47,9 +47,9 @@ class SiteRecord:
         return [Overlap(**each) for each in answer["results"]]
 
     async def _read(self, file: str, size: int) -> dict[str, Any]:
-        """Fetch the site's record of ``file``. If a part is still being paid, wait for it first.
+        """Fetch the site's record of which rows of ``file`` are paid. If a bulk of it still runs, wait first.
 
-        A part may still be running because the shell that sent it was killed.
+        That can happen if the shell that sent the bulk was killed.
         """
         until_s = time.monotonic() + BULK_TIMEOUT_S
         while True:

@@ -13,10 +13,10 @@ _CLUSTER: Final = re.compile(r"[cC]?(\d{1,9})", re.ASCII)
 
 
 def parse_accounts(words: list[str]) -> list[tuple[int, int]]:
-    """The words before the cluster.
+    """Parse the accounts of a ``move`` command, which are the ``words`` before its cluster, into ranges.
 
-    ``move 1, 2, 3`` lacks its cluster, and ``move 1 2 3`` may be meant as a transfer. So a comma must not end
-    the words, and a space alone must not separate them.
+    A comma at their end is refused, because ``move 1, 2, 3`` has probably left out its cluster. So are
+    numbers with only a space between them, because ``move 1 2 3`` may be meant as a transfer.
     """
     if words[-1].endswith(","):
         raise ValueError("the accounts end in a comma; the cluster comes after them, as in move 1, 2, 3 c2")
