@@ -116,7 +116,8 @@ async def _owners_context(now: AccountReplicas) -> dict[str, Any]:
 async def _statement_context(now: AccountReplicas, dates: DatesForm, cursor: str | None) -> dict[str, Any]:
     """The template context of an account's statement.
 
-    ``may_improve`` says that a later try may show more, so the page asks again after a while.
+    ``may_improve`` is true if something is missing because a cluster or the database does not answer. The
+    page then reloads the statement after a while.
     """
     context = {"account": now.account, "now": now, "dates": dates, "lines_shown": BULK_LINES_SHOWN}
     if not dates.is_valid():

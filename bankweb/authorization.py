@@ -23,7 +23,8 @@ def is_personal(text: str) -> bool:
 def from_header(header: str) -> str | None:
     """The token in an ``Authorization`` header, valid or not; None if the header is not meant for this site.
 
-    A proxy may add a ``Bearer`` of its own to a browser's requests. That must not hide the session.
+    A proxy may add a ``Bearer`` token of its own to a browser's requests. Such a header is ignored, so that
+    the browser's session cookie still counts.
     """
     scheme, _, token = header.partition(" ")
     scheme, token = scheme.lower(), token.strip()

@@ -1,4 +1,4 @@
-"""Ends the experiment that holds the live bank, whatever its kind: the button in every page's notice."""
+"""Handles the button that ends whichever experiment is using the live bank. Every page shows it."""
 
 from pathlib import Path
 from urllib.parse import unquote
@@ -33,9 +33,10 @@ from consensus.supervisor.experiment_lock import ask_to_end
 
 @require_POST
 async def end_experiment(request: HttpRequest) -> HttpResponse:
-    """``/experiments/end/``: end the experiment at the URL path ``page``, never one that followed it.
+    """``/experiments/end/``: end the experiment whose page has the URL path in the field ``page``.
 
-    htmx gets the toasts. Any other request is redirected to the experiment's page.
+    If another experiment has taken its place meanwhile, that one keeps running. An htmx request gets the
+    messages to show, and any other request is redirected to the experiment's page.
     """
     running = (*experiments().holders, *experiments().commands)
     holder = next((one for one in running if one.path == request.POST.get("page")), None)

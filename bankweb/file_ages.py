@@ -1,4 +1,4 @@
-"""Orders files by age, also after the wall clock was set back, and finds those beyond a bound."""
+"""Sorts files by age, even after the clock was set back, and finds the old ones that exceed a limit."""
 
 import contextlib
 import re
@@ -24,9 +24,10 @@ def _modified_at(path: Path) -> float:
 
 
 def newest_first(paths: Iterable[Path], written_at: Callable[[Path], float] = _modified_at) -> list[Path]:
-    """A file from the future was written before the clock was set back, so it is older than the others.
+    """Sort ``paths`` by age, newest first. Files that are deleted meanwhile are left out.
 
-    Files that are deleted meanwhile are left out.
+    A file that is dated in the future was written before the clock was set back, so it counts as older than
+    the others.
     """
     times: dict[Path, float] = {}
     for path in paths:
@@ -37,7 +38,10 @@ def newest_first(paths: Iterable[Path], written_at: Callable[[Path], float] = _m
 
 
 def surplus(paths: Iterable[Path], count_max: int, bytes_max: int) -> list[Path]:
-    """The oldest files, without which the others stay within both bounds. The newest is never among them."""
+    """The oldest files to delete so that at most ``count_max`` files and ``bytes_max`` bytes remain.
+
+    The newest file is always kept.
+    """
     files, total_bytes = newest_first(paths), 0
     for index, path in enumerate(files):
         with contextlib.suppress(FileNotFoundError):

@@ -57,7 +57,10 @@ class Handler(ASGIHandler):
 
 
 class _TokenHandler(ASGIHandler):
-    """For REST requests with a token. They need no cookies, and so only ``settings.TOKEN_MIDDLEWARE``."""
+    """Handles REST requests that carry a token.
+
+    They need no cookies, so they pass only through the short list ``settings.TOKEN_MIDDLEWARE``.
+    """
 
     def load_middleware(self, is_async: bool = True) -> None:
         """Build the chain of ``settings.TOKEN_MIDDLEWARE``, where Django would use ``settings.MIDDLEWARE``.
@@ -130,7 +133,10 @@ def skip_error_log(response: HttpResponse) -> None:
 
 
 def django_request(request: Any) -> HttpRequest:
-    """The request that DRF's wraps. Asking the wrapper for ``user`` would start the authentication again."""
+    """The Django request inside a DRF request.
+
+    Reading ``user`` from the DRF request instead would run the authentication again.
+    """
     return request._request
 
 

@@ -214,10 +214,11 @@ class ContentSecurityPolicy(Inline, ContentSecurityPolicyMiddleware):
 class SecureHeaders:
     """Adds security headers: pages cannot load content from other sites, or be embedded in them.
 
-    It also limits every cookie to the site's prefix. For that of the messages, Django has no setting.
+    It also limits the path of every cookie to the site's prefix, because Django has no setting for the path
+    of its messages cookie.
 
     Static files and REST calls with a token need no nonce. They skip :class:`ContentSecurityPolicy`, which
-    builds the policy for each response, and get it here.
+    builds the policy for each response, and get a fixed policy here.
     """
 
     async_capable = True

@@ -32,7 +32,7 @@ def is_inside(url_path: str) -> bool:
 
 
 def path_of(request: HttpRequest) -> str:
-    """The request's path, for a link."""
+    """The request's path for use in a link: percent-encoded, with the prefix spelt as in the setting."""
     return _as_configured(escape_uri_path(request.path))
 
 
@@ -53,7 +53,11 @@ def without_prefix(path: str) -> str:
 
 
 def require_distinct(sockets: Iterable[Any]) -> None:
-    """Refuse a prefix such as ``/lab``: ``/lab/`` could then be the first page or, if stripped, *Learn*."""
+    """Refuse a prefix with which one of the site's own URLs begins.
+
+    With the prefix ``/lab``, a request for ``/lab/`` could mean the home page or, from a proxy that strips
+    the prefix, the page *Learn*.
+    """
     prefix = settings.FORCE_SCRIPT_NAME
     if not prefix:
         return

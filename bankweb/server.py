@@ -264,7 +264,10 @@ class Channel(http.HTTPChannel):
         super().requestDone(request)
 
     def discard_and_close(self, bytes_max: int) -> None:
-        """Discard all that still arrives. After the response, close at ``bytes_max`` or :data:`LINGER_S`."""
+        """Discard the rest of the request's body as it arrives, and close the connection after the response.
+
+        It is closed once ``bytes_max`` bytes are discarded, or after :data:`LINGER_S` seconds.
+        """
         self.persistent = False
         self._bytes_to_discard = bytes_max
 
@@ -299,7 +302,10 @@ class Factory(http_protocol.HTTPFactory):
         return http.HTTPFactory.buildProtocol(self, addr)
 
     def acceptableProtocols(self) -> list[bytes]:
-        """The limits do not cover HTTP/2. With no protocol at all, a browser's TLS handshake would fail."""
+        """Offer only HTTP/1.1 in the TLS handshake, because this module's limits do not cover HTTP/2.
+
+        The list must not be empty, or a browser's handshake would fail.
+        """
         return [b"http/1.1"]
 
     def log(self, request: Any) -> None:
@@ -400,7 +406,10 @@ class CommandLine(cli.CommandLineInterface):
         cast("Any", reactor).callLater(0, begin)
 
     def listen_later(self, addresses: Sequence[Address], endpoint: Callable[[str, int], str]) -> None:
-        """Call this before ``run``. ``endpoint`` describes a host and a port in Twisted's notation."""
+        """Also listen on one of ``addresses``, as soon as this machine has it. Call this before ``run``.
+
+        ``endpoint`` describes a host and a port in Twisted's notation.
+        """
 
         def begin() -> None:
             server = cast("Server", self.server)

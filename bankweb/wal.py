@@ -1,9 +1,9 @@
-"""Checkpoints the write-ahead log (WAL) of the site's SQLite file, in a way that is safe on every SQLite.
+"""Checkpoints the write-ahead log (WAL) of the site's SQLite file, avoiding a bug of older SQLite versions.
 
-Before 3.51.3, a checkpoint that begins just as another connection's commit resets the WAL takes new pages
-for copied ones, and the database loses them (sqlite.org/wal.html#walresetbug). SQLite's automatic checkpoints
-run after the write lock is released, so the settings turn them off. This one holds the write lock, which
-keeps out the commits of every thread and process.
+Before 3.51.3, SQLite can lose data if a checkpoint begins just as another connection's commit resets the WAL:
+it takes the new pages for ones that it has already copied (sqlite.org/wal.html#walresetbug). SQLite's
+automatic checkpoints run after the write lock is released, so the settings turn them off. The checkpoint in
+this module holds the write lock, which keeps out the commits of every thread and process.
 """
 
 import sqlite3
@@ -33,7 +33,10 @@ class Checkpoints:
         self._then_s = time.monotonic()
 
     def make_if_due(self, database: sqlite3.Connection, path: Path | str) -> None:
-        """Call it after each commit. ``database`` is a connection to ``path``, outside a transaction."""
+        """Make a checkpoint if enough has been written, or enough time has passed. Call it after each commit.
+
+        ``database`` is a connection to ``path``, outside a transaction.
+        """
         self._commits += 1
         rows = abs(database.total_changes - self._rows_then)  # a new connection counts from 0
         is_long = self._commits >= COMMITS_MAX or rows >= ROWS_MAX or self._pages > PAGES_MAX

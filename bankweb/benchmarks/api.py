@@ -180,7 +180,7 @@ async def queue_benchmark(body: dict[str, Any], actor: str) -> Benchmark:
 
 
 async def queue_with_cautions(body: dict[str, Any], actor: str) -> tuple[Benchmark, outlook.Cautions]:
-    """Validate and queue a run. Returns its row, and the cautions about its load on the live bank."""
+    """Validate and queue a run. Returns its row, and any warnings about what it will do on the live bank."""
     parameters, bank = await asyncio.to_thread(validate_request, body)
     if "replay" in parameters:
         parameters["replay"] = await asyncio.to_thread(
@@ -222,7 +222,8 @@ def name_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
 def plain_name(row: Mapping[str, Any]) -> str:
     """A run's name for display. A name that a user chose is returned unchanged.
 
-    A generated name is reworded with the labels of the form, and with the measured share across.
+    A generated name lists the run's parameters. It is reworded with the labels of the form, and shows the
+    measured share of transfers across clusters instead of the requested one.
     """
     name, parameters = str(row["name"]), row["parameters"]
     if name != name_of({}, parameters):

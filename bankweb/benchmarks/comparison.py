@@ -1,4 +1,8 @@
-"""Compares finished runs. It gives a ratio only of runs that did like work, each as fast as it could."""
+"""Compares finished benchmark runs.
+
+A ratio of throughputs is given only if the runs did the same kind of work, and none was limited to a fixed
+rate.
+"""
 
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
@@ -187,7 +191,7 @@ def _ratio(fastest: Run, slowest: Run) -> tuple[str, ...]:
 
 
 def _differences(first: Run, second: Run) -> Iterator[tuple[str, str]]:
-    """Whatever sets two runs of one kind of load apart, as a phrase for each of them."""
+    """Yield each difference between two runs as a pair of phrases, such as ("7 clients", "50 clients")."""
     runs = first, second
     implied = set() if any("connections" in run.row["parameters"] for run in runs) else {"connections"}
     if first.is_live != second.is_live:

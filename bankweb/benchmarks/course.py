@@ -47,9 +47,13 @@ class Totals(NamedTuple):
 
 
 class Course:
-    """Writes ``course``, ``aborts``, ``refusals``, ``across`` and ``marks`` of ``row``.
+    """Appends each progress report of a benchmark to the time series in its database ``row``.
 
-    A sweep has several steps. Each counts its time and its operations from 0, and continues the time axis.
+    The series are the row's fields ``course`` (rate and latency), ``aborts``, ``refusals`` and ``across``.
+    Events such as faults go into ``marks``.
+
+    A sweep repeats the load at several rates, in steps. Each step counts its time and its operations from 0,
+    and this class joins the steps on one time axis.
     """
 
     def __init__(self, row: Benchmark) -> None:
@@ -83,7 +87,10 @@ class Course:
         self._place_marks()
 
     def mark(self, at: float, kind: MarkKind, text: str) -> None:
-        """``at`` is a UNIX time. What happens before measuring begins is marked at its beginning."""
+        """Mark an event, such as a fault, on the time series at the UNIX time ``at``.
+
+        An event from before the measuring began is marked at the start of the series.
+        """
         self._unplaced.append((at, kind, text))
         self._place_marks()
 

@@ -1,4 +1,7 @@
-"""Replays in epochs on the site: starts one from a file, and keeps where each name lived in each epoch."""
+"""Replays a file of transfers in epochs, between which the accounts are redistributed.
+
+The file calls its accounts by *names*. The site keeps a record of each name's cluster in each epoch.
+"""
 
 import asyncio
 from typing import TYPE_CHECKING, Any, Final
@@ -42,7 +45,7 @@ def record_of(benchmark: int) -> Record | None:
 class BenchmarkNames(BankView):
     @documented("The names of a replay in epochs", {(200, "text/csv"): OpenApiTypes.STR}, errors=(404, 409))
     async def get(self, request: HttpRequest, benchmark: int) -> HttpResponse:
-        """Each name with its account, and its cluster in the latest epoch."""
+        """A CSV table of the names in the replayed file, each with its account and its latest cluster."""
         await records.find(benchmark)
         record = await asyncio.to_thread(record_of, benchmark)
         if record is None:

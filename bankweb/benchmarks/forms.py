@@ -184,7 +184,7 @@ class BenchmarkForm(forms.Form):
 
     @property
     def load(self) -> list[Any]:
-        """The fields that define the load. The delay between clusters is shown with a file's fields."""
+        """The fields that define the load, except ``cluster_delay``, which the page shows elsewhere."""
         return [self[name] for name in site_parameter_names(LOAD) if name != "cluster_delay"]
 
     @property

@@ -35,7 +35,8 @@ class Marked(Protocol):
 class Fault:
     """A fault of a node, or of the link between two nodes. The times are UNIX times.
 
-    ``last_sign`` is when the node was last known to work, if the fault may have begun as early as that.
+    ``last_sign`` is when the node was last known to work. It is set if the fault may have begun that early,
+    because the site noticed it only later.
     """
 
     nodes: tuple[NodeId, ...]
@@ -55,7 +56,8 @@ class _Timeout(NamedTuple):
 class Marker(Listener):
     """Marks the live bank's faults, elections and redistributions on the time series ``course``.
 
-    With ``marks_present``, it begins by marking the faults that the bank already has.
+    With ``marks_present``, it first marks the faults that the bank already has. Without ``marks_plans``, it
+    leaves out redistributions.
     """
 
     def __init__(self, course: Marked, *, marks_plans: bool = True, marks_present: bool = True) -> None:

@@ -1,4 +1,7 @@
-"""The names that replays have given to accounts of the live bank. They hold until a reset or a restore."""
+"""Remembers which account of the live bank stands for each name in a replayed file of transfers.
+
+A reset or a restore of the bank clears the names.
+"""
 
 import asyncio
 from collections.abc import Mapping
@@ -40,7 +43,10 @@ def _read(folder: Path, incarnation: int, _version: tuple[int, int]) -> Mapping[
 class Names(BankView):
     @documented("The names of the live bank's accounts", {(200, "text/csv"): OpenApiTypes.STR}, errors=(409,))
     async def get(self, request: HttpRequest) -> HttpResponse:
-        """The names of replayed files, each with its account. A reset or a restore forgets them."""
+        """A CSV table of the names in replayed files of transfers, each with the account that it was given.
+
+        A reset or a restore of the bank clears the names.
+        """
 
         def content() -> str:
             table = [{"name": name, "account": account} for account, name in names().items()]

@@ -1,4 +1,7 @@
-"""Foresees a run on the live bank, whose placement and balances decide how many transfers cross and abort."""
+"""Predicts how many of a benchmark's transfers will cross clusters or abort on the live bank.
+
+Both depend on where the accounts are now, and on their balances.
+"""
 
 import asyncio
 import tempfile

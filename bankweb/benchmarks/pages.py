@@ -135,7 +135,10 @@ async def benchmarks(request: HttpRequest) -> HttpResponse:
 
 
 async def _runs_context(request: HttpRequest) -> dict[str, Any]:
-    """The list of runs and the comparison. Until somebody ticks, the newest runs of one load are compared."""
+    """The template context for the list of runs, and for the comparison of the selected runs.
+
+    If the user has selected none, the newest runs that had the same load are compared.
+    """
     rows = [asdict(api.summary(row)) for row in await records.newest(RUNS_LISTED_MAX)]
     shared = shared_settings(rows)
     rows = [{**row, "title": title(row, shared)} for row in rows]
@@ -198,9 +201,10 @@ def _has_rate(row: dict[str, Any]) -> bool:
 
 
 def _payoff_context(compared: Sequence[dict[str, Any]], tints: dict[int, int]) -> dict[str, Any]:
-    """The template context for the newest comparison of placements among the runs ``compared``.
+    """The template context that shows whether redistribution has saved time in replays of one load.
 
-    Runs on the live bank are left out, because they affect each other.
+    It uses the newest runs among ``compared`` that sent the same transfers under different placements of the
+    accounts. Runs on the live bank are left out, because they affect each other.
     """
     found = payoff.comparisons(
         row["result"] | {"tint": tints[row["id"]]} for row in compared if row["bank"] != SHOWN
@@ -419,7 +423,7 @@ async def again(request: HttpRequest, benchmark: int) -> HttpResponse:
 
 @require_safe
 async def compare(request: HttpRequest) -> HttpResponse:
-    """``/benchmarks/compare/`` is now part of ``/benchmarks/``."""
+    """``/benchmarks/compare/``: redirects to ``/benchmarks/``, which shows the comparison."""
     return redirect(f"{reverse('benchmarks')}?{request.GET.urlencode()}".removesuffix("?"))
 
 
@@ -454,7 +458,7 @@ def _short_title(row: dict[str, Any]) -> str:
 
 
 def _load_of(run: comparison.Run) -> str:
-    """What most decides a run's rate: its clients, and the shares of transfers that crossed and aborted."""
+    """A phrase with what most decides a run's rate: its clients, and the transfers that crossed or failed."""
     figures = run.figures
     result, clients = figures.result, figures.clients
     parts = [f"{clients:,} client{'s' * (clients != 1)}"] if clients else []

@@ -57,7 +57,10 @@ def describe_progress(
 
 
 def course_for_display(row: Mapping[str, Any], bulk: int) -> list[list[Any]]:
-    """Rows of seconds, rate, p50, p99, aborts, refusals and the share across. A p99 needs enough calls."""
+    """The points of a run's chart: seconds, rate, p50, p99, aborts, refusals and the share across.
+
+    A point's p99 is None if its interval had too few calls to compute one.
+    """
     rows, previous_s = [], 0.0
     for index, (at_s, rate, p50_ms, p99_ms) in enumerate(row["course"]):
         further = [row[name][index] if row[name] else None for name in ("aborts", "refusals", "across")]

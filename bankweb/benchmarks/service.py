@@ -44,7 +44,10 @@ CONDUCTED_S_MAX: Final = 600.0
 
 
 class Conductor(Protocol):
-    """Redistributes the live bank under the load of a run. Its actions are logged as those of ``actor``."""
+    """The interface of an object that redistributes the live bank while a benchmark sends its load.
+
+    Its actions are logged under the user name ``actor``.
+    """
 
     actor: str
 
@@ -54,7 +57,7 @@ class Conductor(Protocol):
         """Redistribute while the load runs, and return what that gained. The load may then end."""
 
     def on_progress(self, progress: Mapping[str, Any]) -> dict[str, Any]:
-        """Returns the member ``redistribute`` of the run's progress."""
+        """Take the benchmark's latest report, and return the redistribution's progress to show with it."""
 
     def on_load_ended(self) -> None: ...
 
@@ -188,7 +191,7 @@ def _add_gain(result: dict[str, Any], gain: Gain) -> None:
 
 
 def places_accounts(row: Benchmark) -> bool:
-    """Whether a run moves accounts of the live bank, as a replay in epochs does among all clusters."""
+    """Whether the run moves accounts of the live bank between clusters, as a replay in epochs does."""
     return row.bank == SHOWN and bool(row.parameters.get("epochs"))
 
 

@@ -32,7 +32,10 @@ def cause_of_failure(error: str) -> str:
 
 
 def with_field_names(sentence: str) -> str:
-    """A sentence of the command, for a page: ``--bulk 1000`` becomes “Transfers in a call” at 1000."""
+    """Replace the command-line options in ``sentence`` by the labels of the form's fields, for a page.
+
+    For example, ``--bulk 1000`` becomes “Transfers in a call” at 1000.
+    """
 
     def field(match: re.Match[str]) -> str:
         flag, value = match.groups()

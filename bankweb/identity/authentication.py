@@ -27,7 +27,7 @@ class BankAuthenticationScheme(OpenApiAuthenticationExtension):
     name = ["token", "bearer"]  # noqa: RUF012  (the base class declares it)
 
     def get_security_requirement(self, auto_schema: Any) -> list[dict[str, list[str]]]:
-        """Either scheme is enough."""
+        """Tell OpenAPI that a request needs only one of the header's schemes, ``Token`` or ``Bearer``."""
         return [{name: []} for name in self.name]
 
     def get_security_definition(self, auto_schema: Any) -> list[dict[str, str]]:

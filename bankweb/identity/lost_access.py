@@ -40,7 +40,10 @@ def _before_change(update_fields: frozenset[str] | None, **_: Any) -> None:
 
 
 def _after_change(update_fields: frozenset[str] | None = None, **_: Any) -> None:
-    """Wait for the commit: on the way from one role to another, a person has none for a moment."""
+    """After a change to a user or a group, end the tokens and sessions of people who have no role.
+
+    This waits for the database commit, because a person who changes roles has none for a moment.
+    """
     if update_fields != frozenset({"last_login"}):
         transaction.on_commit(_end_access_and_announce)
 

@@ -141,7 +141,10 @@ async def _change(request: HttpRequest, user: Any, role: Role, password: str) ->
 
 
 def _request_with_the_banks_token(request: HttpRequest) -> str:
-    """A shell line that reads the token where the site has it from, so that no page shows it."""
+    """An example ``curl`` command that uses the bank's token.
+
+    The command reads the token from its file or environment variable, so that the page does not show it.
+    """
     file = shell_word(Path(settings.BANK_DATA) / "token")
     token = "$PAXOS_BANK_TOKEN" if os.environ.get("PAXOS_BANK_TOKEN") else f"$(cat {file})"
     return f'curl -H "Authorization: Token {token}" {snippet_url(request, "api-nodes")}'

@@ -1,9 +1,9 @@
 """Carries out a form once, however often a browser sends it before it has got an answer.
 
 That happens after a double click, a lost answer, or a reload of the browser's own error page. A cookie tells
-such a repeat from a second wish: each page that the browser opens, and each answer to a form, gives it a new
-value. So the same form with the same cookie comes from a browser that has heard nothing since the first time.
-This needs neither a script nor a field in the form.
+such a repeat from a deliberate second submission: each page that the browser opens, and each answer to a
+form, gives the cookie a new value. So the same form with the same cookie comes from a browser that has heard
+nothing since the first time. This needs neither a script nor a field in the form.
 
 The answers are kept in memory. Whatever must not be repeated after a restart has a key in the database too.
 """
@@ -127,7 +127,7 @@ def _digest(request: HttpRequest) -> bytes:
 
 
 def _copy(response: HttpResponse, nonce: str, request: HttpRequest) -> HttpResponse:
-    """A copy of ``response`` for ``request``, with that request's nonce in place of ``nonce``.
+    """Copy the stored ``response`` for the repeated ``request``, replacing its CSP ``nonce`` by the new one.
 
     Each request needs its own copy, because the outer middlewares change a response.
     """

@@ -36,7 +36,7 @@ def header_of(request: ASGIRequest) -> str | None:
 
 
 def idempotency_key(text: str | None) -> str:
-    """The key that ``text`` spells, with or without quotes; "" for None."""
+    """Parse the value of an Idempotency-Key header, which may be in quotes. Returns "" for None."""
     if text is None:
         return ""
     key = text
@@ -53,7 +53,10 @@ def idempotency_key(text: str | None) -> str:
 
 
 def is_doubled(key: str) -> bool:
-    """``fetch`` and proxies join a header that is sent twice into ``k, k``, which would run beside ``k``."""
+    """Whether ``key`` has the form ``k, k``, which ``fetch`` and proxies make of a header sent twice.
+
+    The site would take that for another key than ``k``, and so could pay twice.
+    """
     return "," in key and len({part.strip() for part in key.split(",")}) == 1
 
 
@@ -66,9 +69,10 @@ def is_key(text: str) -> bool:
 
 
 def owner_of(request: HttpRequest) -> str:
-    """Whose Idempotency-Keys a request uses: the user's id, since a name can change or be reused.
+    """The owner under which the request's Idempotency-Keys are stored.
 
-    The bank's own token has a fixed name, and no row until it signs in.
+    That is the user's id, since a name can change or be reused. A request with the bank's token gets a fixed
+    name instead, because it may have no user in the database.
     """
     actor = action_log.actor_of(request)
     return actor if actor == settings.BANK_ACTOR else f"{USER_MARK}{request.user.pk}"

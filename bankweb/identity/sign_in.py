@@ -95,7 +95,10 @@ async def _open_session(request: HttpRequest, user: Any, opened_with: str) -> No
 
 
 def _delete_expired() -> None:
-    """Bound the tables that only somebody who has signed in can add to."""
+    """Delete expired sessions and tokens, and the oldest entries of the Django admin's log.
+
+    Only users who have signed in add to these tables, so they are cleaned when somebody signs in.
+    """
     Session.objects.filter(expire_date__lt=timezone.now()).delete()
     PersonalToken.objects.filter(expiry__lt=timezone.now()).delete()
     store.keep_newest(LogEntry.objects.all(), settings.AUDIT_ROWS_MAX)
@@ -119,7 +122,7 @@ async def bank_token_user_row() -> Any:
 
 
 def people() -> Any:
-    """A query for the users who have a name of their own."""
+    """A query for all users except the built-in one that stands for the bank's token."""
     return get_user_model().objects.exclude(username=settings.BANK_ACTOR)
 
 

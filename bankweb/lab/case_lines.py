@@ -1,4 +1,4 @@
-"""The lines of one case on the report's page: what the course's rules require, beside what the bank did."""
+"""The table of one test case in the course's report: the results that are required, and those found."""
 
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
@@ -13,7 +13,10 @@ REQUIRED_WORDS: Final = {"committed": "it commits", "aborted": "it aborts", "non
 
 
 class Cell(NamedTuple):
-    """One value. ``found`` is None until the case has run, and ``node`` is 0 for a transfer's outcome."""
+    """A required and a found value: a balance on ``node``, or a transfer's outcome if ``node`` is 0.
+
+    ``found`` is None until the test case has run.
+    """
 
     node: int
     required: int | str
@@ -28,16 +31,17 @@ class Cell(NamedTuple):
 
 
 class Line(NamedTuple):
-    """The outcome of a transfer if ``account`` is 0, and else that account's last balance on each replica."""
+    """A row of the table: the final balance of ``account`` on each replica, or if it is 0 an outcome."""
 
     account: int
     cells: tuple[Cell, ...]
 
 
 def blank(test_set: TestSet, still: Still) -> tuple[Line, ...]:
-    """The lines of a case that has not run yet, with only the required values.
+    """The rows of a test case that has not run yet, with only the required values.
 
-    One line is for the transfer that ``still`` pictures, and one for each of its two accounts.
+    ``still`` selects the transfer that the page highlights. One row is for its outcome, and one for the
+    balance of each of its two accounts.
     """
     topology, _ = Sizes().topology_for(test_set)
     sizes = Sizes.of(topology)

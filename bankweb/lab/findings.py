@@ -10,7 +10,7 @@ from consensus.protocol.faults import BY_NAME
 
 
 class Finding(NamedTuple):
-    """A check. ``holds`` is None until it has been made."""
+    """A property that a run checks (``claim``), with the evidence. ``holds`` is None until it is checked."""
 
     claim: str
     evidence: str
@@ -111,7 +111,7 @@ def simulated_faults(run: VerdictDetail) -> Counter[str]:
 
 
 def fault_layout(run: VerdictDetail) -> dict[str, Any] | None:
-    """The time line of a run; of a simulation, that of its first seed."""
+    """Lay out the time line of a run's faults. For a simulation, it shows only the first seed."""
     if run.kind == VERIFY:
         progress, result = run.progress, run.result or {}
         commits = result.get("commits", []), result.get("commits_until_s", 0.0)

@@ -72,7 +72,7 @@ async def verify(request: HttpRequest) -> HttpResponse:
 
 
 async def _runs(page: str) -> dict[str, Any]:
-    """The context of ``partials/verdict_rows.html``, which is all that an htmx request gets of ``page``."""
+    """The template context for the list of runs on ``page``. An htmx request gets only this list."""
     newest = await records.newest(RUNS_LISTED_MAX)
     kinds = (SCENARIO,) if page == "scenarios" else (SIMULATION, VERIFY)
     rows = [api.summary(row) for row in newest if row.kind in kinds]

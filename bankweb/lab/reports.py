@@ -131,7 +131,7 @@ class CaseState(NamedTuple):
         found: what a benchmark measured.
         steps: what happened in a test set, in order; until the report has ended, what is planned.
         subject: what it tests, if that is known.
-        lines: what is required of its telling transfer, and what came; only for the built-in sets.
+        lines: the required and the found results of its main transfer; only for the built-in sets.
     """
 
     number: int
@@ -256,7 +256,7 @@ def _counted(singles: Iterable[Step | None]) -> tuple[Step, ...]:
 
 
 def _step_of(command: dict[str, Any], reason: str) -> Step | None:
-    """None for a read, and for a fault that did not happen."""
+    """Describe how one command of a test set ended. None for a read, or a fault that did not happen."""
     kind, outcome = command["kind"], command["outcome"]
     if kind != "transfer":
         return _fault_step(kind, command["command"]) if outcome == "ok" else None

@@ -35,11 +35,11 @@ LEAD_IN_US: Final = 300_000
 def scenario_panel(row: Verdict, visitor: str) -> dict[str, Any]:
     """The context of ``partials/scenario_panel.html``.
 
-    * ``source``: the URL of the recording that the stage plays, or "" if there is none. With ``grows``, it is
-      that of :func:`bankweb.lab.story_pages.trace`.
+    * ``source``: the URL of the recording that the stage plays, or "" if there is none. If ``grows`` is true,
+      the recording is still being made, and the URL is that of :func:`bankweb.lab.story_pages.trace`.
     * ``score``: (correct answers, all answers) of the visitor, or None if the visitor gave none.
-    * ``seen``: a checksum of the context, without ``guess``. The browser sends it back when it
-      polls, so that the server can tell whether the panel has changed.
+    * ``seen``: a checksum of the context, without ``guess``. The browser sends it back when it polls, so that
+      the server can tell whether the panel has changed.
     """
     row = lab().current(row)
     result_or_progress = row.result or row.progress
@@ -95,9 +95,10 @@ def stage_context(row: Verdict) -> dict[str, Any]:
 
 
 def _rounds(row: Verdict, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """The finished rounds. A round is a step and the ``at_once`` steps after it.
+    """Group a scenario's finished steps into rounds, each of which one click has started.
 
-    Each has its ``steps``, the ``answers`` to its question, and as ``plan`` what the stage needs, in JSON.
+    A round is a step and the following steps that are marked ``at_once``. Each round has its ``steps``, the
+    ``answers`` to its question, and a ``plan`` in JSON from which the stage plays it.
     """
     progress = row.progress
     starts = [index for index, step in enumerate(steps) if index == 0 or not step.get("at_once")]
@@ -131,9 +132,9 @@ def _rounds(row: Verdict, steps: list[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def _explanation(steps: list[dict[str, Any]], answers: list[dict[str, Any]]) -> dict[str, Any]:
-    """The first sentence that explains a round, as ``lead``, and the paragraphs after it, as ``more``.
+    """Split the explanation of some steps into its first sentence (``lead``) and the rest (``more``).
 
-    The stage tells the round as it plays, so the captions of its later steps are among those paragraphs.
+    ``more`` also gets the captions of all steps but the first, since the stage narrates them as it plays.
     """
     paragraphs = [*(step.get("why") for step in steps), *(answer["reason"] for answer in answers)]
     first, *others = [paragraph for paragraph in paragraphs if paragraph] or [""]
@@ -142,7 +143,10 @@ def _explanation(steps: list[dict[str, Any]], answers: list[dict[str, Any]]) -> 
 
 
 def _cards_before(waiting_step: dict[str, Any] | None, row: Verdict) -> str:
-    """The balances around a waiting step, in JSON. A question gets none: they could give its answer away."""
+    """The balances to show while a step waits for a click, in JSON.
+
+    They are left out if the step asks a question, because they could give the answer away.
+    """
     is_shown = waiting_step and not waiting_step["asked"]
     return json.dumps(row.progress.get("looked", {}).get("balances", {}) if is_shown else {})
 

@@ -1,4 +1,4 @@
-"""What Learn offers, for its page and for the sandbox's script."""
+"""Lists the stories and exercises of the page *Learn*, for that page and for the sandbox's script."""
 
 from itertools import pairwise
 from typing import Any, Final
@@ -28,9 +28,9 @@ _KINDS: Final = (
 def shelf() -> dict[str, Any]:
     """The chapters, stories, exercises and puzzles of Learn.
 
-    A story's ``scenario`` is the address of its counterpart on real processes. A story with a ``graph``
-    (JSON, for its card) plays on the page where the partitioner is stepped by hand. An exercise with
-    ``shows_disks`` opens in the view of memory and disk, and not in *Messages*.
+    A story's ``scenario`` is the URL of a scenario that shows the same on real processes. A story with a
+    ``graph`` is about the partitioner, and plays on the page that runs it step by step. An exercise with
+    ``shows_disks`` opens in the view of each node's memory and disk, instead of the view of messages.
     """
     listed: list[dict[str, Any]] = [
         msgspec.to_builtins(story, str_keys=True)

@@ -1,8 +1,8 @@
 """The sandbox's page, and the routes from which its script gets beats.
 
-A sandbox's moves are in the URL's fragment, so the server has no state per visitor. A *board* is drawn by
-the same page, but its moves are in the query, and are played as they always were: it replays an exhaustive
-search, a failed simulation, or a link of an earlier release.
+The sandbox keeps its moves in the URL's fragment, so the server has no state per visitor. The same page also
+shows a *board*, whose moves are in the query string and keep the meaning that they had in earlier releases. A
+board replays an exhaustive search, a failed simulation, or a link of an earlier release.
 """
 
 import asyncio
@@ -41,10 +41,10 @@ RUN_GONE_MESSAGE: Final = "This run is not stored any more. Simulate its seed ag
 
 @require_safe
 async def step(request: HttpRequest) -> HttpResponse:
-    """``/lab/step/``: the sandbox. With ``?moves=``, ``?search=`` or ``?run=``, a board.
+    """``/lab/step/``: the sandbox. With ``?moves=``, ``?search=`` or ``?run=``, it shows a board.
 
-    ``next`` is a move to recommend after a board's moves. With ``kept=1`` its rule is on after all.
-    :func:`_parse_board` explains the other parameters.
+    ``next`` is a move to recommend after the board's moves. ``kept=1`` plays the same moves with the safety
+    rule ``rule`` switched on again. :func:`_parse_board` explains the other parameters.
     """
     board, moves = _parse_board(request.GET), _parse_moves(request.GET)
     if request.GET.get("amount"):  # the payment form of release 0.3
@@ -71,7 +71,10 @@ async def step(request: HttpRequest) -> HttpResponse:
 
 @require_safe
 async def beats(request: HttpRequest) -> HttpResponse:
-    """``/lab/step/beats/``: the sandbox's answer to a request, whose fields are the parameters."""
+    """``/lab/step/beats/``: plays moves in the sandbox, and returns the resulting beats as JSON.
+
+    The query parameters are the fields of :class:`sandbox.Request`.
+    """
     lists = ("moves", "start", "allowed", "goal", "solution")
     fields: dict[str, Any] = request.GET.dict() | {name: _parse_moves(request.GET, name) for name in lists}
     try:

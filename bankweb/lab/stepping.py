@@ -30,10 +30,11 @@ REMEMBERED_BYTES_MAX: Final = 128 * 1024
 
 
 class Player:
-    """Plays each request in a child of a subprocess, so that a short one does not wait for a long one.
+    """Plays the sandbox's requests in processes that a server subprocess forks.
 
-    The same request always has the same answer, so a class that opens one story has it played once. The
-    subprocess is started on first use, and exits when it is idle.
+    Concurrent requests get separate processes, so that a short one does not wait for a long one. Answers are
+    deterministic and cached, so a story is played only once for all the students who open it. The subprocess
+    is started on first use, and exits when it is idle.
     """
 
     def __init__(self, command: tuple[str, ...], at_once: int = AT_ONCE) -> None:
@@ -83,7 +84,10 @@ class Player:
         return reply
 
     def _ask_child(self, child: socket.socket, request_line: bytes) -> bytes:
-        """Returns b"" if the child has gone, and an empty line if the request took too long."""
+        """Send a request to the process ``child``, and return the line that it answers.
+
+        Returns b"" if the process has exited, and an empty line if the request took too long.
+        """
         try:
             child.sendall(request_line)
             with child.makefile("rb") as replies:

@@ -78,7 +78,10 @@ def _still(definition: Scenario, bank: Topology) -> dict[str, Any]:
 
 
 def _first_victims(definition: Scenario) -> list[int]:
-    """The nodes that the first fault of a node hits. On a fresh bank, each cluster's first node leads."""
+    """The nodes that the scenario's first node fault will hit.
+
+    A fault may name a cluster's leader. On a fresh bank, that is the cluster's first node.
+    """
     node_spec = next((step.fault.node for step in definition.steps if step.fault and step.fault.node), "")
     role, _, cluster = node_spec.partition(" of ")
     if not cluster:

@@ -60,9 +60,10 @@ def layout_of_schedule(
     end_s: float = math.inf,
     commits: Commits = ((), 0.0),
 ) -> dict[str, Any]:
-    """Lay out the faults of a simulation, which ended all of them at ``end_s``.
+    """Lay out the faults of a simulation. Any fault that lasts beyond ``end_s`` is ended there.
 
-    Without ``clusters``, the faults are only planned: it is not known then which node a leader's fault hit.
+    Without ``clusters``, the faults are only planned. A fault of "the leader" then gets a lane of its own,
+    since it is not yet known which node it will hit.
     """
     bars = []
     for fault in faults:
@@ -157,7 +158,7 @@ def _name_of(bar: Bar) -> str:
 
 
 def _middle_of_stall(counts: Sequence[int], span: float) -> float | None:
-    """The middle of the longest time between two commits, if that is wide enough for a label."""
+    """The position for a label in the longest pause between commits; None if the pause is too narrow."""
     busy = [index for index, count in enumerate(counts) if count]
     before, after = max(pairwise(busy), key=lambda pair: pair[1] - pair[0], default=(0, 0))
     return (
@@ -174,7 +175,10 @@ def look_of_target(target: str) -> str:
 
 
 def _disjoint(bars: list[Bar]) -> list[Bar]:
-    """Where faults overlap, the gravest family is drawn. Those of one family become one bar."""
+    """Cut the ``bars`` of one lane so that none overlap.
+
+    Where faults overlap, only the most serious kind is drawn. Adjoining faults of one kind become one bar.
+    """
     looks = [family.look for family in FAMILIES]
     times = sorted({time for bar in bars for time in (bar.begin, bar.end)})
     pieces: list[Bar] = []

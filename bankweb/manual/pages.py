@@ -62,7 +62,10 @@ def _prose_page(path: str, text: str) -> str:
 
 
 def _unescape_bars(row: re.Match[str]) -> str:
-    """GitHub needs a bar escaped even in the code of a table's cell, where the backslash would be shown."""
+    """Replace each escaped ``|`` in the code spans of a Markdown table row by a plain one.
+
+    GitHub needs the backslash there, but the manual's generator would print it.
+    """
     return _CODE.sub(lambda code: code[0].replace("\\|", "|"), row[0])
 
 

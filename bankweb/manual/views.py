@@ -30,7 +30,7 @@ _builds: dict[Path, asyncio.Task[str]] = {}
 
 @require_safe
 async def manual(request: HttpRequest, name: str = "index.html") -> HttpResponse:
-    """``/manual/``: a file of the manual, or the template ``manual.html`` while there is none."""
+    """``/manual/``: a file of the manual, or a notice while the manual is being built or failed to build."""
     if SHIPPED.exists():
         return await asyncio.to_thread(_file_response, request, SHIPPED, name)
     folder = settings.BANK_DATA / "manual"
@@ -51,7 +51,7 @@ async def manual(request: HttpRequest, name: str = "index.html") -> HttpResponse
 
 
 async def _build(data_folder: Path) -> str:
-    """Returns why the build failed, or ""."""
+    """Build the manual in a subprocess. Returns why the build failed, or "" if it succeeded."""
     try:
         process = await asyncio.create_subprocess_exec(
             *BUILD_COMMAND,

@@ -217,9 +217,10 @@ class Atomic:
 
 
 def with_next_convoys(outcomes: Sequence[dict[str, Any]]) -> Iterator[dict[str, Any]]:
-    """Add ``next_convoy`` to each of a participant's outcomes.
+    """Add the field ``next_convoy`` to each of a participant's outcomes, for :func:`differs`.
 
-    It is the ``number`` of the next committed convoy that has the same coordinator, or None.
+    It is the attempt number of the next convoy that has committed with the same coordinator, or None. An
+    aborted transaction may have run again in that convoy.
     """
     next_convoys: dict[ClusterId, int] = {}
     for row in sorted(outcomes, key=itemgetter("number"), reverse=True):
@@ -235,9 +236,10 @@ def differs(row: dict[str, Any], known: dict[str, Any], cluster: ClusterId) -> b
     abort of an earlier attempt after the coordinator has committed a later one. That is not a contradiction.
 
     The coordinator's ``number`` is None once all participants have acknowledged its decision. From then on,
-    an abort is a contradiction if the committed attempt was prepared in that cluster. An account's former
-    owner knows only the attempt that it has cancelled. Nor does a participant know the members of a convoy,
-    so the transaction may have run again in one that began between that attempt and the commit's ``slot``.
+    an abort contradicts a commit only if the committed attempt was prepared in ``cluster``; after an account
+    has moved, its former owner may know only an aborted attempt. It is no contradiction either if a convoy
+    began between the abort and the commit's ``slot``, because the transaction may have run again in that
+    convoy, whose members a participant does not know.
     """
     if row["commit"] == known["commit"]:
         return False

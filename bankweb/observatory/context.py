@@ -21,7 +21,10 @@ from bankweb.orchestration.experiments import experiments
 
 
 class Link(NamedTuple):
-    """A page in the navigation. ``key`` opens it after ``g``; ``below`` are the pages that it leads to."""
+    """A page in the site's navigation.
+
+    Its keyboard shortcut is ``g`` followed by ``key``. ``below`` has the URL names of its subpages.
+    """
 
     words: str
     url: str

@@ -97,7 +97,7 @@ def contents(path: Path) -> Contents:
 
 
 def _thinned(times: list[int]) -> list[int]:
-    """One time from each of :data:`FAULT_TIMES_MAX` equal periods that has any."""
+    """Thin out ``times``: split their range into :data:`FAULT_TIMES_MAX` periods, and keep one in each."""
     first = min(times, default=0)
     period = (max(times, default=0) - first) // FAULT_TIMES_MAX + 1
     return list({(time - first) // period: time for time in times}.values())

@@ -90,7 +90,7 @@ _SITE_STATE_KEYS: Final = ("cuts", "checks", "experiments", "ambient")
 
 
 class LiveFeed(Listener):
-    """Numbers, folds and records all events of this process, and sends them to browsers."""
+    """Numbers and records all trace events, applies them to the shown state, and sends them to browsers."""
 
     def __init__(self) -> None:
         self.run, self.header = _new_run()
@@ -153,7 +153,10 @@ class LiveFeed(Listener):
             self._begin_run(self.state)
 
     def _follow_clock_set_back(self) -> None:
-        """Begin a new run, because the present one could not find new events by their time."""
+        """Begin a new recording if the site's clock has been set back.
+
+        A recording finds its events by their times, so these must not run backwards.
+        """
         if self.state["ts"] > now_us() + AHEAD_MAX_US:
             fresh_state = fold.begin(_new_run()[1])
             self._begin_run(self.state | {name: fresh_state[name] for name in _TIME_KEYS})
@@ -233,7 +236,10 @@ class LiveFeed(Listener):
     # --- folding -----------------------------------------------------------
 
     def _fold(self) -> tuple[int, bytes]:
-        """Number, fold and record the pending events. Returns their count and their JSON lines."""
+        """Number the pending events, apply them to ``state``, and record them.
+
+        Returns their count and their JSON lines.
+        """
         batch, self._pending_events = self._pending_events, []
         batch += self._status_events()
         present_us = now_us()

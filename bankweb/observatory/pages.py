@@ -18,7 +18,10 @@ async def consensus_first(request: HttpRequest) -> HttpResponse:
 
 
 async def consensus(request: HttpRequest, cluster: int) -> HttpResponse:
-    """``/consensus/<cluster>/`` leads to the stage: the cluster's log, or a slot's or ballot's messages."""
+    """``/consensus/<cluster>/``: redirects to the cluster's log on the home page.
+
+    With ``?slot=`` or ``?ballot=``, it redirects to the messages of that slot or ballot instead.
+    """
     if "recording" not in request.GET and cluster not in topology().cluster_by_id:
         raise Http404(f"there is no cluster {cluster}")
     view = "messages" if request.GET.keys() & {"slot", "ballot", "show"} else "log"

@@ -49,9 +49,10 @@ def _to_datetime(time_us: int) -> datetime:
 
 
 def drawn_as_hit(label: labels.Label) -> list[int]:
-    """The nodes to draw as down in a recording's picture.
+    """The nodes to draw as down in the thumbnail of a recording.
 
-    Many nodes that were down in turn would look like a dead bank, so then each cluster shows at most one.
+    If many nodes were down at different times, drawing them all would suggest a dead bank. In that case each
+    cluster shows at most one.
     """
     if len(label.hit) <= len(label.clusters):
         return label.hit

@@ -181,7 +181,11 @@ def _named(path: Path, name: str) -> Path:
 
 
 def _stem_of(header: dict[str, Any]) -> str:
-    """The start of an id. It has no underscore, so no upload can pass for the recording of a job."""
+    """The first part of a new recording's id, made from the name of the run in its ``header``.
+
+    It has no underscore, which marks the recordings of jobs. So an upload is never taken for one of those,
+    and deleted with them.
+    """
     return re.sub(r"[^A-Za-z0-9.-]", "-", header["run"]).strip("-.")[:60] or "run"
 
 

@@ -123,7 +123,10 @@ def _link_event(link: FaultyLink, asked_us: int) -> dict[str, Any]:
 
 
 class LinkFaultsAtConnection(Listener):
-    """Takes a node's link faults from its first report, since it or the site may have restarted meanwhile."""
+    """Replaces the site's list of a node's link faults by the list in the node's first report.
+
+    The two can differ after a reconnection, because the node or the site may have restarted.
+    """
 
     def __init__(self) -> None:
         self._awaited: set[NodeId] = set()
@@ -145,7 +148,10 @@ class LinkFaultsAtConnection(Listener):
 
 
 async def heal_cluster(actor: str, cluster: ClusterId) -> str:
-    """End the faults of its nodes and links, each as an action of its own, since "heal" means all faults."""
+    """End the faults of a cluster's nodes and links.
+
+    Each is logged as a separate action, because the action ``heal`` means all faults of the whole bank.
+    """
     if cluster not in topology().cluster_by_id:
         raise Problem("not_found", f"there is no cluster {cluster}")
     await processes.refresh()

@@ -1,4 +1,7 @@
-"""The topology of the bank that this site serves: its file, and then the bank's own list of clusters."""
+"""The topology of the bank that this site serves.
+
+It is read from the topology file at first, and then updated with the clusters that the nodes report.
+"""
 
 from functools import cache
 from pathlib import Path
@@ -30,7 +33,10 @@ forget = _bank.cache_clear
 
 
 def topology() -> Topology:
-    """The bank's topology. Whoever keeps a part of it must also listen to ``Listener.on_topology``.
+    """The bank's present topology.
+
+    It changes when a cluster is added or retired. Code that keeps a part of it must therefore implement
+    ``Listener.on_topology``.
 
     Raises:
         ImproperlyConfigured: the file cannot be read; the message names the file and the invalid key.
@@ -39,9 +45,10 @@ def topology() -> Topology:
 
 
 async def look_up(identity: BankIdentity) -> bool:
-    """Ask the nodes for their list. Returns whether :func:`topology` has changed.
+    """Ask the nodes for the bank's list of clusters. Returns whether :func:`topology` has changed.
 
-    The site dials them for it, since a node of any bank could dial the site.
+    The site opens its own connections for this. It does not trust the incoming ones, because a node of
+    another bank could connect to it too.
     """
     bank = _bank()
     async with bank.admin as admin:

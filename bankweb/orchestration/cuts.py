@@ -23,7 +23,10 @@ _waiting_callers = 0
 async def take(
     receive: Callable[[AsyncIterator[list[AccountRow]]], Awaitable[None]] | None = None,
 ) -> BankCut:
-    """Make a cut that begins after this call. ``receive`` is that of ``take_cut``."""
+    """Take a consistent snapshot of all clusters, which begins after this call.
+
+    If ``receive`` is given, it is passed the snapshot's accounts, page by page.
+    """
     global _waiting_callers  # noqa: PLW0603  (one per process)
     if _waiting_callers >= CALLERS_MAX:
         raise Problem("overloaded", f"{CALLERS_MAX} audits wait for their turn")

@@ -96,7 +96,10 @@ async def add_cluster(actor: str, key: str = "", owner: str = "", size: int = 0)
 
 
 async def add_in_place_of(cluster: ClusterId, size: int, actor: str) -> ClusterId:
-    """The first step of resizing. A repeated call gives the same cluster."""
+    """Add the cluster of ``size`` nodes that is to replace ``cluster``, and return its id.
+
+    This is the first step of resizing. A repeated call returns the same new cluster.
+    """
     arguments = {"cluster": cluster, "nodes": size}
 
     async def add() -> None:

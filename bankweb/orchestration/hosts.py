@@ -39,7 +39,10 @@ def exposed_nodes() -> list[NodeId]:
 
 
 def waiting_nodes() -> list[NodeId]:
-    """The nodes that wait for the operator's ``init``. A supervisor forms the cluster that it adds."""
+    """The nodes that wait for the operator to run the command ``init``.
+
+    The list is empty while the supervisor adds a cluster, since it initialises those nodes itself.
+    """
     if unfinished_change():
         return []
     return [node for node, view in connections().nodes.items() if view.status.get("formed") is False]

@@ -51,7 +51,7 @@ class Listener:
     def on_report(
         self, node: NodeId, status: dict[str, Any], events: list[dict[str, Any]], dropped: int, /
     ) -> None:
-        """``dropped`` is the number of events that the node left out."""
+        """A node has sent its status and its new trace events. It has left out ``dropped`` events."""
 
     def on_connect(self, node: NodeId) -> None: ...
 

@@ -88,7 +88,7 @@ def growth() -> GrowthStatus | None:
 
 
 async def fresh_growth() -> GrowthStatus:
-    """Like :func:`growth`, but never an earlier answer."""
+    """Ask the supervisor now how far the adding of a cluster has got; :func:`growth` is cached."""
     global _growth  # noqa: PLW0603
     status = _growth = msgspec.convert((await ask_supervisor("status"))["growth"], GrowthStatus)
     return status

@@ -1,4 +1,4 @@
-"""The signals by which higher apps add to what this app answers."""
+"""Django signals that let other apps add to this app's responses, without being imported by it."""
 
 from django.dispatch import Signal
 

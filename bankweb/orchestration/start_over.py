@@ -1,6 +1,7 @@
 """Replaces the live bank by a new one without the clusters that were added. The supervisor does the work.
 
-A site's topology can only grow, so the supervisor also replaces this process, once it has sent its answer.
+A running site cannot drop clusters from its topology. So the supervisor also restarts the site's process,
+once that has answered the request.
 """
 
 import asyncio

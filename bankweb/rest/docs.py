@@ -61,7 +61,7 @@ def _openapi_document() -> dict[str, Any]:
 
 
 class Root(APIView):
-    """Sends a browser to the documentation, and names it to a client that follows no redirects."""
+    """``/api/``: redirects to the API's documentation. The body has the links to it and to the schema."""
 
     @extend_schema(exclude=True)
     def get(self, request: Request) -> Response:

@@ -1,4 +1,4 @@
-"""Answers that end with a list which grows with the bank, and so is not held in memory."""
+"""Sends JSON responses that end with a list too long to hold in memory, such as that of all accounts."""
 
 import asyncio
 import tempfile
@@ -15,9 +15,10 @@ _END: Final = b"]}"
 
 
 class LongList:
-    """Collects the list in a temporary file, before anything is sent.
+    """Collects the whole list in a temporary file, before any of the response is sent.
 
-    A failure halfway then still gets its status, and a slow reader holds up nothing but its own answer.
+    A failure halfway can then still be answered with an error status, and a slow client delays nothing but
+    its own response.
     """
 
     def __init__(self) -> None:
@@ -36,7 +37,10 @@ class LongList:
                 await asyncio.to_thread(self._file.write, separator + msgspec.json.encode(page)[1:-1])
 
     def answer(self, body: Body, headers: dict[str, str] | None = None) -> StreamingHttpResponse:
-        """``body`` with the list in place of its last member, which is an empty list."""
+        """Stream ``body`` as JSON, with the collected list as its last field.
+
+        That field must be an empty list in ``body``.
+        """
         start = msgspec.json.encode(body).removesuffix(_END)
         assert start.endswith(b"["), type(body)
         length = {"Content-Length": str(len(start) + self._file.tell() + len(_END))}

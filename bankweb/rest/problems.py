@@ -154,7 +154,11 @@ class Problem(Exception):
 
 
 class Unanswered(Problem):
-    """A command was sent, and no answer came. For one that changes something, 503 would be untrue."""
+    """A command was sent, and no answer came, so it may or may not have been carried out.
+
+    Its status is 503, which says that nothing was done. A caller whose command changes something must
+    therefore report it with another status.
+    """
 
     def __init__(self, detail: str) -> None:
         super().__init__("unavailable", detail)

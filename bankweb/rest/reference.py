@@ -19,7 +19,7 @@ _LIMITS: Final = {
 
 
 class Example(NamedTuple):
-    """The route that stands for a chapter, and what ``partials/still.html`` draws for it."""
+    """The route that a chapter of the API's reference features, and the picture to draw beside it."""
 
     route_id: str
     title: str
@@ -143,7 +143,10 @@ class Reference:
         return ", ".join([f"{kind} or null" if schema.get("nullable") else kind, *limits])
 
     def _example(self, schema: Json) -> Any:
-        """The fields that have an example. Those that are required and have none are null."""
+        """Build an example value for ``schema`` from the examples of its fields.
+
+        A field without an example is left out, unless it is required, in which case it is null.
+        """
         schema = self._resolve(schema)
         if "example" in schema:
             return schema["example"]

@@ -47,7 +47,7 @@ def post_snippets(
 def payment_snippets(
     request: HttpRequest, legs: Sequence[Sequence[int]], reference: str | None
 ) -> dict[str, str]:
-    """Snippets for a payment with these pairs of account and delta; none if they are not stored."""
+    """Snippets that send a payment with these ``legs``, as [account, delta]; none if ``legs`` is empty."""
     if not legs:
         return {}
     body: dict[str, Any] = {"legs": legs}

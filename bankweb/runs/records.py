@@ -81,7 +81,10 @@ class Run(models.Model):
 
 
 class Quota(NamedTuple):
-    """Of the ``rows`` that match, the newest ``kept_max`` stay. Other rows never displace them."""
+    """A limit for one sort of run: of the rows that match the filter ``rows``, the newest ``kept_max`` stay.
+
+    Runs of other sorts do not count towards it.
+    """
 
     rows: models.Q
     kept_max: int
@@ -162,14 +165,14 @@ class Records[Row: models.Model]:
         return [None] * len(changes)
 
     async def find(self, key: int | str) -> Row:
-        """Raises a Problem (404) if there is no such run."""
+        """The run whose id is ``key``. Raises a Problem (404) if there is no such run."""
         row: Row | None = await store.read(lambda: self._manager.filter(**{self._key: key}).first())
         if row is None:
             raise Problem("not_found", f"there is no {self._noun} {key!s:.40}")
         return row
 
     async def find_or_404(self, key: int | str) -> Row:
-        """:meth:`find` for pages."""
+        """Like :meth:`find`, but raises Django's ``Http404``, for views that return a page."""
         try:
             return await self.find(key)
         except Problem as problem:

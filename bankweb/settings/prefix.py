@@ -7,9 +7,10 @@ from django.utils.http import RFC3986_SUBDELIMS
 
 
 def parse_prefix(text: str) -> str:
-    """The prefix as it stands in a URL: percent-encoded, without a slash at its end. "" for none.
+    """Normalise the site's path prefix: percent-encoded, without a slash at its end. "" for none.
 
-    What is encoded stays so. To a proxy and to a browser's cookies, ``+`` is not the same as ``%2B``.
+    Characters that are already encoded stay encoded, because a proxy and a browser's cookies treat ``+`` and
+    ``%2B`` as different paths.
 
     Raises:
         ValueError: ``text`` is not a plain path.

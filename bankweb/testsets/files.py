@@ -46,7 +46,7 @@ class Sizes(msgspec.Struct, frozen=True):
 
     @classmethod
     def at_first(cls, bank: Topology) -> Sizes:
-        """The sizes of ``bank`` without the clusters that were added, which own nothing after a reset."""
+        """The sizes of ``bank``, counting only its initial clusters. Added ones own nothing after a reset."""
         return cls.of(msgspec.structs.replace(bank, clusters=bank.first_clusters))
 
     def topology(self) -> Topology:

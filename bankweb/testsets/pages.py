@@ -252,9 +252,10 @@ def _subject(course_set: TestSet, run: Run) -> str:
 
 
 def _outlines(run: Run, is_course: bool) -> list[tuple[FinishedSet, str, Outline, str, stills.Still | None]]:
-    """For each set that has run: the set, its state, its outline, its subject and its picture (still).
+    """The rows of the overview, one for each test set that has run.
 
-    The picture is drawn from the file, so only a set that went as planned gets one.
+    A row has the set, its state, a summary of its faults and outcomes, what it tests, and a picture of its
+    main transfer. The picture is drawn from the file, so only a set that went as planned gets one.
     """
     return [
         (
@@ -270,7 +271,7 @@ def _outlines(run: Run, is_course: bool) -> list[tuple[FinishedSet, str, Outline
 
 
 def _parties(topology: Topology, command: Command) -> list[tuple[int, int]]:
-    """The accounts of a transfer or a read, each with its cluster; none if the bank cannot place one."""
+    """The accounts of a transfer or a read, each with its initial cluster; empty if one has none."""
     if command.implies_one_cluster or command.is_fault:
         return []
     owners = [(account, topology.initial_owner(account)) for account in command.accounts]

@@ -1,4 +1,4 @@
-"""What each of the course's test sets is about, and the moment of it that shows this best."""
+"""What each of the course's test sets tests, and a still picture of the transfer that shows this best."""
 
 from collections.abc import Sequence
 from functools import cache
@@ -43,14 +43,17 @@ POINTS: Final = {
 
 
 class Step(NamedTuple):
-    """A fault, or transfers in a row that ended alike. ``kind`` is their outcome, ``fail`` or ``recover``."""
+    """One entry in the summary of a test set: a fault, or consecutive transfers that ended alike.
+
+    ``kind`` is the transfers' outcome, or ``fail`` or ``recover`` for a fault.
+    """
 
     kind: str
     words: str
 
 
 class Still(NamedTuple):
-    """The transfer at ``position`` in a set, with its clusters and the nodes that are down then."""
+    """A picture of the transfer at ``position`` in a test set: its clusters, and the nodes that are down."""
 
     caption: str
     position: int

@@ -1,4 +1,4 @@
-"""URLs of the pages that run test sets. ``/testsets/`` also has the report form, so it is the lab's."""
+"""URLs of the pages that run test sets. The lab app serves ``/testsets/`` itself, to add its report form."""
 
 from django.urls import path
 

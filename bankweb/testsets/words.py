@@ -1,4 +1,4 @@
-"""A finished set in the words of its page."""
+"""Describes a finished test set in words, for its page."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -16,7 +16,10 @@ NAMED_MAX: Final = 6
 
 
 class Outline(NamedTuple):
-    """A set at its hardest moment: with most clusters stalled, and then with most nodes ``down``."""
+    """A summary of a test set at its worst moment, when the most clusters had no majority.
+
+    Among equal moments, it is the one with the most nodes ``down``.
+    """
 
     clusters: list[tuple[int, ...]]
     down: set[int]
@@ -25,7 +28,7 @@ class Outline(NamedTuple):
 
 
 def moments_of(report: SetReport) -> list[set[int]]:
-    """The nodes that are up before each command, and in the end."""
+    """The set of nodes that are up before each command of a test set, and after the last one."""
     moments = [set(report.live)]
     for result in report.commands:
         up = moments[-1]
@@ -75,7 +78,11 @@ def story(commands: Iterable[Command], report: SetReport, topology: Topology) ->
 
 
 def in_words(command: Command) -> str:
-    """A command with letters for accounts, or without a node, stays as the file has it."""
+    """A test set's command as a phrase, such as "n3 fails" or "1 pays 5 to 2".
+
+    A command in the format for a single cluster, such as one with letters for accounts, is returned as the
+    file has it.
+    """
     if command.implies_one_cluster:
         return command.text
     if command.is_fault:

@@ -22,7 +22,7 @@ def node_actions(state: str) -> list[NodeAction]:
 
 @register.simple_tag
 def leader_fault() -> str:
-    """What the stage's button does to a leader."""
+    """The fault that the stage's button injects into a leader: ``kill`` if possible, else ``fail``."""
     return "kill" if processes.is_offered("kill") else "fail"
 
 

@@ -71,7 +71,7 @@ def field(field: BoundField) -> dict[str, Any]:
 
 @register.inclusion_tag("partials/post_button.html", takes_context=True)
 def post(context: template.Context, words: str, route: str, *args: Any, **button: Any) -> dict[str, Any]:
-    """A button in a form of its own.
+    """A button with the text ``words``, in a form of its own that posts to the URL named ``route``.
 
     ``button`` may have ``look`` (classes), ``id``, ``label``, ``is_off``, and a ``target`` for htmx to fill.
     """

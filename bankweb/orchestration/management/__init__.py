@@ -48,7 +48,10 @@ def _shell_history() -> Path | None:
 
 
 def _page_writer(options: Options) -> Callable[[Path, Path], None]:
-    """What turns a recording into a page. Only ``--save`` needs it, and loading the site takes time."""
+    """Return the function that exports a recording as a web page, for the option ``--save``.
+
+    That function needs Django's apps, which are slow to load, so they are loaded only if the option is given.
+    """
     if options["save"] is not None:
         load_site_without_data()
 

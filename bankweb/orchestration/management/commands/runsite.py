@@ -130,7 +130,8 @@ def _endpoint(host: str, port: int) -> str:
 def _socket_endpoint(path: str) -> str:
     """Twisted's description of a Unix socket at ``path`` that only this user can open.
 
-    By the lock file, Twisted knows that it may replace the socket of a killed site.
+    It includes a lock file, from which Twisted can tell that an existing socket was left by a killed site and
+    may be replaced.
     """
     from twisted.internet.endpoints import quoteStringArgument
 
