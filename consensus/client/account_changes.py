@@ -1,4 +1,7 @@
-"""Finds an account's changes by their versions. Any cluster may have paid it, so all are asked. Internal."""
+"""Finds the changes of one account in the history, by their versions. Internal.
+
+A transfer is recorded by the cluster that decided it, which can be any cluster, so all are asked.
+"""
 
 import asyncio
 import itertools
@@ -73,7 +76,7 @@ class AccountChanges:
         return [each for each in inside if each.first_ms <= each.last_ms] or [Window(first_ms, last_ms)]
 
     async def beginnings_ms(self) -> tuple[int | None, int | None]:
-        """When the history began, and since when the clusters that answer have all kept it."""
+        """When the bank's history began, and from when on all answering clusters still have theirs."""
         await self._ask_for_times()
         began = [time_ms for each in self._clusters if (time_ms := each.began_ms()) is not None]
         gap_ends = [each.times_of(gap)[1] for each in self._clusters if (gap := each.oldest_gap())]
@@ -169,7 +172,10 @@ def _may_elect(cluster: Replicas) -> bool:
 
 
 def _can_spare(cluster: Replicas, slow_node: NodeId) -> bool:
-    """Whether ``slow_node`` need not be awaited: the leader has answered, and has lost no history."""
+    """Whether the search can go on without ``slow_node``.
+
+    It can if the leader has answered, and has all the history that the cluster is still expected to have.
+    """
     return any(
         each.leads and not without(Span(max([0, *each.excuses.values()]) + 1, each.applied), each.spans)
         for node, each in cluster.holdings.items()

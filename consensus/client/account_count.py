@@ -1,7 +1,8 @@
 """Finds out how many accounts the bank has. Internal; docs/protocol/openings.md has the rules.
 
-Every cluster is asked for a linearizable read of an id that no bank reaches. Its refusal has its births.
-Any cluster's births prove that an id exists. Only ``unknown_account`` proves that there is no further one.
+The client asks every cluster for a linearizable read of an impossibly high id. Each cluster refuses, and
+includes its births, which prove that the ids in them exist. But only the refusal ``unknown_account`` proves
+that no further account has been opened.
 """
 
 from collections.abc import Callable
@@ -33,7 +34,10 @@ class Host(Protocol):
 
 
 async def count_accounts(host: Host, at_least: AccountId, timeout_s: float) -> AccountId:
-    """The last id, or any id from ``at_least`` on that exists. Raises ReadError or SecretError."""
+    """The bank's highest account id, or a lower one as soon as that is known to reach ``at_least``.
+
+    Raises ReadError or SecretError.
+    """
     now, failures = host.now(), list[ReadValues]()
 
     def on_done(values: ReadValues) -> None:

@@ -1,6 +1,6 @@
 """What a ``transfer_many`` was given, and what the bank has answered. Internal.
 
-The progress and the runs of its result follow from these. Few callers read them, so they are made on demand.
+The result's ``progress`` and ``runs`` are computed from this record, on demand, since few callers read them.
 """
 
 import zlib
@@ -39,8 +39,8 @@ class Transfers(msgspec.Struct, dict=True, eq=False):
 class Answer(msgspec.Struct, dict=True):
     """The logged outcome of one bulk or single transfer of the call.
 
-    ``sent`` is the bulk, or for a single transfer the receiver's cluster. It is empty if an earlier call sent
-    the transaction.
+    ``sent`` is the bulk that was sent. For a single transfer, it has only the receiver's cluster. It is empty
+    if the transaction was sent before the call was resumed.
     """
 
     flight: Flight
@@ -62,7 +62,7 @@ class Answer(msgspec.Struct, dict=True):
 
 
 class CallRecord(msgspec.Struct, frozen=True):
-    """A call at one moment. ``earlier`` is the progress from which it has continued, if any."""
+    """A snapshot of a ``transfer_many``. ``earlier`` is the progress that it was resumed from, if any."""
 
     transfers: Transfers
     earlier: Progress | None

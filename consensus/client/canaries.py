@@ -1,7 +1,8 @@
-"""Tells a session of bids that was never opened from one that was evicted (docs/protocol/bulks.md). Internal.
+"""Keeps canaries, which let a ``transfer_many`` be resumed safely (docs/protocol/bulks.md). Internal.
 
-Resumes of a ``transfer_many`` compete for the right to run by making *bids* in one session
-(``resuming.bid``).
+Resumes of a call compete for the right to run by making *bids* in one session (``resuming.bid``). If a
+cluster lacks that session, either nobody has resumed yet, or the session was evicted and a second resume
+would pay twice. A canary tells these cases apart.
 
 A *canary* is a session that is opened and never used. A cluster evicts its least recently used session
 first, so while it has a canary, it has evicted no session that was opened later.
@@ -73,10 +74,10 @@ class Canaries:
                 await asyncio.wait_for(self._opening[cluster].wait(), timeout_s)
 
     def new_bids(self, home: ClusterId, owner: ClusterId | None = None) -> bytes:
-        """A new id for a session of bids, derived from the latest canary. See :func:`place_of`.
+        """Make the id of the session in which resumes of a new call will compete. See :func:`place_of`.
 
-        The session is preferably in the cluster ``owner``, which now owns the call's first sender, and so is
-        needed anyway.
+        The id starts like that of a confirmed canary, so that a resume can find the canary. The session is
+        preferably in the cluster ``owner``, which owns the call's first sender and so must be up anyway.
         """
         clusters = (owner or home, *self._clusters)
         confirmed = {each: canary for each in clusters if (canary := self._canary_in(each))}
@@ -88,9 +89,10 @@ class Canaries:
 
 
 def place_of(bids: bytes, home: ClusterId) -> tuple[SessionId, ClusterId]:
-    """Split a result of ``new_bids`` into the session's id, and the cluster in which to bid.
+    """Split a result of ``Canaries.new_bids`` into a session id, and the cluster in which resumes compete.
 
-    A cluster other than ``home`` is appended to the id, so a client that would bid in ``home`` is refused.
+    That cluster is ``home``, unless another cluster's id is appended. An older client, which would always use
+    ``home``, is refused because of the longer id.
     """
     return bids[:SESSION_BYTES], int.from_bytes(bids[SESSION_BYTES:]) or home
 
@@ -98,7 +100,11 @@ def place_of(bids: bytes, home: ClusterId) -> tuple[SessionId, ClusterId]:
 async def open_bids(
     session: SessionId, send: Callable[[Open], Awaitable[TxResult | None]]
 ) -> TxResult | None:
-    """Open ``session`` unless it may have been evicted. Like ``send``, this returns the failure, if any."""
+    """Open the session in which resumes of a call compete, unless the cluster may have evicted it.
+
+    If the cluster may have evicted some session, a second try names the session's canary. Returns None on
+    success, and otherwise the failure that ``send`` has returned.
+    """
     failure = await send(Open(session, in_doubt=True))
     if failure is None or failure.reason != SESSION_EXPIRED:
         return failure

@@ -289,7 +289,10 @@ class ClusterChannel:
         link.send(codec.encode(replace(bulk, settled_below=settled_below, serial=self.next_serial())))
 
     def send_settled_below(self, session_id: SessionId, below: int) -> None:
-        """Send a bulk without transfers, if the leader is connected."""
+        """Tell the leader, if it is connected, that it may delete the session's outcomes below ``below``.
+
+        The message for that is a bulk without transfers.
+        """
         if (link := self.leader_link) is not None:
             link.send(codec.encode(SubmitBulk(session_id, below, 0, self.id, 0, serial=self.next_serial())))
 
@@ -323,8 +326,9 @@ class ClusterChannel:
     def release_moved(self) -> list[AccountId]:
         """Send each transaction whose payer has moved to the payer's new cluster.
 
-        Returns the payers of the transactions that still wait here. A bulk that cannot have run is handed
-        back to its call instead, and any other bulk stays.
+        Returns the payers of the transactions that still wait here. Bulks are not redirected: one that may
+        have run stays here, and one that has not is refused, so that its ``transfer_many`` can regroup its
+        transfers.
         """
         host, in_queue = self._host, set(self._queue)
         waiting: list[AccountId] = []

@@ -111,7 +111,11 @@ class Connector:
 
 
 class _FolderClient(BankClient):
-    """Stays with the bank of one folder. Once that stops, a copy can start with the same ports and secret."""
+    """A client that talks only to the bank in one data folder.
+
+    After that bank stops, a copy of it can start with the same ports and secret, and must not get its
+    requests.
+    """
 
     def __init__(self, folder: Path, topology: Topology, secret: str, name: str) -> None:
         super().__init__(topology, secret, name=name, raises=True)

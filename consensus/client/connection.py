@@ -41,12 +41,15 @@ class LinkOwner(Protocol):
 
 
 class BankIdentity:
-    """The bank that the links of one client lead to: the first that a node names.
+    """Tracks which bank a client is talking to. At first, that is the first identity that a node reports.
 
-    It changes only when most of the nodes that have answered name another. So a client outlives a bank that
-    is formed anew, but does not follow a single address that a node of another bank has inherited. Starting
-    over drops the added clusters and raises the incarnation. So against a first node in a later incarnation,
-    the added nodes count only while they answer.
+    The identity changes only when most of the nodes that have answered report another. So a client carries on
+    with a bank that was set up again from scratch, but does not follow a single address that now belongs to a
+    node of another bank.
+
+    A bank that starts over loses its added clusters and gets a higher incarnation. So once a node of an
+    initial cluster reports a higher incarnation, the nodes of added clusters count only while they are
+    connected.
     """
 
     def __init__(self) -> None:
@@ -83,8 +86,8 @@ class BankIdentity:
     def _name_in(self, welcome: Welcome) -> str:
         """The identity of the bank that ``welcome`` comes from; empty if it has none.
 
-        A bank that was formed anew serves for a moment while its identity is still only a proposal. The
-        proposal then counts, so that the new bank does not pass for the former one.
+        A bank that was set up again from scratch serves for a moment before its nodes have agreed on an
+        identity. The proposed identity then counts, so that the new bank is not mistaken for the former one.
         """
         is_formed_anew = bool(self.name) and welcome.incarnation == 1
         return welcome.affiliation.bank or (welcome.affiliation.proposal if is_formed_anew else "")

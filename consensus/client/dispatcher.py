@@ -513,7 +513,10 @@ class Dispatcher:
         return self.topology.heir_of(cluster)
 
     def _follow_identity(self) -> None:
-        """Start over in a bank that was formed anew, so that it gets nothing meant for the former one."""
+        """If another bank has taken the place of the former one, give up all requests and start over.
+
+        The new bank must not get requests that were meant for the former one.
+        """
         former, self._bank = self._bank, self.identity.name
         if former and former != self._bank:
             self.incarnation = 0  # each bank counts its own

@@ -28,9 +28,10 @@ class Claim:
 
     @asynccontextmanager
     async def held(self, nodes: Collection[NodeId], title: str) -> AsyncIterator[int]:
-        """Claim ``nodes`` within the block. A nested block renews the claim, as a restarted node needs.
+        """Claim ``nodes`` for the duration of the block, so that other commands are refused.
 
-        ``nodes`` may grow while they answer.
+        A nested block claims them again, which is needed after a node has restarted. Nodes that are added to
+        ``nodes`` while the first ones answer are claimed too.
 
         The block gets the highest incarnation among the nodes that replied, or 0.
 

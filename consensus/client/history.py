@@ -166,7 +166,7 @@ class Replicas:
         return None
 
     async def survey_again(self) -> None:
-        """Ask the silent nodes too."""
+        """Ask all nodes again which slots they hold, including the nodes that were silent or busy."""
         self.silent, self.busy = set(), set()
         await self.survey()
 
@@ -200,7 +200,7 @@ class Replicas:
         return [Missing(span, unexcused if cause == "lost" else cause) for span, cause in parts]
 
     def cause(self) -> Cause | None:
-        """Why a commit of this cluster may not be found; None if the nodes have all commits."""
+        """Why commits of this cluster may be missing from the answers; None if the nodes have them all."""
         causes = {each.cause for each in self.missing(Span(1, self.applied))}
         if not self.has_leader:
             causes.add("unreachable")
@@ -217,7 +217,7 @@ class Replicas:
         return self._times.around(*span)
 
     def windows(self) -> list[Window]:
-        """When the commits may have been decided that are not found."""
+        """The periods in which this cluster may have decided commits that no answering node has."""
         times, unapplied = self._times, self.applied + 1
         windows = [Window.of(*times.around(*each.span)) for each in self.missing(Span(1, self.applied))]
         if not self.has_leader:
@@ -237,13 +237,16 @@ class Replicas:
 
     @property
     def began_with_bank(self) -> bool:
-        """Whether it is known that no reset, and no restore without the history, lies before the history."""
+        """Whether the history is known to go back to the bank's first start.
+
+        It does not after a reset, or after the restore of a backup without a history.
+        """
         return self.source.incarnation == 1 or self._times.began_with_bank
 
     def oldest_gap(self) -> Span | None:
-        """The slots before the cluster's history begins; None if there are none.
+        """The slots at the start of the log for which the cluster has no history; None if there are none.
 
-        A node that is still fetching history from its peers lacks later slots too.
+        Slots that a node lacks only because it is still fetching them from its peers do not count.
         """
         firsts = (holdings.spans[0].first - 1 for holdings in self.holdings.values() if holdings.spans)
         last = min([max(self._excuses.values(), default=0), *firsts])
@@ -254,7 +257,10 @@ class Replicas:
     async def changes(
         self, node: NodeId, account: AccountId, low: int, high: int, lines: int
     ) -> list[Change]:
-        """See ``History.search``."""
+        """Ask ``node`` for the account's changes from version ``high`` down to ``low``.
+
+        The node stops after about ``lines`` lines of a statement. The result is empty if it does not answer.
+        """
         found = await self._ask(
             node, "history_changes", Found, account=account, low=low, high=high, lines=lines
         )

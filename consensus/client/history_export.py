@@ -54,11 +54,11 @@ class Gap(msgspec.Struct):
 
 
 class Export:
-    """One export of the bank's transfers. ``on_progress`` is called with the share that is done.
+    """One export of the bank's transfers. ``on_progress`` is called with the fraction that is done.
 
-    With ``partial``, a gap that may yet close is no error. With a ``start``, only the transfers after that
-    position are exported, and those after such a gap are left to the next export. The next export starts at
-    the position ``end``.
+    A gap in the history that may still be filled is an error, unless ``partial`` is set. With ``start``, the
+    export continues an earlier one from that position, and leaves the transfers behind such a gap to the next
+    export. Afterwards, the attribute ``end`` is the position at which the next export starts.
     """
 
     def __init__(
@@ -104,7 +104,7 @@ class Export:
         self.gaps.sort(key=attrgetter("cluster"))
 
     def _continues_history(self, replicas: Replicas) -> bool:
-        """Whether the cluster was restored with a history that earlier exports have begun to read."""
+        """Whether the cluster was restored with its history, and earlier exports have read part of that."""
         cluster = replicas.source.cluster
         origin = self._origins.get(cluster)
         if origin is None or self.end.inherited_by(cluster, origin) is None:
@@ -112,9 +112,10 @@ class Export:
         return replicas.restored_without_history < origin.ancestors[0].slot
 
     def _place_bookmark(self, replicas: Replicas) -> None:
-        """Set the bookmark from which this export reads the cluster's log.
+        """Find the slot from which this export reads the cluster's log, and note it in a *bookmark*.
 
-        That needs the cluster's origin. If the origin is not known, a later export sets the bookmark.
+        After a restore, that slot depends on the cluster's origin. If the origin is not known, a later export
+        sets the bookmark.
         """
         cluster, bookmarks = replicas.source.cluster, self.end.clusters
         if origin := self._origins.get(cluster):

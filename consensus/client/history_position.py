@@ -16,12 +16,14 @@ from consensus.protocol.types import ClusterId, Slot
 
 
 class Bookmark(msgspec.Struct, frozen=True):
-    """A cluster was read up to ``slot``, and ``last`` is the last of its transfers that was exported.
+    """How far a cluster's history was exported: up to ``slot``, ending with the transfer ``last``.
 
-    Slot numbers do not prove that a log is the same, because a copy that was put back uses them again. So the
-    next export looks for ``last``, and goes on after that. ``slot`` only tells which gaps are new.
+    A slot number alone is not reliable, because the numbers are used again if an old copy of the data folder
+    is put back. So the next export looks for ``last``, and goes on after it. ``slot`` only tells which gaps
+    are new.
 
-    If a restore has undone the last transfer, ``last`` is None, and the export goes on after ``inherited``.
+    If a restore has undone that transfer, ``last`` is None, and the export goes on after the slot
+    ``inherited``.
     """
 
     slot: Slot = 0
@@ -76,11 +78,14 @@ class Position(msgspec.Struct, frozen=True):
         return self.bank in ("", bank) and self.incarnation == incarnation
 
     def knows_ancestor(self, origin: Origin) -> bool:
-        """Whether the log descends from a bank of which exports have read something."""
+        """Whether a cluster with this ``origin`` was restored from a bank that earlier exports have read."""
         return any(map(origin.descends_from, {self.bank, *(each.bank for each in self.earlier)}))
 
     def moved_to(self, bank: str, incarnation: int) -> Position:
-        """A copy for an export of that incarnation, which updates it in place."""
+        """A copy of this position, for an export of ``incarnation`` of ``bank`` to update as it reads.
+
+        If the position was in another incarnation, its bookmarks are moved to ``earlier``.
+        """
         if self.is_in(bank, incarnation):
             return Position(bank, incarnation, dict(self.clusters), list(self.earlier))
         left = (Earlier(self.bank, self.incarnation, *each) for each in self.clusters.items())
@@ -100,10 +105,11 @@ class Position(msgspec.Struct, frozen=True):
         return max(shared, key=lambda bookmark: bookmark.reach, default=None)
 
     def note_ancestors(self, cluster: ClusterId, origin: Origin, restored_without_history: Slot) -> None:
-        """Advance the bookmarks of the incarnations from which the log of ``cluster`` was restored.
+        """Advance the bookmarks of the earlier incarnations from which ``cluster`` was restored.
 
-        What was read of this log was also read of these ancestors, whose backups may be restored again. That
-        is not true of an ancestor whose history was left out. A later restore may still bring that history.
+        Transfers that were exported from the restored slots also belong to those incarnations, and must not
+        be exported again if one of their backups is restored later. An incarnation that was restored without
+        its history is not advanced, since a later restore may still bring that history.
         """
         for ancestor in origin.ancestors:
             is_left_out = ancestor.slot <= restored_without_history

@@ -33,10 +33,10 @@ class Moves(msgspec.Struct):
 
 
 class Informant:
-    """Connections to the nodes of ``cluster``. Each question goes to ``nodes`` in turn, until one answers.
+    """Asks the nodes of ``cluster``, one after another until one answers, which accounts it owns.
 
-    ``is_current`` says whether an answer came from the asker's bank and incarnation. Epochs of another must
-    not get into a shard map, where no true claim might ever replace them.
+    ``is_current`` says whether a node is in the asker's bank and incarnation. Other answers are ignored:
+    their epochs could be so high that no correct hint would ever replace them in the shard map.
     """
 
     def __init__(

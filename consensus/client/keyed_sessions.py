@@ -1,4 +1,4 @@
-"""Asks a cluster how far it has seen the sessions that a site uses for idempotency keys. Internal."""
+"""Asks a cluster for the highest transaction numbers that a site has used for idempotency keys. Internal."""
 
 import asyncio
 from collections.abc import Callable, Iterable

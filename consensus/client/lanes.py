@@ -30,7 +30,10 @@ class Lane(NamedTuple):
 def lanes_of(
     rows: Integers, homes: NDArray[np.uint16], destinations: NDArray[np.uint16], bulk_max: int
 ) -> dict[Lane, Integers]:
-    """A lane for each paying cluster, and another for its local transfers if that saves two-phase commits."""
+    """Group the transfers ``rows`` by their sender's cluster (``homes``). Each group is a *lane*.
+
+    The transfers that stay within a cluster get a lane of their own, if that saves two-phase commits.
+    """
     local: dict[Lane, Integers] = {}
     others: dict[Lane, Integers] = {}
     for home, part in grouped(rows, homes):
@@ -60,7 +63,10 @@ def pack_bulk(
     owners_of: Callable[[Integers], NDArray[np.uint16]],
     batch_bytes: int,
 ) -> SubmitPackedBulk:
-    """As many of the first ``rows`` as fit a slot. The id and the age are still missing."""
+    """Pack as many transfers from the start of ``rows`` as fit into a slot.
+
+    The caller must still fill in the bulk's id and age.
+    """
     while True:
         accounts, indexes = _distinct(transfers.pairs.take(rows, axis=0))
         homes, amounts = _homes(owners_of(accounts)), pack(transfers.amounts[rows])

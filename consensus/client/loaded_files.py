@@ -1,10 +1,11 @@
-"""What a bank has paid of a file, worked out from the *parts* in which the shell's ``load`` sent it.
+"""Works out which rows of a file the shell's ``load`` has already paid, so that none is paid twice.
 
-A file is known by its transfers, so its name, its other columns and its line ends do not count. Its parts
-are numbered, and a number can be taken only once. A load reads all parts, and then takes the next numbers.
-So of two loads that have read the same, only one pays.
+A file is identified by its transfers alone, not by its name, its other columns or its line ends. ``load``
+sends it in numbered *parts*, and each number can be used only once. A load first reads all earlier parts, and
+then uses the next numbers. So if two loads of one file run at the same time, only one pays.
 
-Any other request can only be compared: a row that equals one of its transfers may be that payment, or not.
+Payments that were made in other ways can only be compared with the file: a row that equals such a transfer
+may or may not be the same payment.
 """
 
 import hashlib
@@ -25,9 +26,10 @@ type Columns = tuple[list[AccountId], list[AccountId], list[int]]
 
 
 class Part(NamedTuple):
-    """``rows`` are indexes in the file, with their ``statuses`` as the bank holds them now.
+    """One request with which ``load`` has sent some rows of a file.
 
-    ``load --again`` begins with a part that pays nothing and ``renews`` the chosen rows. Their earlier
+    ``rows`` are indexes into the file, and ``statuses`` their present statuses in the bank. ``load --again``
+    begins with a part that pays nothing, but lists the rows to pay again in ``renews``. Their earlier
     payments then no longer count, so any later load pays what this one leaves unpaid.
     """
 
@@ -50,7 +52,10 @@ class Overlap(NamedTuple):
 
 
 class Comparison:
-    """Finds transfers in other requests. The work for one request grows with its size alone."""
+    """Finds which of a file's transfers also occur in other bulk requests.
+
+    The file is indexed once, so the time for each request depends only on that request's size.
+    """
 
     def __init__(self, columns: Iterable[Sequence[int]]) -> None:
         self._indexes: dict[tuple[int, ...], list[int]] = {}

@@ -1,4 +1,8 @@
-"""Tells which transactions a restore by a release up to 0.10 has decided anew, in any cluster. Internal."""
+"""Finds transactions whose outcome may have changed in a restore by release 0.10 or older. Internal.
+
+Such a restore did not abort the transactions that were undecided in the backup, but let them be decided
+again.
+"""
 
 from collections.abc import Collection, Mapping
 
@@ -13,8 +17,9 @@ def may_be_reopened(
 
     ``origins`` has the origin of each of ``clusters`` that has answered.
 
-    The cluster that logged the outcome cannot tell alone. The attempt in the backup may have been cancelled
-    afterwards, and the transaction may have followed its payer to another cluster.
+    All clusters must be asked, not only the one that logged the outcome. The attempt in the backup may have
+    been cancelled later, and the transaction may then have run in another cluster to which its payer had
+    moved.
     """
     ancestors = [a for origin in origins.values() for a in origin.ancestors if a.incarnation == incarnation]
     silent = set(clusters) - set(origins)

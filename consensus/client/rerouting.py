@@ -1,7 +1,7 @@
-"""While a cluster is silent, finds out which accounts have left it, and sends their requests on. Internal.
+"""While a cluster is silent, finds out which accounts have left it, and redirects their requests. Internal.
 
-A request follows its payer only when the shard map has a claim of a higher epoch, and it keeps its id. The
-new owner got the payer's outcomes with the account, so it recognises a payment that has run before.
+A request is redirected only when the shard map shows a newer owner of its payer, and it keeps its id. The new
+owner got the payer's outcomes with the account, so it recognises a payment that has run before.
 
 A bulk has no payer, and its outcome stays where it ran. So a bulk that may have run never changes its
 cluster, and neither does a resolve without a payer. ``transfer_many`` looks for the owners before it sends.
@@ -35,7 +35,10 @@ class Host(cluster_channel.Host, Protocol):
     def operator(self, node: NodeId) -> Operator: ...
 
     def leave(self, lane: ClusterChannel) -> list[AccountId]:
-        """Send on what has moved away from a silent cluster, and return the accounts that still wait."""
+        """Redirect the requests whose accounts have left the silent cluster of the channel ``lane``.
+
+        Returns the accounts of the requests that still wait for that cluster.
+        """
 
 
 class Rerouting:
@@ -104,7 +107,10 @@ class Rerouting:
     def watching(
         self, clusters: Callable[[], Iterable[ClusterId]], accounts: Sequence[AccountId] = ()
     ) -> Iterator[None]:
-        """Count a wait for ``clusters``, on behalf of ``accounts``, among the client's pending requests."""
+        """Within the block, treat ``clusters`` as if a request for ``accounts`` were waiting for them.
+
+        The client then notices if one of these clusters is silent, and asks whether the accounts have moved.
+        """
         key = object()
         self._watched[key] = clusters, accounts, self._host.now()
         try:
@@ -116,10 +122,10 @@ class Rerouting:
         self._progress.set()
 
     def tick(self) -> dict[ClusterId, float]:
-        """Send on the requests whose accounts have moved, and go on asking about the others.
+        """Redirect the requests whose accounts have left a silent cluster, and ask about the others.
 
-        Returns, for each cluster that is awaited here, when the wait began, so that its channel notices a
-        silence.
+        Returns the time since which this class has waited for each cluster. The cluster's channel uses that
+        time to notice a silence.
         """
         busy_since_s: dict[ClusterId, float] = {}
         for clusters, _, since_s in self._watched.values():
@@ -151,7 +157,7 @@ class Rerouting:
         return {cluster for cluster, channel in self._channels.items() if channel.is_silent()}
 
     def _follow(self) -> bool:
-        """Send on the requests whose accounts have left a silent cluster, and ask about the others.
+        """Redirect the requests whose accounts have left a silent cluster, and ask about the others.
 
         Returns whether any request still waits for a silent cluster.
         """

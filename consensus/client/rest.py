@@ -29,7 +29,10 @@ _SCOPED_KEY: Final = re.compile(SCOPED_PREFIX.hex() + r"([0-9a-f]{8})[0-9a-f]{16
 
 
 def scope_in(key: str) -> str:
-    """The scope that a key of the client library names: its user and its site's database. Otherwise ""."""
+    """The *scope* in an idempotency key that this library has made; "" for any other key.
+
+    The scope identifies the user and the site's database for which the key was made.
+    """
     return match[1] if (match := _SCOPED_KEY.fullmatch(key)) else ""
 
 
@@ -54,7 +57,10 @@ def is_result(reply: Reply) -> TypeGuard[Answer]:
 
 
 def _did_nothing(reply: Reply) -> bool:
-    """Only a refused connection, or the site's own refusal, shows that a try has not paid and never will."""
+    """Whether ``reply`` proves that this try of a request has paid nothing, and never will.
+
+    Only a refused connection or a refusal by the site itself proves that.
+    """
     if not isinstance(reply, Answer):
         return isinstance(reply.__cause__, ConnectionRefusedError)
     if reply.status == 409:  # most are about an earlier try

@@ -1,6 +1,6 @@
 """Decides whether a resumed ``transfer_many`` may pay the rest (docs/protocol/bulks.md). Internal.
 
-It must not if the earlier call has gone on after this progress, or if another resume has come first.
+It must not if the earlier call kept paying after it saved this progress, or if another resume came first.
 """
 
 import secrets
@@ -26,10 +26,12 @@ _FORGOTTEN: Final = (
 async def check_fences(
     inquiries: Inquiries, fenced: Iterable[TxId], clusters: Collection[ClusterId]
 ) -> Failure | None:
-    """Return a failure if the earlier call may have settled one of ``fenced``, and gone on paying.
+    """Return a failure if the earlier call may have kept paying after it saved its progress.
 
-    The cluster that was told of the settling may have evicted the session. So all ``clusters`` are asked: the
-    payer may have moved away and back, and a fence moves with its payer.
+    ``fenced`` are that call's transactions for which a resolve has found only a fence. The call may have
+    received such an outcome, let it be deleted, and gone on. To rule that out, every cluster must confirm
+    that it has neither evicted the session nor settled the number. Asking the payer's owner is not enough,
+    because the payer may have moved away and back.
     """
     lowest = {tx.session: tx.number for tx in sorted(fenced, reverse=True)}
     for session, number in lowest.items():
@@ -42,10 +44,12 @@ async def check_fences(
 async def bid(
     inquiries: Inquiries, resumes: Resumes, home: ClusterId, save: Callable[[Resumes], Awaitable[None]]
 ) -> Resumes | Failure:
-    """A test-and-set in the bank: resolve an id that nobody submits, with a random number as its payer.
+    """Try to win the right to resume a call. Of several competing resumes, only one succeeds.
 
-    The first such request logs an abort that names its payer, and every later one gets that abort. The bid is
-    saved first, so that a caller that crashes now can recognize it as its own.
+    This is a test-and-set, built from a resolve. Each resume resolves the same unused transaction id, and
+    passes a random number, its *bid*, as the payer. The first request logs an abort with its bid, and all
+    requests get that abort. So a resume has won if it gets its own bid back. The bid is saved before it is
+    sent, so that a caller that crashes now can recognize it as its own.
     """
     name, won, bids = resumes
     session, cluster = canaries.place_of(name, home)

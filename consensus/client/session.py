@@ -77,12 +77,11 @@ class Pending(msgspec.Struct, gc=False, eq=False):
     last_account: AccountId = 0
 
     def stays(self, last_initial: AccountId) -> bool:
-        """Whether the transaction must not be sent on to another cluster.
+        """Whether the transaction must not be redirected to another cluster, where it could run twice.
 
-        That is so if it may have an outcome in its cluster that no other cluster would know of.
-
-        A bulk has no payer that its outcome could move with. Nor has a transaction that was aborted for an
-        unknown payer before the bank's first opening, and elsewhere it could commit once the payer exists.
+        Usually a redirect is safe, because an outcome migrates with its payer. But a bulk's outcome does not
+        migrate. Nor does an abort for a payer that did not exist before the bank's first opening, and in
+        another cluster that transaction could commit once the payer exists.
         """
         may_precede_openings = self.last_account == last_initial < payer_of(self.item.legs)
         return self.bulk is not None or (may_precede_openings and self.unanswered > 0)
@@ -189,7 +188,8 @@ class Session:
     def on_outcomes(self, numbers: list[int]) -> Collection[int]:
         """Note that the outcomes of ``numbers`` have arrived.
 
-        Returns the numbers whose ids the program got in advance, and so may have stored without an outcome.
+        Returns those of ``numbers`` that were reserved in advance or had the result ``unknown``. The program
+        may have stored their ids, and needs time to record their outcomes.
         """
         if numbers and (highest := max(numbers)) >= self.answered_below:
             self.answered_below = highest + 1
@@ -203,7 +203,8 @@ class Session:
     def may_have_run_outside(self, number: int, nodes: Collection[NodeId]) -> bool:
         """Whether transaction ``number`` may have been sent to a node that is not in ``nodes``.
 
-        True also for a pending transaction, whose next try may go anywhere while a resolve is held up.
+        This is always true for a transaction that is still pending, since its next try may go to any node
+        before a delayed resolve arrives.
         """
         transaction = self.unknown.get(number)
         if transaction is None or transaction.tries is None:
@@ -236,7 +237,7 @@ class Session:
 
     @property
     def is_only_kept_to_resolve(self) -> bool:
-        """Whether it has open numbers, but none that waits for an answer or is yet to be used."""
+        """Whether the session has open numbers, and all belong to transactions that the client gave up on."""
         if self.pending or not self._reserved_or_unknown:
             return False
         return not self._reserved_or_unknown.difference(self.unknown, self.abandoned)
@@ -254,12 +255,15 @@ class Sessions:
     """The sessions of one client: those in use, and earlier ones that still have open numbers.
 
     A session id may start with a *prefix* that marks its transactions, such as ``types.KEPT_PREFIX``. The
-    client has one session in use for each prefix; the *current* one has none.
+    client has one session in use for each prefix. The one without a prefix is ``current``.
+
+    A program that has stored a transaction's id may be killed before it records the outcome, and must then be
+    able to resolve it. So the bank has to keep such an outcome for a while, in one of two ways.
 
     Attributes:
-        are_guarded: whether the program itself keeps a number open until it has stored the outcomes above it.
-        unrecorded: otherwise, it may be killed before it has recorded an outcome under an id that it has
-            stored. It has until its next transaction. This is each session's lowest such number.
+        are_guarded: if true, the program sees to that itself, by keeping a lower number reserved.
+        unrecorded: otherwise, each session's lowest number whose outcome the program may not have recorded.
+            That outcome is kept until the program's next transaction.
     """
 
     def __init__(self) -> None:
@@ -327,10 +331,11 @@ class Sessions:
             self.unrecorded[session] = min(number, self.unrecorded.get(session, number))
 
     def deletable_below(self, session: Session) -> int:
-        """Below this number, the program has received and recorded every outcome.
+        """The number below which the nodes may delete the session's outcomes.
 
-        It never passes the highest outcome. A site that found a higher number in the bank than in its
-        database would conclude that it has lost payments.
+        The program has received and recorded all of these. The result never goes past the highest outcome
+        received, because a site that found a higher number in the bank than in its database would conclude
+        that it has lost payments.
         """
         unrecorded = self.unrecorded.get(session, session.next_number)
         return min(session.settled_below, session.answered_below, unrecorded)

@@ -1,8 +1,8 @@
-"""Lets the clusters delete outcomes that no further request would settle (docs/protocol/sessions.md).
+"""Tells clusters which outcomes they may delete, when no request would (docs/protocol/sessions.md).
 
-A request carries its session's ``settled_below`` to one cluster. That is not enough for a session that is
-replaced, closed or quiet, nor for a cluster that its payers have left. So the client also sends the number
-by itself, as a bulk without transfers, until the cluster confirms it.
+Normally each request carries its session's ``settled_below`` to one cluster. But a session that is replaced,
+closed or idle sends no more requests, and a cluster gets none once the payers have left it. So the client
+also sends the number on its own, as a bulk without transfers, until the cluster confirms it.
 """
 
 from collections.abc import Mapping
@@ -65,8 +65,9 @@ class Settling:
     def _send(self, session_id: SessionId, notices: dict[ClusterId, _Notice]) -> None:
         """Send the session's ``settled_below`` to the clusters that have yet to confirm it.
 
-        A cluster that lacks the session confirms at once, though a move may be bringing it outcomes. So such
-        a cluster is told last, when the others have confirmed, and hence have ended their moves.
+        A cluster that lacks the session confirms at once, although a migration may be about to bring it the
+        session's outcomes. So such a cluster is told last. The others confirm only once their migrations have
+        ended.
         """
         opened = {cluster: notice for cluster, notice in notices.items() if notice.is_opened}
         for cluster, notice in (opened or notices).items():
@@ -90,7 +91,7 @@ class Settling:
                 del self._unconfirmed[message.session]
 
     def close(self) -> None:
-        """Tell each leader that is connected, once. A client that closes waits for no cluster."""
+        """When the client closes, send each ``settled_below`` once more, without waiting for confirmation."""
         for session in self._sessions.all():
             below = self._sessions.deletable_below(session)
             for cluster, channel in self._channels.items():

@@ -22,7 +22,7 @@ MAYBE_DONE: Final = (500, 504)
 
 
 class ClusterState(msgspec.Struct, frozen=True):
-    """``state`` is ``active``, ``draining`` or ``drained``.
+    """A cluster's number of accounts, and its ``state``: ``active``, ``draining`` or ``drained``.
 
     ``known`` is false until a node has told the site where the accounts are.
     """
@@ -101,7 +101,10 @@ class Clusters:
         return self._ask(ClusterState, "POST", "clusters/", body, headers)
 
     def resize(self, cluster: ClusterId, nodes: int) -> ClusterState:
-        """Returns the cluster that takes its place. ``cluster`` leaves :meth:`states` when that is over."""
+        """Start to replace ``cluster`` by a new cluster of ``nodes`` nodes, and return the new cluster.
+
+        ``cluster`` disappears from :meth:`states` when the replacement is complete.
+        """
         return self._ask(
             ClusterState, "POST", f"clusters/{cluster:d}/resize/", {"nodes": operator.index(nodes)}
         )
@@ -114,7 +117,7 @@ class Clusters:
         return self._ask(Redistribution, "POST", f"clusters/{cluster:d}/drain/", body)
 
     def retire(self, cluster: ClusterId, into: ClusterId) -> None:
-        """Returns when the nodes of the drained ``cluster`` may be switched off."""
+        """Retire the drained ``cluster`` into its heir. Returns when its nodes may be switched off."""
         self._ask(dict, "POST", f"clusters/{cluster:d}/retire/", {"into": operator.index(into)})
 
     def rejoin(self, cluster: ClusterId) -> ClusterState:

@@ -39,13 +39,15 @@ class Line(msgspec.Struct, frozen=True):
 
 
 class Gap(msgspec.Struct, frozen=True):
-    """Versions of the account whose transfers are not known. Together they changed it by ``amount``.
+    """A gap in a statement: versions of the account whose transfers are not known.
 
-    A gap that is older than all lines of the account is ``brought_forward``: its amount is a part of the
-    opening balance. That does not hold for a gap that may reach beyond the end of the period.
+    Together these transfers changed the balance by ``amount``. They lie between the times ``after`` and
+    ``before``; None means that no such time is known.
 
-    Its transfers lie between the times ``after`` and ``before``; None means that no such time is known.
-    A period from before a reset has a gap without versions, from 1 to 0.
+    If the gap is older than all lines of the account, it is ``brought_forward``: its amount is included in
+    the opening balance. The exception is a gap that may reach beyond the end of the statement's period.
+
+    A statement for a period before a reset has one gap without versions: from version 1 to version 0.
     """
 
     cause: Cause
@@ -59,16 +61,19 @@ class Gap(msgspec.Struct, frozen=True):
 
 
 class Statement(msgspec.Struct, frozen=True):
-    """The opening balance, the lines and the gaps that are not brought forward add up to the closing balance.
+    """One page of an account's statement.
+
+    The closing balance is the sum of the opening balance, the lines, and the gaps that are not
+    ``brought_forward``.
 
     Attributes:
         results: the lines, newest first.
         complete: whether this page has no gaps.
         next: the cursor of the page with older lines; None on the last page.
         history_begins: since when the bank has a history; None if no node says so.
-        opening_known, closing_known: False if the balance at that end of the period is not known.
-        opening_time, closing_time: the time that the balance is from instead. None if it is known, and also
-            if nobody knows that time.
+        opening_known, closing_known: False if the balance at that end of the period is not known. The
+            statement then shows the balance at another time.
+        opening_time, closing_time: that other time; None if it is not needed or not known.
         references_missing: the site's database did not answer, or lacks some of these payments.
     """
 
@@ -150,7 +155,10 @@ def time_of(time_ms: int) -> datetime:
 
 
 def _bound_ms(value: object, name: str, is_end: bool) -> int | None:
-    """The first millisecond inside a range that begins at ``value``, or after one that ends there."""
+    """Convert the start or the end of a period to Unix milliseconds. The end is exclusive.
+
+    An end that is given as a date includes that whole day.
+    """
     if value is None:
         return None
     if isinstance(value, datetime):

@@ -1,4 +1,4 @@
-"""One call of ``statement``: reads the account's version, and walks down from there. Internal."""
+"""Builds a statement: reads the account's version, and looks up its changes backwards. Internal."""
 
 import math
 from collections.abc import Awaitable, Callable
@@ -23,7 +23,7 @@ WHOLE_BULKS_LINES: Final = 10_000
 
 
 async def read_statement(client: Client, request: Request, read: Read) -> Statement:
-    """``read`` reads the account linearizably."""
+    """Build the page of a statement that ``request`` asks for. ``read`` reads the account linearizably."""
     account, cursor = request.account, request.cursor
     if cursor is None or not client.incarnation:
         values = checks.require_answered(await read())
@@ -54,9 +54,9 @@ def _require_incarnation(client: Client, cursor: Cursor) -> None:
 
 
 async def _checked(changes: AccountChanges, cursor: Cursor, request: Request, read: Read) -> Start:
-    """The start of the page at ``cursor``, whose balance is checked since it may have been edited.
+    """Check the balance in ``cursor``, which a caller may have edited, and return where its page starts.
 
-    Pages end with a line, so the history has a line on one side of the cursor with which to compare it.
+    Every page ends with a line, so the history has a line next to the cursor with which to compare it.
     """
     first = await changes.newest(cursor.version, max(0, cursor.floor - 1), _room_of(request))
     if first is not None and first.version == cursor.version:
@@ -85,7 +85,7 @@ def _room_of(request: Request) -> int:
 def _gap_of(
     changes: AccountChanges, earlier: Change | None, later: Change | None, version: int, amount: int
 ) -> Gap:
-    """The versions between two changes, up to ``version``."""
+    """The gap for the missing versions after the change ``earlier``, up to and including ``version``."""
     cause, detail = changes.explain()
     firsts_ms, lasts_ms = zip(*changes.windows(earlier, later), strict=True)
     after, before = (

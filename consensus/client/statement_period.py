@@ -70,9 +70,10 @@ class Period(NamedTuple):
         return below if is_gap_inside else above
 
     def with_opening(self, page: Statement, floor: int) -> Statement:
-        """The last ``page``, with ``opening_known`` and ``opening_time`` filled in.
+        """The statement's last ``page``, with ``opening_known`` and ``opening_time`` filled in.
 
-        ``opening_time`` is the time that the opening balance is from, if not from the period's beginning.
+        A gap can hide the balance at the start of the period. The page then opens with the balance at another
+        time, which is ``opening_time``.
         """
         if not page.results and not page.gaps:
             return replace(page, opening_known=page.closing_known, opening_time=page.closing_time)
@@ -87,10 +88,10 @@ class Period(NamedTuple):
         return page if is_known else replace(page, opening_known=False, opening_time=gap.after)
 
     def before_reset(self, page: Statement, began_ms: int | None) -> Statement:
-        """``page``, with those balances marked as unknown that may be from before a reset.
+        """``page``, with its opening and closing balance marked as unknown if they may predate a reset.
 
-        The page opens with version 0, and the history began anew at ``began_ms``. Before that time the
-        account may have had any balance, and transfers that no version tells of.
+        The page goes back to version 0, which dates from the reset at ``began_ms``. Before that, the account
+        may have had any balance, and transfers of which no record is left.
         """
         began, latest_ms = None if began_ms is None else time_of(began_ms), began_ms or _or_now(math.inf)
         if self.until_ms <= latest_ms and not page.results and not page.gaps:
@@ -108,10 +109,11 @@ def _or_now(time_ms: float) -> int:
 
 
 async def _around(changes: AccountChanges, top: int, time_ms: float) -> tuple[Change | None, Change | None]:
-    """The last known change before a time, and the next known one.
+    """The account's last known change before ``time_ms``, and the next known one, by binary search.
 
-    Clocks differ, so times may go back. The search halves at fixed versions, and so two ranges that meet at
-    this time end at the same line, unless a later commit gets an earlier time.
+    Leaders' clocks differ, so the times need not be sorted. The search therefore always probes the same
+    versions. Two statements that meet at this time then agree on the boundary, unless a later commit gets an
+    earlier time.
     """
     before = after = None
     version = 0

@@ -300,7 +300,7 @@ def _in_thread(save: Save | None) -> Save | None:
 
 
 class _InterruptibleCall:
-    """A ``transfer_many`` on the background loop, whose result outlives the wait for it."""
+    """A ``transfer_many`` on the background loop, whose result so far can be fetched after Ctrl-C."""
 
     def __init__(self, call: Coroutine[Any, Any, BulkResult]) -> None:
         self._call = call

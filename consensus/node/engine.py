@@ -266,7 +266,7 @@ class Engine:
         self._host.end_turn()
 
     def _precede(self, write_history: Callable[[], object]) -> None:
-        """Renew the stamp and write the history. The checkpoint's thread does this before its own work."""
+        """Rename the folder's stamp file and write the history. A checkpoint's thread calls this first."""
         self._renew_stamp()
         write_history()
 

@@ -41,7 +41,10 @@ def extended(births: Births, last: AccountId, cluster: ClusterId) -> Births:
 
 
 def as_claims(births: Births) -> tuple[int, ...]:
-    """In a flat tuple of (account, cluster, epoch) claims, the births are those of epoch 0."""
+    """Encode ``births`` like a shard map's hints, as flat (last account, cluster, epoch) triples.
+
+    Their epoch is 0, which distinguishes them from hints about accounts that have moved.
+    """
     return tuple([value for birth in births for value in (*birth, 0)])
 
 
@@ -53,7 +56,8 @@ def births_in(reply: Mapping[str, Any]) -> Births:
 def opening(last_initial: AccountId, count: int) -> tuple[tuple[int, ...], tuple[int, ...]]:
     """The legs and conditions of the transaction that opens ``count`` accounts.
 
-    Its payer is the last initial account. So it is routed, retried and resolved like a payment.
+    The last initial account stands in as its payer, so that the opening is routed to the opener, and is
+    retried and resolved like a payment.
     """
     return (last_initial, 0), (last_initial, _OPENS, count)
 

@@ -133,7 +133,7 @@ class Tampering(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Words(NamedTuple):
-    """How the site speaks of an action on a node.
+    """The texts that the site shows for an action on a node, such as killing it.
 
     Attributes:
         summary: the title of its REST route.
@@ -151,12 +151,12 @@ class Words(NamedTuple):
 
 
 class Outage(NamedTuple):
-    """How a fault that a user causes by hand takes a node out of service.
+    """Describes a fault with which a user can take a node out of service, such as a kill.
 
     Attributes:
-        state: the node's state meanwhile.
-        event: the kind of trace event with which it begins.
-        verb: what the node does then, in a caption.
+        state: the node's state while the fault lasts.
+        event: the kind of trace event that is recorded when the fault begins.
+        verb: what a caption says that the node does at that moment.
     """
 
     state: str
@@ -309,10 +309,11 @@ BY_NAME: Final = {fault.name: fault for fault in FAULTS}
 
 
 class NodeAction(NamedTuple):
-    """An action that begins or ends an outage. It leads to the node's ``state`` and a trace ``event``.
+    """An action that takes a node out of service or brings it back.
 
-    The supervisor carries out an action on a process. Any other action is an operator's command to the node,
-    which has a method of the same name.
+    ``state`` is the node's state afterwards, and ``event`` the kind of trace event that records the action.
+    The supervisor carries out the actions on a process. Any other action is sent to the node as an operator's
+    command, and calls the node's method of the same name.
     """
 
     name: str

@@ -16,13 +16,18 @@ class Attempted(Protocol):
 
 
 def is_in_doubt(waiting: Iterable[Attempted]) -> bool:
-    """Whether an Open must say ``in_doubt``, because one of the session's transactions may have run."""
+    """Whether one of a session's ``waiting`` transactions may have run without the client knowing.
+
+    The client must then set ``in_doubt`` when it opens the session in a cluster.
+    """
     return any(transaction.unanswered for transaction in waiting)
 
 
 def may_open_to_resolve(reason: int, *, is_opened: bool) -> bool:
-    """Whether a client whose resolve was refused for ``reason`` should send an Open with ``in_doubt``.
+    """Whether a client should open its session in a cluster that has refused a resolve for ``reason``.
 
-    It should if its first Open may have been lost, so that the cluster has never had the session.
+    The refusal ``session_expired`` may only mean that the client's first Open was lost. So unless the cluster
+    has confirmed the session (``is_opened``), the client sends an Open with ``in_doubt``, which fails if the
+    session may have been evicted.
     """
     return reason == Refusal.SESSION_EXPIRED and not is_opened

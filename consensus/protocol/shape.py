@@ -1,11 +1,17 @@
-"""The *shape* of a topology, on which a node's data, its peers and a command that seals it must agree."""
+"""The *shape* of a topology: the values that the stored data depend on, such as members and account ranges.
+
+A node's folder, its peers, and any command that resets or restores the bank must agree on these values.
+"""
 
 from consensus.protocol.topology import Cluster, Topology
 from consensus.protocol.types import ClusterId, NodeId
 
 
 def shape_of(topology: Topology) -> dict[str, str]:
-    """The values on which the meaning of a log depends. They are stored, so their wording must stay."""
+    """The values of ``topology`` that must not change while a bank has data, as names and texts.
+
+    The result is stored in the nodes' folders and compared later, so its wording must stay the same.
+    """
     shape = {"initial_balance": str(topology.initial_balance), "accounts": str(topology.accounts)}
     for cluster in topology.listed:
         accounts = f"accounts {cluster.first_account} to {cluster.last_account}"
@@ -19,9 +25,10 @@ def shape_of(topology: Topology) -> dict[str, str]:
 
 
 def lasting_shape(topology: Topology, node: NodeId) -> dict[str, str]:
-    """The part of the shape that a node's folder records: the first clusters, and the node's own.
+    """The part of the topology's shape that the folder of ``node`` records and checks.
 
-    Other added clusters are left out. The node has them in its list, so its topology file may lack them.
+    It covers the bank's initial clusters and the node's own cluster. Other added clusters are left out,
+    because the node learns of them from its peers, and its topology file may lack them.
     """
     kept = (cluster for cluster in topology.listed if node in cluster.members or not cluster.begins_empty)
     return shape_of(topology.with_clusters(kept))

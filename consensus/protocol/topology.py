@@ -154,7 +154,10 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
         return tuple(cluster for cluster in self.listed if not cluster.begins_empty)
 
     def why_first_are_gone(self) -> str:
-        """Why something that needs the first clusters, such as a test set, cannot run; "" if it can."""
+        """A message if one of the bank's initial clusters has retired; otherwise "".
+
+        Test sets, for example, need all initial clusters.
+        """
         gone = [cluster.id for cluster in self.first_clusters if cluster.retired_into]
         return f"it needs cluster {gone[0]}, which is retired until the bank starts over" if gone else ""
 

@@ -17,14 +17,14 @@ from consensus.protocol.messages.bulk import Bulk, PackedBulk
 
 
 class EntryWords(NamedTuple):
-    """The words for one kind of log entry. Recordings store ``word`` and ``traced``, so they never change.
+    """The names of one kind of log entry. Recordings store ``word`` and ``traced``, so these never change.
 
     Attributes:
-        word: what the entry does, in the trace's ``value`` and ``holds``.
-        traced: its kind in the trace's ``has``, which is coarser.
+        word: what the entry does. Trace events use it in their fields ``value`` and ``holds``.
+        traced: a coarser kind, for the field ``has`` of trace events.
         label: the text in its slot's cell on a page, if that is not ``word``.
         is_housekeeping: the stage draws it pale, and the sandbox does not stop for it.
-        is_incidental: it names a slot in the trace only if the slot holds nothing else.
+        is_incidental: the trace names a slot after this entry only if the slot holds nothing else.
     """
 
     word: str
@@ -127,15 +127,15 @@ def word_of_decision(row: entries.DecideRow | txn.DecisionRow) -> str:
 
 
 class MessageWords(NamedTuple):
-    """The words for one kind of message. Recordings store ``traced``, so it never changes.
+    """The names of one kind of message. Recordings store ``traced``, so that one never changes.
 
     Attributes:
-        traced: the field ``m`` of its events. A request and its answer may share it.
+        traced: its name in the field ``m`` of trace events. A request and its answer may share it.
         label: the text on its *pill*, the shape with which the stage draws a message.
         noun: what a sentence calls it.
-        verdicts: the labels of a yes and of a no, if it carries one.
-        finer: its type in a simulated scene and in the trace of a read, if that is not ``traced``.
-        is_reply: inside a cluster, its pill is hollow.
+        verdicts: the labels for yes and for no, if the message is such an answer.
+        finer: a more exact name than ``traced``, if any, for the sandbox and for the traces of reads.
+        is_reply: whether it is a reply. The stage draws replies within a cluster hollow.
     """
 
     traced: str
@@ -293,13 +293,13 @@ TRACED_NAMES: Final = {kind: words.traced for kind, words in MESSAGES.items()}
 
 
 class MoveStep(NamedTuple):
-    """An entry of a migration.
+    """The texts with which the trace and the stage describe one kind of log entry of a migration.
 
     Attributes:
         state: the batch's state in the trace, once the entry is applied.
         phase: the name of the step below the stage.
-        proposal: says why it is proposed, given ``node`` and ``slot``.
-        result: says what it has done, given ``cluster`` and ``accounts``.
+        proposal: a template for the caption when the entry is proposed, with ``node`` and ``slot``.
+        result: a template for the caption when it is applied, with ``cluster`` and ``accounts``.
     """
 
     state: str

@@ -45,7 +45,8 @@ class Place(Message):
 class Affiliation(Message):
     """Which bank a node belongs to: the label of its folder (``storage/label.py``).
 
-    ``process`` is drawn at each start. It shows that a Hello and a Welcome come from the same process.
+    ``process`` is a random name that changes at each start. It shows whether a Hello and a Welcome come from
+    the same process.
     """
 
     bank: str = ""
@@ -78,11 +79,13 @@ class Welcome(Message, tag=121):
     """The answer of a node that accepts a :class:`Hello`.
 
     * ``places``: the current addresses of replaced members. A later Welcome may list more.
-    * ``clusters``: the node's list (``protocol/cluster_list.py``); empty while the node has no data. A later
-      Welcome follows when it changes.
-    * ``affiliation``: a later Welcome follows when it changes. A peer that is refused for it gets one too.
+    * ``clusters``: the node's list of the bank's clusters; empty while the node has no data.
+    * ``affiliation``: which bank the node belongs to.
     * ``begun_by``: the id of the command that began the incarnation (``protocol/seals.py``).
-    * ``lives``: those of the replaced members; None from a learner, which may have forgotten some.
+    * ``lives``: the lives of the replaced members; None from a learner, which may have forgotten some.
+
+    The node sends another Welcome when ``clusters`` or ``affiliation`` changes. A peer of another bank also
+    gets a Welcome before it is refused.
     """
 
     version: int

@@ -37,10 +37,10 @@ class MovedSession(Message):
 
 
 class Retired(Message):
-    """What remains of the log of a retired cluster.
+    """What the bank remembers about a retired cluster.
 
     * ``heir``: the cluster that it retired into, which may have retired since.
-    * ``last_slot``: that of its LastPrepare. No later slot has an outcome.
+    * ``last_slot``: the slot of its log in which it started to retire. No later slot has an outcome.
     * ``origin``: its encoded ``Origin``.
     """
 
@@ -51,7 +51,11 @@ class Retired(Message):
 
 
 class Bequest(Message):
-    """What an heir gets when it activates a last batch: rows of the bank's list, and the retired logs."""
+    """The records that a retiring cluster hands to its heir.
+
+    ``clusters`` has entries for the bank's list of clusters. ``retired`` describes the retiring cluster, and
+    those that had retired into it.
+    """
 
     clusters: tuple[Cluster, ...]
     retired: tuple[Retired, ...]

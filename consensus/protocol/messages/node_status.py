@@ -1,6 +1,6 @@
-"""The whole numbers in a node's status, declared once. ``core/replica/inspect.py`` computes them.
+"""Declares the integer fields of a node's status. ``core/replica/inspect.py`` computes their values.
 
-REST, the metrics, the trace and a node's panel take them from here. After a change,
+The REST API, the metrics, the trace and the site's panel for a node all use this declaration. After a change,
 run ``scripts/declared.py``.
 """
 

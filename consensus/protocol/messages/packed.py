@@ -41,10 +41,11 @@ def unpack(column: bytes) -> array[int]:
 
 
 class Pairs(msgspec.Struct, frozen=True, gc=False):
-    """Two packed columns that read like the flat tuple (first, second, first, second, …).
+    """A compact list of integer pairs, stored as two columns of bytes.
 
-    In a packed bulk's two-phase commit, it takes the place of the tuples of (account, delta) and of
-    (version, balance). It is encoded as a map, which tells it from such a tuple.
+    It can be read like the flat tuple (first, second, first, second, …). In a packed bulk's two-phase commit,
+    it replaces the tuples of (account, delta) and of (version, balance). It is encoded as a map, so that a
+    decoder can tell it from such a tuple.
     """
 
     firsts: bytes

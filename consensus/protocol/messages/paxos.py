@@ -31,7 +31,10 @@ class PreVoteReply(Message, tag=2):
 
 
 class Prepare(Message, tag=3):
-    """Phase 1a. ``watermark`` is the candidate's, and ``nonce`` changes when it restarts."""
+    """Phase 1a: a candidate asks for a promise of ``ballot``.
+
+    ``watermark`` is the candidate's watermark. ``nonce`` changes whenever the candidate restarts.
+    """
 
     ballot: Ballot
     watermark: Slot

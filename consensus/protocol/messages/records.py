@@ -44,9 +44,10 @@ class ChosenValue(Message, tag=4):
 class Watermark(Message, tag=5):
     """The watermark has reached ``slot``. Outgoing messages never wait for this record to be synced.
 
-    A non-zero ``checkpoint`` means that the node has started from a durable checkpoint at that slot, or has
-    written one of a state from another node. This watermark and all later ones are valid only with such a
-    checkpoint, because the journal may hold values in lower slots that were never chosen.
+    A non-zero ``checkpoint`` says that the journal depends on a checkpoint at that slot. That happens when
+    the node starts from a checkpoint, or stores the state from a state transfer. In lower slots, the journal
+    may hold values that were never chosen. So without such a checkpoint, this and all later watermarks are
+    invalid.
     """
 
     slot: Slot
