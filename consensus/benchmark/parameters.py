@@ -400,7 +400,7 @@ PARAMETERS: Final = (
         "",
         "Its rows of value 0",
         "whether rows of value 0, such as calls of contracts, are skipped or count as transfers of 1; "
-        "under the header time,from,to,amount, with seconds and account numbers, skip refuses them",
+        "skip refuses them in a file with the header time,from,to,amount, seconds and account numbers",
         choices=("skip", "count"),
         zero_means="skip",
         group=FILE,
@@ -439,7 +439,8 @@ PARAMETERS: Final = (
         str,
         "",
         "New accounts open",
-        "beside their first partner, anywhere (by hash, or by rank), or by number, as in a bank of that size",
+        "where a new account opens: in its first partner's cluster, anywhere (by its name's hash or rank), "
+        "or in the cluster whose initial range has its number",
         choices=("beside", "anywhere", "by-number"),
         zero_means="beside, except under hash, ring and ranges",
         group=EPOCHS,

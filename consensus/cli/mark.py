@@ -52,19 +52,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--name-column",
         action="append",
         metavar="HEADING",
-        help='its heading or number; may be repeated (the column whose heading has "name")',
+        help='the column of names, by heading or number; may be repeated (the one whose heading has "name")',
     )
     parser.add_argument(
         "--link-column",
         action="append",
         metavar="HEADING",
-        help="its heading or number; may be repeated (all columns with answers)",
+        help="the column of links, by heading or number; may be repeated (all columns with answers)",
     )
     parser.add_argument(
         "--id-column",
         default="",
         metavar="HEADING",
-        help="rows that agree in it are one student's (those that agree in the name and all identifiers)",
+        help="the column that identifies a student (the name and all identifiers together)",
     )
     parser.add_argument(
         "--playground",
@@ -77,13 +77,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--gradebook", type=Path, metavar="FILE", help="your course system's gradebook, as CSV"
     )
     parser.add_argument(
-        "--gradebook-output", type=Path, metavar="FILE", help="write its copy with the points to this file"
+        "--gradebook-output", type=Path, metavar="FILE", help="write the gradebook with the points here"
     )
     parser.add_argument(
         "--points-column",
         default="",
         metavar="HEADING",
-        help='of the gradebook: its number, or words of its heading ("Grade" or "Points")',
+        help='the column to fill in the gradebook, by number or words of its heading ("Grade" or "Points")',
     )
     parser.add_argument(
         "--student-column",

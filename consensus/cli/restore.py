@@ -147,7 +147,10 @@ class _Books:
 
     def list_added_people(self) -> None:
         if names := ", ".join(self._restoration.added_people):
-            sys.stdout.write(f"back without access, until an admin lets them in under People: {names}\n")
+            sys.stdout.write(
+                "these users are restored, but have no access until an admin lets them in under People: "
+                f"{names}\n"
+            )
 
     def report(self) -> None:
         if self.are_keys_lost:

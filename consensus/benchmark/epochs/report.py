@@ -55,7 +55,10 @@ def sentences(result: Mapping[str, Any]) -> list[str]:
     )
     unseen = f"{summary['unseen_pct']:.0f} % of the transfers involved an account that no plan had seen."
     if summary["predictions"]:
-        unseen += f" {summary['predictions_held']} of {summary['predictions']} predicted ranges held."
+        unseen += (
+            f" The share across was within the predicted range in {summary['predictions_held']} of "
+            f"{summary['predictions']} epochs."
+        )
     return [outcome, f"To compare, {baselines}.", unseen, _rate(summary, span)]
 
 
@@ -65,7 +68,7 @@ def beyond_slack(summary: Mapping[str, Any], slack_pct: float) -> list[str]:
         return []
     note = (
         f"Our plans left an imbalance of {summary['load_imbalance_pct']:.1f} %, which exceeds the load slack "
-        f"of {slack_pct:g} %. The least that the largest hub allows is "
+        f"of {slack_pct:g} %. Because of the busiest account, no plan could go below "
         f"{summary['least_imbalance_pct']:.1f} %."
     )
     return [note]

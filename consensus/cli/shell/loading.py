@@ -27,7 +27,8 @@ async def load(
             for wanted in (NOT_RUN, COMMITTED, UNKNOWN)
         )
         doubt = _on_waiting(await _overlaps(record, unknown)) or (
-            f"an earlier request may have paid {lines_text(unknown.lines)}, or may still; the statements tell"
+            f"an earlier request may have paid {lines_text(unknown.lines)}, or may still do so; "
+            "check the accounts' statements"
         )
         if not rest.lines:
             cause = doubt if unknown.lines else "this bank has already paid the transfers of this file"

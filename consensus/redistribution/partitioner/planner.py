@@ -68,7 +68,7 @@ OVERFITTING_EXPONENT: Final = 2
 this power of the fraction of the window that the trial used. The exponent was measured (ADR 52)."""
 BALANCE_PRICE: Final = 1e6
 """A price that no move earns, so that only those are made which the limits require."""
-NO_MOVE_PAYS: Final = f"{NO_STRUCTURE}: no move would earn its price"
+NO_MOVE_PAYS: Final = f"{NO_STRUCTURE}: no move would save enough transactions across clusters"
 TABLE_SHARES: Final = (0.05, 0.1, 0.25, 0.5, 0.75, 1.0)
 """The fractions of a plan's moves for which ``Plan.table`` reports the benefit."""
 
