@@ -319,7 +319,7 @@ class Dispatcher:
         if cluster in self.topology.listed_by_id:
             return (cluster,)
         raise UnknownTransactionError(
-            f"{tx_id} is not open in this client; name the paying account or the coordinating cluster"
+            f"this client has no record of {tx_id}; name the paying account or the coordinating cluster"
         )
 
     # --- for the channels (cluster_channel.Host) --------------------------

@@ -196,12 +196,14 @@ def _require_same_bank(start: Position, client: BankClient, origins: Iterable[Or
         if any(map(start.knows_ancestor, origins)):
             return
         this = client.identity.name or "a bank that has no identity yet"
-        raise OperatorError(f"the position is of bank {start.bank}, but this is {this}; each needs its own")
+        raise OperatorError(
+            f"the position belongs to bank {start.bank}, but this is {this}; each needs its own position"
+        )
     if client.incarnation < start.incarnation:
         raise _mismatch(f"it is in incarnation {start.incarnation}, and the bank in {client.incarnation}")
     if unknown := start.clusters.keys() - client.topology.listed_by_id.keys():
         raise OperatorError(
-            f"the position has read cluster {min(unknown)}, which this topology lacks. Use the bank's "
+            f"earlier exports read cluster {min(unknown)}, which this topology lacks. Use the bank's "
             "present topology or, if a copy of the bank was put back, a new position"
         )
 

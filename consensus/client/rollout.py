@@ -82,7 +82,7 @@ async def _require_all_voting(admin: AdminClient) -> dict[NodeId, Status]:
     ]
     if non_voting_nodes:
         raise RolloutError(
-            f"no vote from {numbered('node', non_voting_nodes)}; a restart of others could stop the bank"
+            f"{numbered('node', non_voting_nodes)} cannot vote now; restarting others could stop the bank"
         )
     return statuses
 

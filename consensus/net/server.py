@@ -275,7 +275,9 @@ class Server:
         """Refuse the HTTP request, or pass it to the ``websockets`` library for the standard checks."""
         headers = request.headers
         if headers.get_all("Origin"):
-            return self._refuse(protocol, wire, http.HTTPStatus.FORBIDDEN, "browsers talk to the site")
+            return self._refuse(
+                protocol, wire, http.HTTPStatus.FORBIDDEN, "a node accepts no browsers; use the site"
+            )
         credentials = headers.get_all("Authorization")
         if len(credentials) != 1 or not hmac.compare_digest(credentials[0].encode(), self._authorization):
             response = self._refuse(protocol, wire, http.HTTPStatus.UNAUTHORIZED, "the secret is wrong")
@@ -323,7 +325,7 @@ class Server:
         elif hello.role is Role.PEER and hello.node == self._me.id:
             wire.refuse(f"node {hello.node} is not a peer of node {self._me.id}", UNKNOWN_VERSION)
         elif hello.role is Role.PEER and hello.node not in self._nodes:  # it may be about to be added
-            wire.close(NORMAL, f"node {hello.node} is not in the list of node {self._me.id}")
+            wire.close(NORMAL, f"node {self._me.id} knows of no node {hello.node} in its bank")
         elif hello.role is Role.PEER and (objection := self._objection_to(hello)):
             self._turn_away(wire, hello, objection)
         elif self._lease_differs(hello):

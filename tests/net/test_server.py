@@ -128,7 +128,7 @@ async def test_invalid_hello_closes_the_connection(first_frame: bytes, code: int
 async def test_a_node_that_the_list_lacks_is_sent_away_and_may_dial_again_soon() -> None:
     async with listening_node() as node, raw_connection(node.port) as socket:
         await socket.send(hello_frame(Role.PEER, node=5))
-        assert await wait_for_close(socket) == (1000, "node 5 is not in the list of node 1")
+        assert await wait_for_close(socket) == (1000, "node 1 knows of no node 5 in its bank")
 
 
 @pytest.mark.parametrize(

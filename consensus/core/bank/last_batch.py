@@ -39,7 +39,7 @@ def obstacle(state: BankState) -> str:
     if state.cross.prepared or state.cross.unfinished:
         return "it takes part in transactions that have not ended"
     if state.moves.batches or any(batch.step in OPEN_STEPS for batch in state.moves.incoming.values()):
-        return "a batch is on its way to it or from it"
+        return "accounts are still migrating to or from it"
     return ""
 
 

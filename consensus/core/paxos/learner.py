@@ -109,7 +109,7 @@ class Learner:
             self.reason = "this node was replaced, and another one has its id now"
             return
         if message.lives.get(self.ctx.me, 0) < self.lives.own_life:
-            self.reason = f"n{sender} would still count the replaced node"
+            self.reason = f"n{sender} has yet to learn that this node is a replacement"
             return
         if message.round:  # the sender is a leader
             self._round_at_answer_by_ballot.setdefault(message.promised, message.round)

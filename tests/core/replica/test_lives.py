@@ -100,7 +100,7 @@ def test_replacement_waits_until_every_member_has_recorded_its_life() -> None:
     reply = LearnerReply(query.nonce, Ballot(5, 2), learner=False, round=0, lives={1: 1})
     replica.step(2, Receive(2, [reply]))
     replica.step(2, Receive(3, [LearnerReply(query.nonce, FIRST_BALLOT, learner=False)]))
-    assert "n3 would still count" in replica.learner.reason and replica.acceptor.promised == FIRST_BALLOT
+    assert "n3 has yet to learn" in replica.learner.reason and replica.acceptor.promised == FIRST_BALLOT
     reply = LearnerReply(query.nonce, FIRST_BALLOT, learner=False, round=0, lives={1: 1})
     replica.step(2, Receive(3, [reply]))
     answer_round(replica, {2: 0, 3: 0})
