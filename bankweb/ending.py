@@ -41,7 +41,7 @@ async def end_experiment(request: HttpRequest) -> HttpResponse:
     running = (*experiments().holders, *experiments().commands)
     holder = next((one for one in running if one.path == request.POST.get("page")), None)
     if holder is None:
-        messages.info(request, "It no longer holds the bank.")
+        messages.info(request, "That experiment no longer holds the bank.")
     else:
         try:
             await _end(holder, action_log.actor_of(request))

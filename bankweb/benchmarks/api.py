@@ -250,11 +250,13 @@ def bank_of(body: dict[str, Any], parameters: dict[str, Any]) -> str:
         raise invalid("redistribute", "goes with the live bank only")
     if bank == SHOWN:
         if parameters.get("cluster_delay"):
-            raise invalid("cluster_delay", "goes with a private bank only; the live one has link faults")
+            raise invalid(
+                "cluster_delay", "goes with a private bank only; on the live bank, use a link fault"
+            )
         if parameters.get("dry_run"):
-            raise invalid("dry_run", "needs no bank; leave out the live one")
+            raise invalid("dry_run", "a dry run uses no bank, so do not choose the live bank")
         if parameters.get("engine", PAXOS) != PAXOS:
-            raise invalid("engine", "is started for the run; it cannot be the live bank")
+            raise invalid("engine", "this engine is started for the run, so it cannot use the live bank")
         for name in site_parameter_names(BANK):  # the parameters that set the size of a private bank
             if name in parameters:
                 raise invalid(name, "is fixed for the live bank; leave it out, or use a private bank")

@@ -263,7 +263,7 @@ async def _queue(request: HttpRequest, body: dict[str, Any]) -> Benchmark:
 async def _redistribute(request: HttpRequest) -> HttpResponse:
     unfinished = filter(None, (service().running, *service().waiting))
     if row := next((each for each in unfinished if each.parameters.get("redistribute")), None):
-        messages.info(request, "Such a run is already in progress: this one.")
+        messages.info(request, "The same run is already in progress. This is its page.")
         return redirect("benchmark", row.pk)
     try:
         row = await _queue(request, {"redistribute": True})

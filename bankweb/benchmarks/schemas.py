@@ -54,7 +54,7 @@ class Benchmark(Body, kw_only=True):
     throughput_tps: float | None
     p99_ms: float | None
     cross_shard_pct: Annotated[float | None, about("The measured share of transfers across clusters.")] = None
-    redistribute: Annotated[Document | None, about("That member of the result, if it has one.")] = None
+    redistribute: Annotated[Document | None, about("The result's `redistribute`, if it has one.")] = None
     ignored: (
         Annotated[list[str], about("In the answer to a POST: the properties of `workload` without effect.")]
         | msgspec.UnsetType

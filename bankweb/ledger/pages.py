@@ -46,8 +46,10 @@ UNFINISHED_LISTED: Final = 1_000
 REPEATED: Final = "You had sent this transfer already, so it was not sent again."
 UNTOLD: Final = "Its outcome is not known here yet. The payer's statement shows whether it was paid."
 NOT_DONE: Final = "It was refused, and nothing was done."
-OPEN: Final = "This transfer may still commit. Send asks again, and does not pay it twice."
-TOO_OLD: Final = "This was sent before, and its outcome is gone. Read the statement: Send now pays anew."
+OPEN: Final = "This transfer may still commit. Press Send to ask again; that cannot pay it twice."
+TOO_OLD: Final = (
+    "This was sent before, and its outcome is gone. Read the statement: pressing Send pays again."
+)
 _LEVELS: Final = {"committed": messages.SUCCESS, "aborted": messages.WARNING}
 
 
@@ -153,7 +155,9 @@ async def _send_transfer(request: HttpRequest) -> HttpResponse:
         return render(request, template, context, status=422)
     start(clips.keep(sent.id, live_feed().run))
     if is_repeated:
-        messages.warning(request, REPEATED + ("" if _is_open(sent) else " Send now pays anew."), "lasting")
+        messages.warning(
+            request, REPEATED + ("" if _is_open(sent) else " Pressing Send pays again."), "lasting"
+        )
     values = {name: value for name, value in form.cleaned_data.items() if name != "key" or _is_open(sent)}
     if request.htmx:
         context = {"form": TransferForm(initial=values), "outcome": sent, "is_open": _is_open(sent)}

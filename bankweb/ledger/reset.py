@@ -60,7 +60,7 @@ class Reset(BankView):
         if not is_admin(request):
             raise Problem("forbidden", "starting over drops clusters, which needs an admin")
         if options.forget_keys:
-            raise invalid("forget_keys", "cannot go with start_over; start over first, then reset with it")
+            raise invalid("forget_keys", "cannot go with start_over; start over, then reset with forget_keys")
         new = await start_over(actor, options.start_over)
         result = f"The bank starts over as bank {new.bank} (incarnation {new.incarnation})."
         return Answer(
@@ -73,7 +73,7 @@ def _options_of(request: HttpRequest) -> schemas.ResetOptions:
     if b"start_over" in data or b"forget_keys" in data:
         return read_body(request, schemas.ResetOptions)
     if data.strip() not in (b"", b"{}"):
-        raise invalid("body", "this address takes none, or one with start_over or forget_keys")
+        raise invalid("body", "must be empty, or have start_over or forget_keys")
     return schemas.ResetOptions()
 
 

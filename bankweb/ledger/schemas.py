@@ -121,11 +121,15 @@ class FilePart(RequestBody):
 
     file: Annotated[str, Meta(pattern=r"^[0-9a-f]{64}$"), about("The digest of the file's transfers.")]
     name: Annotated[str, Meta(min_length=1, max_length=100, pattern=r"^[^\x00]*$")]
-    number: Annotated[int, Meta(ge=0, le=INT_MAX), about("Each can be used once, by any user.")]
-    incarnation: Annotated[int, Meta(ge=0, le=INT_MAX), about("It pays only in this one; 0 means in any.")]
+    number: Annotated[
+        int, Meta(ge=0, le=INT_MAX), about("The part's number. All users together can use it only once.")
+    ]
+    incarnation: Annotated[
+        int, Meta(ge=0, le=INT_MAX), about("Pay only if the bank is in this incarnation; 0 means in any.")
+    ]
     rows: Annotated[_Rows, about("The index in the file of each transfer.")]
     renews: Annotated[_Rows, about("Rows whose earlier payments no longer count.")]
-    is_again: Annotated[bool, about("Ignored; `renews` tells it.")] = False
+    is_again: Annotated[bool, about("Ignored; use `renews`.")] = False
     last_start: Annotated[
         Annotated[int, Meta(ge=0, le=INT_MAX)] | None,
         about(
@@ -191,7 +195,7 @@ class BulkResult(BulkSummary):
     counts: Annotated[
         dict[str, int], about("The number of transfers with each status."), example({"committed": 2})
     ]
-    incarnation: Annotated[int, about("That of the bank which the statuses describe; 0 if no node answers.")]
+    incarnation: Annotated[int, about("The incarnation that the statuses describe; 0 if no node answers.")]
     statuses: Annotated[
         list[str],
         about(
@@ -268,7 +272,9 @@ class StoredResult(Body, kw_only=True):
     ) = UNSET
     reference: str | UnsetType = UNSET
     opened: (
-        Annotated[Opened, about("The ids of the new accounts. Only an opening that the bank holds has it.")]
+        Annotated[
+            Opened, about("The ids of the new accounts, if an opening has committed and is not undone.")
+        ]
         | UnsetType
     ) = UNSET
 
@@ -457,10 +463,10 @@ class Statement(Page[StatementLine]):
     closing_balance: Annotated[int, about("After the newest line of this page.")]
     complete: Annotated[bool, about("Whether this page has no gap.")]
     history_begins: Annotated[Time | None, about("Since when the bank has a history, if its nodes know.")]
-    opening_known: Annotated[bool, about("False: `opening_balance` is not that at the period's start.")]
-    opening_time: Annotated[Time | None, about("The time that it is from instead, if that is known.")]
-    closing_known: Annotated[bool, about("False: `closing_balance` is not that at the period's end.")]
-    closing_time: Annotated[Time | None, about("The time that it is from instead, if that is known.")]
+    opening_known: Annotated[bool, about("False if the balance at the period's start is unknown.")]
+    opening_time: Annotated[Time | None, about("In that case, the time of `opening_balance`, if known.")]
+    closing_known: Annotated[bool, about("False if the balance at the period's end is unknown.")]
+    closing_time: Annotated[Time | None, about("In that case, the time of `closing_balance`, if known.")]
     references_missing: Annotated[
         bool,
         about("True: the site's database failed or lacks payments, so a null `reference` proves nothing."),
@@ -539,7 +545,7 @@ class GapSource(Body):
 
     first_version: int
     last_version: int
-    balance: Annotated[int, about("After the last of them.")]
+    balance: Annotated[int, about("The balance after the last of these changes.")]
     bulk: Annotated[str | None, about("The id of the bulk request.")]
 
 

@@ -151,7 +151,7 @@ async def rename(request: HttpRequest, recording: str) -> HttpResponse:
     else:
         await action_log.record(actor_of(request), "recording-rename", {"id": recording, "name": name}, "ok")
         messages.success(
-            request, f"Renamed to “{name}”." if name else "It is named after its contents again."
+            request, f"Renamed to “{name}”." if name else "The recording is named after its contents again."
         )
     return redirect("recording", recording)
 

@@ -32,7 +32,7 @@ EPOCH = Param("epoch", "int", "Count until the end of this epoch.", default=1, l
 async def _find(benchmark: int) -> Benchmark:
     row = await records.find(benchmark)
     if not row.parameters.get("epochs"):
-        raise Problem("not_found", f"benchmark {benchmark} is no replay in epochs")
+        raise Problem("not_found", f"benchmark {benchmark} is not a replay in epochs")
     return row
 
 

@@ -96,7 +96,7 @@ class Execution:
         if not down or self.mover.state == PAUSED:
             return ""
         if self.mover.state == ABORTED:
-            return f"{down}, and has to tell how its last batch ended"
+            return f"{down}, and only it knows how its last batch ended"
         return f"{down}, and the moves wait for it"
 
     @property

@@ -198,7 +198,7 @@ async def redistributions(request: HttpRequest) -> HttpResponse:
         except Problem as problem:
             active_row = service().active
             if action in START_LABELS and active_row is not None:  # a second click
-                messages.info(request, "A redistribution is already in progress: this one.")
+                messages.info(request, "A redistribution is already in progress. This is its page.")
                 return redirect("redistribution", active_row.key)
             if problem.field == "file":
                 forms["upload_form"].add_error("file", problem.detail)

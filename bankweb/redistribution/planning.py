@@ -254,7 +254,7 @@ async def _plan_few(sample: Sample, placement: Placement) -> Plan:
     """Plan the best moves for a few transfers by an exact search, like the course's command PrintReshard."""
     traffic, transfers = gatherer(), sample.transactions()
     if not transfers:
-        reason = "there are no few transfers to plan from: either none since the last load, or too many"
+        reason = "this plan needs a few transfers since the last load, and there are none or too many"
         return _refused_plan(reason, traffic.figures_of(sample))
     moves, _, _ = await partition_exactly(transfers, placement)
     if not moves:

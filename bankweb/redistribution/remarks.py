@@ -15,7 +15,7 @@ from bankweb.redistribution.schemas import Figures, Prediction
 UNEVEN_POINTS: Final = 10.0
 """An uploaded partition does not compare with ours if it is so much less even."""
 SLOWER: Final = "More transfers will cross clusters than before, which is expected to slow the bank."
-NO_PIN: Final = "A move by hand is no pin: a later plan, also an automatic one, may move the accounts again."
+NO_PIN: Final = "The accounts are not pinned: a later plan, even an automatic one, may move them again."
 NO_TRAFFIC: Final = (
     "No traffic is recorded, so this evens out the counts. Groups of an earlier plan stay whole."
 )
@@ -62,7 +62,7 @@ def _staying(not_undone: int, kept_out: int) -> list[str]:
 def _whole_groups(figures: Figures) -> str:
     return (
         f"The load stays uneven, with one cluster {figures.load_imbalance_pct:.0f} % above the mean, since"
-        " tearing groups would cost more than it gains. Set load_epsilon to force an even load."
+        " splitting groups would cost more than it gains. Set load_epsilon to force an even load."
     )
 
 
@@ -93,7 +93,7 @@ def _payback(predicted: Prediction, moves: int) -> str:
 
 def _unevenness(yours: Figures, ours: Figures) -> list[str]:
     return [
-        f"Your partition is not balanced, so its share across is no win: one cluster has {yours_pct:.0f} %"
+        f"Your partition is not balanced, so its share across misleads: one cluster has {yours_pct:.0f} %"
         f" more {what} than the mean, against {ours_pct:.0f} % with ours."
         for what, yours_pct, ours_pct in (
             ("load", yours.load_imbalance_pct, ours.load_imbalance_pct),

@@ -56,7 +56,7 @@ class PlanOptions(RequestBody):
     background: Annotated[bool, about("Answer at once, while the plan is being made.")] | UnsetType = UNSET
     quick: (
         Annotated[
-            bool, about("Plan by label propagation and FM. By default, only while nothing is compiled.")
+            bool, about("Plan by label propagation and FM. The default until the partitioner is compiled.")
         ]
         | UnsetType
     ) = UNSET
@@ -153,22 +153,27 @@ class Prediction(Figures, kw_only=True):
     ) = UNSET
     high_pct: float | UnsetType = UNSET
     unseen_pct: (
-        Annotated[float, about("Percent of the held-out transactions with an account that is new in them.")]
+        Annotated[
+            float, about("Percent of the test transactions with an account that the plan has not seen.")
+        ]
         | UnsetType
     ) = UNSET
     accounts_seen: Annotated[int, about("The accounts in the window.")] | UnsetType = UNSET
-    price: Annotated[float, about("Of a move, in transactions across clusters.")] | UnsetType = UNSET
+    price: Annotated[float, about("The cost of one move, in cross-cluster transactions.")] | UnsetType = UNSET
     paid_after: (
         Annotated[int | None, about("Transactions until the moves have saved their price; null for never.")]
         | UnsetType
     ) = UNSET
     fitted_pct: (
-        Annotated[float, about("The share across of the very transactions that the moves were fitted to.")]
+        Annotated[float, about("The share across clusters of the transactions that the plan was made from.")]
         | UnsetType
     ) = UNSET
-    fitted_until: Annotated[IsoTime, about("The moves were fitted to no later one.")] | UnsetType = UNSET
+    fitted_until: (
+        Annotated[IsoTime, about("The plan has seen no transaction after this time.")] | UnsetType
+    ) = UNSET
     stays_uneven: (
-        Annotated[bool, about("The load stays beyond the default limit, which yields to groups.")] | UnsetType
+        Annotated[bool, about("The load stays uneven, because evening it out would split groups.")]
+        | UnsetType
     ) = UNSET
 
 
@@ -205,7 +210,7 @@ class EffectOnLastTraffic(Body):
         float, about("With all planned moves; once it has ended, with those that were made.")
     ]
     expected_pcts: (
-        Annotated[list[float], about("The same two for new transactions, if owners were fitted to these.")]
+        Annotated[list[float], about("Both figures for new transactions, if a plan was made from these.")]
         | UnsetType
     ) = UNSET
 
@@ -215,11 +220,11 @@ class Costs(Body):
 
     batches: Annotated[int, about("Those that are over.")]
     rolled_back: int
-    frozen_median_ms: Annotated[float | None, about("Over each time that an account was frozen.")]
+    frozen_median_ms: Annotated[float | None, about("The median time for which a move blocked an account.")]
     frozen_longest_ms: float | None
     transfers: Annotated[int, about("Answered while accounts moved, also in bulks.")]
-    waited: Annotated[int, about("Transfers outside bulks that met a frozen account, and were resent.")]
-    rerouted: Annotated[int, about("Further ones that were refused by a cluster which was not the owner.")]
+    waited: Annotated[int, about("Transfers outside bulks that were resent because an account was moving.")]
+    rerouted: Annotated[int, about("Other transfers that were resent because they went to a former owner.")]
     p99_before_ms: float | None
     p99_during_ms: float | None
     p99_after_ms: float | None
@@ -245,7 +250,8 @@ class Redistribution(Body):
     predicted: Annotated[Prediction | None, about("For all moves; estimated on held-out, newest traffic.")]
     observed: Annotated[Figures | None, about("Measured in the seconds after the last move.")]
     speedup: Annotated[
-        float | None, about("The throughput `observed` by that `before`; null unless the moves explain it.")
+        float | None,
+        about("The `observed` throughput divided by that `before`; null unless the moves explain it."),
     ]
     costs: Annotated[Costs | None, about("Null before the first move.")]
     state: Annotated[State, about("How far it has come.")]
@@ -254,20 +260,21 @@ class Redistribution(Body):
     own_traffic: Annotated[bool, about("The site sends the transfers that it is planned and measured with.")]
     method: Annotated[str | None, about("What found the placement.")]
     cause: Annotated[
-        Literal["too_little", "no_groups", "hubs", "together", "down"] | None, about("Of a refusal.")
+        Literal["too_little", "no_groups", "hubs", "together", "down"] | None,
+        about("Why the plan was refused."),
     ]
     ours: Annotated[OurFigures | None, about("For an uploaded partition: to compare with `predicted`.")]
-    remarks: Annotated[list[str], about("What the figures leave open, in sentences.")]
+    remarks: Annotated[list[str], about("Sentences with caveats about the figures.")]
     last_traffic: Annotated[
         EffectOnLastTraffic | None,
-        about("Of a move, a drain, a fill, an undo, or a plan that was cut short."),
+        about("Set for a move by hand, a drain, a fill, a rollback, or a plan that was cut short."),
     ]
     outlived: Annotated[bool, about("The bank has been reset, restored or replaced since.")]
 
 
 class RedistributionDetail(Redistribution):
     moves: Annotated[list[list[int]], about("[account, from, to].")]
-    names: Annotated[dict[str, str], about("Of the accounts that move, if a replay has named them.")]
+    names: Annotated[dict[str, str], about("The names that a replayed file gave to the accounts that move.")]
     table: Annotated[list[Document], about("Figures after the first n moves of the plan, for several n.")]
     series: Annotated[
         list[list[float | None]],
@@ -323,7 +330,9 @@ class Picture(Body, kw_only=True):
     names: (
         Annotated[dict[str, str], about("Of the hubs, by account, if a replay has named them.")] | UnsetType
     ) = UNSET
-    groups: Annotated[list[int], about("Found in the traffic; 0 is the largest, and -1 is none.")]
+    groups: Annotated[
+        list[int], about("Each dot's group of trading partners; 0 is the largest, and -1 is none.")
+    ]
     loads: Annotated[list[int], about("Transactions in the window.")]
     ties: Annotated[list[list[int]], about("Random transactions of the window, as two indexes into `dots`.")]
     group_count: int
@@ -343,7 +352,7 @@ class StoredPicture(Picture):
     ties_after: (
         Annotated[
             list[list[int]],
-            about("Random ones of the transactions that were `observed`, as in `/api/map/now/`."),
+            about("A sample of the transactions after the moves, like `ties` in `/api/map/now/`."),
         ]
         | UnsetType
     ) = UNSET
@@ -379,7 +388,9 @@ class TimelineMark(Body):
 
 class BatchClip(Body):
     number: int
-    role: Annotated[ClipRole, about("Why it is kept. `fault`: the slowest that the latest fault has met.")]
+    role: Annotated[
+        ClipRole, about("Why it is kept. `fault`: it was the slowest batch during the latest fault.")
+    ]
 
 
 class Timeline(Body):
@@ -393,7 +404,7 @@ class Timeline(Body):
 
 class MoveBatches(Body):
     batches: list[MoveBatch]
-    now_us: Annotated[int, about("The site's time, at which those that are `moving` were not over.")]
+    now_us: Annotated[int, about("The site's present time, in UTC microseconds.")]
     next: Annotated[int, about("The first batch that is not over or not listed: ask for it as `after`.")]
     redistribution: Redistribution
 
@@ -404,12 +415,12 @@ class LastTraffic(Body):
     origin: Annotated[TrafficOrigin, about("`load`: a benchmark, a scenario or a test set on this site.")]
     ended: Annotated[IsoTime, about("The time of its newest transaction.")]
     age_s: float
-    transactions: Annotated[int, about("Of the window that the sample was drawn from.")]
+    transactions: Annotated[int, about("The number of transactions that the sample was drawn from.")]
     cross_shard_pct: float
     verdict: Verdict
     newer_ties: Annotated[list[list[int]], about("The few real transactions since then, like `ties`.")]
     is_planned_for: Annotated[
-        bool, about("The groups are scattered although the last plan, which saw this traffic, did its best.")
+        bool, about("The groups are scattered, but the last plan saw this traffic and could do no better.")
     ]
 
 
@@ -419,14 +430,16 @@ class Headline(Body):
     of: Annotated[
         Subject,
         about(
-            "The first that there is of these: a load that is `flowing`, the `last_traffic`, a `few`"
+            "The first of these that exists: a load that is `flowing`, the `last_traffic`, a `few`"
             " transfers of the last ten minutes, `ambient` traffic."
         ),
     ]
-    transactions: Annotated[int, about("Those that the share is counted on.")]
+    transactions: Annotated[int, about("The number of transactions that the share is computed from.")]
     cross_shard_pct: float | None
     expected_pct: (
-        Annotated[float, about("Predicted for new ones, if a plan, a fill or a drain was fitted to these.")]
+        Annotated[
+            float, about("The share for new transactions, if a plan, fill or drain was made from these.")
+        ]
         | UnsetType
     ) = UNSET
 
@@ -513,7 +526,9 @@ class ShardMap(Body):
 class AccessStats(Body):
     """Statistics of a sample of recent transactions. Older ones are dropped from it at random."""
 
-    half_life_s: Annotated[float, about("Of the sample: 60 s; for light traffic more, or 0 for none.")]
+    half_life_s: Annotated[
+        float, about("The sample's half-life: 60 s, more for light traffic, or 0 if nothing is dropped.")
+    ]
     transactions: Annotated[int, about("The number of transactions in the sample.")]
     active: Annotated[int, about("The number of accounts in these transactions.")]
     reads: int

@@ -73,7 +73,7 @@ async def drain(cluster: ClusterId, actor: str, into: ClusterId | None = None) -
     """
     _require_cluster(cluster)
     if into is not None and into not in topology().cluster_by_id.keys() - {cluster}:
-        raise invalid("into", f"cluster {into} is not another cluster that serves")
+        raise invalid("into", f"cluster {into} cannot take the accounts; choose another active cluster")
     execution = redistributions().execution
     if execution and execution.mover.state == ABORTED and execution.obstacle and outage({cluster}):
         raise redistributions().refusal_during(execution.row, "unavailable")  # as for any doubt about it

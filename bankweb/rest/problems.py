@@ -91,8 +91,8 @@ class ProblemDocument(msgspec.Struct):
         str | UnsetType, Meta(description="The transaction, bulk request or run that it concerns.")
     ] = UNSET
     bulk: Annotated[str | UnsetType, Meta(description="The bulk request that has sent this id.")] = UNSET
-    scope: Annotated[str | UnsetType, Meta(description="Yours at this site, as in `/api/clusters/`.")] = UNSET
-    redistribution: Annotated[str | UnsetType, Meta(description="The one that is in the way.")] = UNSET
+    scope: Annotated[str | UnsetType, Meta(description="Your scope, as in `/api/clusters/`.")] = UNSET
+    redistribution: Annotated[str | UnsetType, Meta(description="The id of the conflicting one.")] = UNSET
     line: Annotated[int | UnsetType, Meta(description="The line of the file that has the error.")] = UNSET
     column: Annotated[int | UnsetType, Meta(description="The character in that line, from 1.")] = UNSET
     replay: Annotated[str | UnsetType, Meta(description="The stored file whose columns are unclear.")] = UNSET

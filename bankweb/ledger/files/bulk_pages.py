@@ -40,7 +40,7 @@ CELLS_MAX: Final = 120
 CELL_WORDS: Final = {"bad": "unpaid", "warn": "to check", "open": "to go", "good": "paid"}
 """From the worst kind of status to the best."""
 OUTDATED: Final = (
-    "Nothing was paid: the bank may have been reset or restored since that preview. This one is new."
+    "Nothing was paid: the bank may have been reset or restored since the preview. Check it again."
 )
 OVERTAKEN: Final = "Nothing was paid: some of these transfers have been sent meanwhile."
 
@@ -127,7 +127,7 @@ async def _act(request: HttpRequest, row: Bulk) -> Bulk:
         guard = Guard(await bulk_starts.last(), row.body_hash, Q(id=row.id))
         if later := await bulk_judge.payer_of_rest(row):
             name = later.name or "a REST request"
-            raise Problem("conflict", f"Nothing was sent: {name} has sent some of the rest. Drop it here.")
+            raise Problem("conflict", f"Nothing was sent: {name} has sent some of these rows. Drop the rest.")
         await bulks.send_rest(row, actor_of(request), FORM_WAIT_S, guard=guard)
     return row
 

@@ -60,7 +60,7 @@ RENEWED: Final = Param("renewed", "bool", "Only requests since the newest `load 
 ALL_ROWS: Final = Param(
     "all_rows",
     "bool",
-    "Pay a table's rows despite any doubt, except those that it marks `committed` or `unknown`.",
+    "Pay a table's rows even if they look doubtful. Rows marked `committed` or `unknown` are still left out.",
     default=False,
 )
 SIZE: Final = Param("size", "int", "Its number of rows.", least=1, most=schemas.BULK_MAX, is_required=True)

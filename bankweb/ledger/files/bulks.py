@@ -288,7 +288,7 @@ async def drop_rest(row: Bulk, actor: str) -> Bulk:
         Problem: the request is running (409).
     """
     if row.ended is None:
-        raise Problem("conflict", "it is still running; its rest can be dropped once it has stopped")
+        raise Problem("conflict", "the request is still running; its rest can be dropped once it has stopped")
     is_dropped = Bulk.objects.filter(id=row.id, is_dropped=True).exists
     write = store.writer().write(_drop, (row.id, actor))
     await carry_out_decision(write_and_confirm(write, is_dropped), row.id)
@@ -299,7 +299,7 @@ async def drop_rest(row: Bulk, actor: str) -> Bulk:
             "unconfirmed", "the site's database has failed; ask again", extra={"id": row.id}
         ) from error
     if is_unfinished(row):
-        raise Problem("conflict", "it has been continued meanwhile")
+        raise Problem("conflict", "the request has been continued meanwhile, so nothing was dropped")
     return row
 
 

@@ -187,7 +187,7 @@ def as_of_now(record: Record, origin_by_cluster: Origins) -> StoredResult:
 
 
 def origin_problem() -> Problem:
-    detail = "the bank was reset or restored, and a cluster does not say what it inherited; ask again"
+    detail = "the bank was reset or restored, and a cluster has not yet said what it has kept; ask again"
     return Problem("unavailable", detail)
 
 

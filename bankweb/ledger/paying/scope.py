@@ -88,6 +88,6 @@ async def refusal_of_new_keys() -> Problem | None:
         return Problem("unavailable", detail, extra={"reason": "unavailable"})
     detail = (
         f"this site does not share the database of the bank's first site, {_first_site()}, so it cannot tell "
-        "whether that has paid this already; nothing was done, pay there"
+        "whether that site has paid this already; nothing was done, pay through that site"
     )
     return Problem("conflict", detail, "Idempotency-Key", extra={"reason": OTHER_SITE, "retry": NO})
