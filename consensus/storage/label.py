@@ -1,4 +1,4 @@
-"""The label of a node's folder, ``label.json``: whose data this is, and what it takes to read them.
+"""Reads a node folder's ``label.json``, which says which bank the data belong to, and which releases fit.
 
 It outlasts resets and restores. Releases up to 0.5 do not read it, so :func:`bar_old_releases` stops them.
 """
@@ -17,7 +17,7 @@ BAR: Final = "needs-release-0.6.new"
 
 
 class _Level(msgspec.Struct, frozen=True):
-    """The part of a label that every later release keeps."""
+    """The one field of a label that all later releases will keep, so that any release can read it."""
 
     level: int = 0
     """The feature level that a release needs to open the folder. A node raises it when it starts."""

@@ -1,11 +1,12 @@
 """Backs up a running bank into one file, and restores it.
 
-A backup holds each cluster's state at one cut (``core/replica/snapshot.py``), so money that was moving
-between clusters is counted once, and a restore aborts the transactions that are undecided there. It
-also holds the history up to that cut (``backup_history.py``).
+A backup holds each cluster's state at one *cut*, a consistent snapshot (``core/replica/snapshot.py``). So
+money that was moving between clusters is counted once, and a restore aborts the transactions that were
+undecided at the cut. The backup also holds the history up to that cut (``backup_history.py``).
 
 A restore uploads to each node the state and the history of its cluster, and then begins an incarnation with
-them, as a reset does (``client/sealing.py``). ``folding.py`` fits the states to the bank's clusters.
+them, as a reset does (``client/sealing.py``). If the bank's clusters differ from the backup's, ``folding.py``
+first adapts the states.
 """
 
 import asyncio
@@ -39,11 +40,14 @@ type Report = Callable[[str], None]
 
 
 class TornError(BackupError):
-    """The states are not a whole bank at one moment."""
+    """The clusters' states in a backup do not form a whole bank at one moment; accounts may be missing."""
 
 
 class UnconfirmedError(BackupError):
-    """The end of a restore is unconfirmed: the bank is restored, or has the data but may be sealed."""
+    """The nodes have not confirmed the end of a restore.
+
+    Either the bank is restored, or it has kept its old data, and its nodes may still be stopped (*sealed*).
+    """
 
 
 class Saved(NamedTuple):
@@ -60,9 +64,10 @@ async def save(
     history: bool = True,
     add_members: Callable[[Draft], Awaitable[None]] | None = None,
 ) -> Saved:
-    """Write the state of the running bank into ``path``, which is replaced only by a proven backup.
+    """Back up the running bank into ``path``. An existing file is replaced only by a verified backup.
 
-    ``add_members`` is called after the cut, while no reset or restore can begin.
+    ``add_members`` can add further files to the archive. It is called after the snapshot was taken, while no
+    reset or restore can begin.
 
     Raises:
         BackupError: the state cannot be read, or the file cannot be written.
@@ -168,9 +173,10 @@ def _account_ranges(topology: Topology) -> dict[str, list[int]]:
 
 
 def _choose_sources(cluster: Cluster, statuses: dict[NodeId, dict[str, Any]]) -> list[NodeId]:
-    """The nodes that shall capture the state: the followers that lag least, and last the (busier) leader.
+    """Choose the nodes of ``cluster`` to ask for a snapshot: up-to-date followers first, the leader last.
 
-    A node that is cut off may not know it yet. Of a majority, at least one takes part in the cut.
+    A whole majority is chosen, because a node may be cut off without knowing it. At least one node of any
+    majority takes part in the snapshot.
     """
     candidates = [
         node
@@ -310,9 +316,10 @@ async def _require_quorums(command: sealing.Sealing) -> None:
 
 
 def _with_adopted(command: sealing.Sealing, contents: Contents, report: Report) -> Topology:
-    """Add the backup's clusters that the bank never had to ``command``, and return the new topology.
+    """Make the restore ``command`` add those of the backup's clusters that the bank has never had.
 
-    The uploads will fit only that topology, so the command gives up if a cluster comes or goes meanwhile.
+    They are added as retired clusters, and the new topology is returned. The uploaded states will fit only
+    that topology, so the restore gives up if a cluster is added or retired meanwhile.
     """
     before, check = command.topology, command.when_sealed
     command.adopted = folding.adopted(contents, before)
@@ -342,7 +349,10 @@ async def _upload_state(fleet: AdminClient, state: BankState, id: str, nodes: li
 
 
 def _require_same_accounts(backup: Backup, topology: Topology) -> None:
-    """Check that both banks began alike. Clusters that came or went since then do not matter."""
+    """Raise BackupError unless the backup's bank began with the same accounts and balances as this one.
+
+    Each cluster must have begun with the same range of ids. Clusters added or retired later do not matter.
+    """
     ranges = _account_ranges(topology)
     first_ranges = {cluster: each for cluster, each in backup.clusters.items() if each[0] <= each[1]}
     lacking = {cluster: each for cluster, each in first_ranges.items() if ranges.get(cluster) != each}

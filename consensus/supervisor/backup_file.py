@@ -31,7 +31,7 @@ STATES_BYTES_MAX: Final = 4 << 30
 
 
 class ChangedMeanwhileError(OperatorError):
-    """What a restore has uploaded no longer fits the bank, which is unchanged."""
+    """The bank gained or lost clusters or accounts while a restore uploaded, so nothing was restored."""
 
 
 class Backup(NamedTuple):
@@ -49,9 +49,9 @@ class Backup(NamedTuple):
 
 
 class Cut(msgspec.Struct, frozen=True):
-    """The cut at which a backup was taken. ``slots`` has each cluster's last slot before the cut.
+    """Identifies the consistent snapshot (*cut*) of a backup. ``slots`` has each cluster's last slot in it.
 
-    Releases up to 0.6 name no ``bank``.
+    ``bank`` is the bank's identity, which releases up to 0.6 did not store.
     """
 
     incarnation: int
@@ -70,7 +70,7 @@ class Contents(NamedTuple):
         return max([self.metadata.accounts, *(state.accounts_total for state in self.states.values())])
 
     def accounts(self) -> list[tuple[AccountId, int, int]]:
-        """(account, balance, version) of every account, counted as an audit counts them."""
+        """(account, balance, version) of every account. Transfers in flight are counted as in an audit."""
         return [account for accounts in self.accounts_by_cluster().values() for account in accounts]
 
     def accounts_by_cluster(self) -> dict[ClusterId, list[tuple[AccountId, int, int]]]:

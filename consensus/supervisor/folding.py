@@ -1,8 +1,9 @@
-"""Fits the states of a backup to the clusters that the bank has now (docs/protocol/retiring.md).
+"""Adapts a backup to a bank whose clusters differ from the backup's (docs/protocol/retiring.md).
 
 The bank may have retired a cluster since, or may be a new one that never had the backup's later clusters. The
-state of such a cluster is *folded* into one that serves. Nothing may then be in flight to it, so all
-transactions and batches are first settled as an audit counts them, and the states are built anew.
+state of such a cluster is merged (*folded*) into that of a cluster that still serves. No message may then be
+in flight to the folded cluster. So all unfinished transactions and migrations are first completed or undone,
+as an audit would count them, and the states are built anew.
 """
 
 from collections import Counter
@@ -32,9 +33,10 @@ EMPTY_LOG_SLOT: Final = 1
 
 
 def adopted(contents: Contents, topology: Topology) -> tuple[Cluster, ...]:
-    """The backup's clusters that the bank has never had. They join its list as retired ones, without nodes.
+    """Find the backup's clusters that the bank has never had, and return them as retired, without nodes.
 
-    Each goes to a cluster that had retired into it, or else to the one with the fewest accounts.
+    Each needs an heir. That is a cluster which had retired into it in the backup's bank, or else the cluster
+    with the fewest accounts.
     """
     metadata, heirs = contents.metadata, dict[ClusterId, ClusterId]()
     unknown = [id for id in map(int, metadata.clusters) if id not in topology.listed_by_id]
@@ -53,9 +55,11 @@ def adopted(contents: Contents, topology: Topology) -> tuple[Cluster, ...]:
 
 
 def needs_folding(contents: Contents, topology: Topology) -> bool:
-    """Whether one of the backup's clusters has another heir in the bank, or was retiring at the cut.
+    """Whether the backup's states must be rebuilt before this bank can use them.
 
-    A cluster that was retiring is open again after the restore, unless the bank has retired it since.
+    They must if the bank and the backup differ in which clusters have retired into which, or if a cluster was
+    in the middle of retiring at the backup. Such a cluster serves again after the restore, unless the bank
+    has retired it since.
     """
     metadata = contents.metadata
     has_other_heir = any(topology.heir_of(id) != metadata.heir_of(id) for id in map(int, metadata.clusters))
@@ -118,7 +122,7 @@ def _folded(contents: Contents, topology: Topology) -> States:
 
 
 def logs_in(states: States) -> dict[ClusterId, Retired]:
-    """The last slot and the origin of every cluster that has a log in the backup."""
+    """For each cluster of a backup, retired or not, the last slot of its log and that log's origin."""
     retired = {id: each for state in states.values() for id, each in state.retired.items()}
     return retired | {id: Retired(id, 0, state.slot, state.origin.encode()) for id, state in states.items()}
 
@@ -157,10 +161,10 @@ def _epochs(states: Iterable[BankState]) -> dict[AccountId, int]:
 
 
 def _take_sessions(state: BankState, own: ClusterId, sources: Mapping[ClusterId, BankState]) -> None:
-    """Fill ``state`` with the sessions of ``sources``, the backup's states that cluster ``own`` takes.
+    """Copy the clients' sessions from ``sources``, the states that are merged into cluster ``own``.
 
-    The sessions of other clusters arrive as in a last batch: they are not open, and ``state`` is marked as
-    forgetful if their source may have evicted some.
+    Other clusters' sessions are taken over as from a retiring cluster: ``state`` gets their outcomes, but
+    they are not open. If a source may have evicted sessions, ``state`` records that it may lack outcomes.
     """
     if own in sources:
         state.sessions = {
