@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from consensus import project
 from consensus.client.history import Replicas, Source
@@ -449,6 +450,8 @@ class Node:
                 self._store_list(welcome.clusters)
 
     def redial_peers(self) -> None:
+        """Leave behind what a lost disk may have sent in the incarnation of a seal that is being revoked."""
+        self.relabel(replace(self.label, revoked=max(self.label.revoked, self.standing.highest)))
         self._peers.redial()
 
     @property
@@ -672,9 +675,8 @@ class Node:
 
     @property
     def standing(self) -> Standing:
-        return Standing(
-            self.incarnation, not self.replica.acceptor.learner, self.folder.seals, self.folder.clusters
-        )
+        folder, votes = self.folder, not self.replica.acceptor.learner
+        return Standing(self.incarnation, votes, folder.seals, folder.clusters, folder.label.revoked)
 
     def set_seals(self, seals: tuple[Seal, ...]) -> None:
         """Store the seals durably, and halt or resume the replica accordingly.

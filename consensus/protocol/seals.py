@@ -45,6 +45,7 @@ class Standing(msgspec.Struct, frozen=True, order=True):
     seals: tuple[Seal, ...] = ()
     listed: tuple[Cluster, ...] = ()
     """The list of clusters that it has stored."""
+    revoked: int = 0
 
     @property
     def highest(self) -> int:
@@ -78,7 +79,7 @@ def counts(change: Cluster, members: Collection[NodeId], standings: Mapping[Node
 
 
 def next_number(standings: Iterable[Standing], above: int = 0) -> int:
-    return 1 + max([above, *(standing.highest for standing in standings)])
+    return 1 + max([above, *(max(standing.highest, standing.revoked) for standing in standings)])
 
 
 def number_to_join(standings: Collection[Standing]) -> int | None:
@@ -100,7 +101,8 @@ def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Rol
     A node without the seal of the command ``id`` follows only a voter of its own cluster. Another cluster
     cannot tell it that it has missed a seal, since an added cluster has a seal of its own. And only a voter
     is sure to know which members were replaced. A node that still votes has forgotten nothing, so it has
-    never voted in a later incarnation.
+    never voted in a later incarnation. But an incarnation without an ``id`` is from before there were seals,
+    so a majority may have missed it, and must not vote without its first state.
     """
     if number <= own.incarnation or number < own.highest:
         return None
@@ -108,7 +110,7 @@ def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Rol
         return "voter"
     if not is_from_own_voter:
         return None
-    return "latecomer" if own.votes else "learner"
+    return "latecomer" if own.votes and id else "learner"
 
 
 def can_show_void(seal: Seal, cluster: Cluster) -> bool:

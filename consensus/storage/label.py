@@ -31,6 +31,8 @@ class Label(_Level, frozen=True):
     shape: dict[str, str] = {}
     former: dict[str, str] = {}
     """The stamp that each recent start has found, with a fingerprint of its newest segment (stamp.py)."""
+    revoked: int = 0
+    """The highest number of a revoked seal. A node may have begun it, so no later incarnation gets it."""
 
 
 def read(files: Files, folder: Path) -> Label:

@@ -81,6 +81,13 @@ def a_revoke_spares_old_welcomes(patch):
     patch.setattr(Peers, "redial", lambda peers: None)
 
 
+def a_revoked_number_is_used_again(patch):
+    def overlooking(standings, above=0):
+        return seals.next_number([replace(standing, revoked=0) for standing in standings], above)
+
+    patch.setattr(admin_client, "next_number", overlooking)
+
+
 def seals_are_only_in_memory(patch):
     patch.setattr(NodeFolder, "store_seals", lambda folder, new: setattr(folder, "seals", new))
 

@@ -1,12 +1,14 @@
 """The bank recovers with its data whenever only a minority has lost any, whatever a reset has left behind."""
 
 import asyncio
+import shutil
 from unittest import mock
 
 import pytest
 
 from consensus.client.sealing import Sealing, UnconfirmedError
 from consensus.protocol.seals import Seal
+from consensus.supervisor.backup import UnconfirmedError as UnconfirmedRestoreError
 from tests.virtual.bank import on_virtual_bank, until
 from tests.virtual.test_cluster_list import add
 from tests.virtual.test_heirs import add_cluster, retire, switch_off
@@ -233,3 +235,67 @@ async def test_a_leftover_seal_is_withdrawn_after_one_of_its_clusters_has_retire
     assert await unseal(bank) == [""], "cluster 2 stays stopped"
     await until(lambda: bank.leader(2), every_s=0.1)
     assert await has_kept_the_payment(bank)
+
+
+@on_virtual_bank(SIX)
+async def test_a_late_proposal_of_a_withdrawn_reset_does_not_count_in_the_next_one(bank):
+    """Node 1 begins, proposes, and loses its disk. After the next reset, it leads with the same ballot."""
+    await named(bank)
+    begin = (await seal_everybody(bank))[0][2]
+    bank.network.cut([1], [2], 5)
+    for end in bank.network.ends:
+        if end.link[0] == 1 and end.link[1] in (3, 4, 5, 6):
+            end.hang(60)
+    async with bank.admin() as admin, bank.client() as client:
+        await admin.call(1, "begin", **begin)
+        await client.transfer(1, 2, 1, deadline_s=0.5)
+    await lose_disk(bank, 1)
+    assert await unseal(bank) == [""]
+    number = await reset(bank)
+    assert await pays(bank)
+    await asyncio.sleep(5)
+    await bank.caught_up()
+    states = [bank.nodes[node].replica.machine.state for node in (1, 2, 3)]
+    assert len({(state.slot, state.digest()) for state in states}) == 1, "the members differ"
+    assert number == 3
+
+
+@on_virtual_bank(THREE)
+async def test_the_leftover_seal_and_upload_of_a_node_that_was_down_do_not_pass_for_a_later_reset(bank):
+    await save(bank)
+    with losing("seal", [1, 2]), losing("unseal", [3]), pytest.raises(UnconfirmedRestoreError):
+        await restore(bank)
+    ((seal,), folder) = bank.nodes[3].folder.seals, bank.folder_of(3)
+    bank.kill(3)
+    assert await reset(bank) == seal.number and list(folder.glob("restored-*"))
+    assert await pays(bank)
+    bank.start(3)
+    await bank.healthy()
+    await bank.caught_up()
+    accounts = bank.nodes[3].replica.machine.state.accounts
+    assert [accounts[id].balance for id in (1, 3)] == [100, 60] and not list(folder.glob("restored-*"))
+
+
+@on_virtual_bank(THREE)
+async def test_a_majority_that_has_missed_a_restore_without_seals_does_not_serve_the_initial_balances(bank):
+    """Up to release 0.10, a restore could reach only a minority. Its incarnation has no id."""
+    await save(bank)
+    for node in (1, 2):
+        await bank.stop(node)
+        shutil.copytree(bank.folder_of(node), bank.folder / f"former-{node}")
+        bank.start(node)
+    await bank.healthy()
+    await restore(bank)
+    for node in (1, 2, 3):
+        await bank.stop(node)
+    (bank.folder_of(3) / "incarnation-2" / "id").unlink()
+    for node in (1, 2):
+        bank.wipe(node)
+        (bank.folder / f"former-{node}").rename(bank.folder_of(node))
+    for node in (1, 2, 3):
+        bank.start(node)
+    await until(lambda: [node.incarnation for node in bank.nodes.values()] == [2] * 3)
+    bank.kill(3)
+    await asyncio.sleep(5)
+    async with bank.client() as client:
+        assert not (await client.read([1], deadline_s=1)).values, "balances that the bank never had"

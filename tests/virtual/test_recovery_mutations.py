@@ -198,6 +198,7 @@ DETECTIONS = [
     *(
         (seals.a_node_of_any_shape_is_sealed, test, "DID NOT RAISE")
         for test in (
+            test_seals.test_a_reset_refuses_a_topology_with_other_members,
             test_seals.test_a_reset_makes_no_voter_of_an_empty_node_with_another_topology,
             test_seals.test_a_restore_makes_no_voter_of_an_empty_node_with_another_topology,
         )
@@ -241,6 +242,11 @@ DETECTIONS = [
         seals.a_revoke_spares_old_welcomes,
         minorities.test_the_welcome_of_a_lost_disk_does_nothing_after_the_withdrawal,
         "has erased",
+    ),
+    (
+        seals.a_revoked_number_is_used_again,
+        minorities.test_a_late_proposal_of_a_withdrawn_reset_does_not_count_in_the_next_one,
+        "the members differ",
     ),
     (
         seals.a_stored_change_counts,

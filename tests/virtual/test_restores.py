@@ -58,18 +58,16 @@ async def balances(bank):
 
 
 @asynccontextmanager
-async def nobody_votes_with_initial_balances(bank):
-    """Except for one latecomer, which neither leads nor shows its state."""
+async def nobody_votes_with_initial_balances(bank, latecomer=None):
+    """Except for ``latecomer``, which has missed the seal, and neither leads nor shows its state."""
 
     async def watch():
         while True:
-            voters = [node for node in bank.nodes.values() if node.incarnation > 1 and node.standing.votes]
-            accounts = {node: node.replica.machine.state.accounts.get(1) for node in voters}
-            lacking = [node for node, account in accounts.items() if account and account.balance]
-            for node in lacking:
-                is_minority = len(lacking) == 1 and node.replica.ctx.others
-                is_harmless = is_minority and node.has_placeholder_state() and not node.replica.leads
-                assert is_harmless, f"node {node.me} votes without the restored state"
+            for node in bank.nodes.values():
+                account = node.replica.machine.state.accounts.get(1)
+                is_excused = node.me == latecomer and node.has_placeholder_state() and not node.replica.leads
+                if node.incarnation > 1 and account and node.standing.votes and not is_excused:
+                    assert account.balance == 0, f"node {node.me} votes without the restored state"
             await asyncio.sleep(0.002)
 
     async with asyncio.TaskGroup() as tasks:
@@ -91,7 +89,7 @@ async def test_a_node_without_its_upload_takes_the_state_from_its_cluster(bank, 
             await lose_disk(bank, loser, bootstrap=loss != "disk")
 
     await save(bank)
-    async with nobody_votes_with_initial_balances(bank):
+    async with nobody_votes_with_initial_balances(bank, latecomer=loser):
         await restore(bank, lose)
         await bank.healthy()
     bank.kill(2)

@@ -284,6 +284,7 @@ async def test_a_slow_init_does_not_erase_the_bank_that_another_has_formed(bank)
 async def test_a_reset_refuses_a_topology_with_other_members(bank):
     """Its two clusters are nodes 1 and 2, so it would reset cluster 1 alone."""
     await save(bank)
+    part(bank, [1, 2], [3, 4, 5, 6], 5)  # a node that heard of such a reset would crash before the test ends
     async with AdminClient(TWO_SINGLES.topology(), bank.secret) as admin:
         with pytest.raises(OperatorError, match="nodes 1 and 2 started with another topology"):
             await admin.reset()
