@@ -110,7 +110,7 @@ def _title() -> str:
 
 async def _form(file: Topology, sealing: Sealing) -> bool:
     answers = await sealing.ask()
-    if not any(answer.incarnation for answer in answers.values()):
+    if sealing.topology is file and not any(answer.incarnation for answer in answers.values()):
         sealing.require_quorums(answers)
         _require_same_file(file, file.clusters, answers)
         await sealing.begin(answers, seals.next_number(answers.values()))
