@@ -61,7 +61,7 @@ class AdminClient:
         self._nodes: dict[NodeId, Node] = {}
         """Those of the file and of the list, without the retired ones."""
         self._follow(topology)
-        self._claim = Claim(partial(self.ask_one, timeout_s=CLAIM_TIMEOUT_S))
+        self._claim = Claim(self._ask_about_claim)
 
     async def __aenter__(self) -> Self:
         return self
@@ -184,6 +184,11 @@ class AdminClient:
             return await self._call_or_none(node, name, timeout_s, args)
         except OperatorError:
             return None
+
+    async def _ask_about_claim(self, node: NodeId, name: str, **args: str) -> Any:
+        if name == "unclaim" and self._operators[node].failure:  # the claim has ended with the connection
+            return None
+        return await self.ask_one(node, name, timeout_s=CLAIM_TIMEOUT_S, **args)
 
     @asynccontextmanager
     async def exclusive(self, title: str) -> AsyncIterator[int]:

@@ -99,7 +99,9 @@ async def until_needless(admin: AdminClient, cluster: ClusterId, report: Report 
 
 
 async def _ask_members(admin: AdminClient, cluster: ClusterId, command: str, **args: int) -> dict[int, Any]:
-    return await admin.ask(admin.topology.listed_by_id[cluster].members, command, timeout_s=1.0, **args)
+    members = admin.topology.listed_by_id[cluster].members
+    reachable = [node for node in members if not admin.operator(node).failure]
+    return await admin.ask(reachable or members, command, timeout_s=1.0, **args)
 
 
 async def _repeat(step: Callable[[], Awaitable[str]], report: Report) -> None:

@@ -6,6 +6,7 @@ import pytest
 
 from consensus.cli import retire as command
 from consensus.client import formation, retirement
+from consensus.client.admin_client import CLAIM_TIMEOUT_S
 from consensus.client.errors import OperatorError
 from consensus.client.inquiries import Inquiries
 from consensus.client.results import SESSION_EXPIRED
@@ -385,3 +386,13 @@ def test_an_unmarked_question_to_the_heir_is_found(test, monkeypatch):
     a_client_takes_the_heir_for_the_cluster(monkeypatch)
     with pytest.raises(AssertionError):
         test()
+
+
+@on_virtual_bank(SMALL)
+async def test_a_retirement_does_not_wait_for_a_dead_member_in_each_step(bank):
+    bank.kill(2)
+    async with bank.admin() as admin:
+        await retiring.drain(admin, 1, 2, lambda text: None)
+        began = bank.loop.now
+        await retirement.retire_drained(admin, 1, 2)
+    assert bank.loop.now - began < CLAIM_TIMEOUT_S + 1.5  # the heir waits a second for its history
