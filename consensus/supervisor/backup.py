@@ -125,8 +125,9 @@ async def _capture(
         streams[cluster_id] = await _download_state(fleet, source, cut.number)
     # The marker of a cut is the first entry of its slot, so the slot before it is the last that counts.
     slots = {cluster_report.cluster: cluster_report.slot - 1 for cluster_report in cut.reports}
+    homes = {node: cluster.id for node, cluster in topology.cluster_by_node.items()}
     # The claim has made sure that the nodes name at most one bank.
-    return Cut(cut.incarnation, cut.number, slots, bank=max(banks)), streams
+    return Cut(cut.incarnation, cut.number, slots, max(banks), homes), streams
 
 
 async def _request_snapshots(fleet: AdminClient, nodes: list[NodeId], cut_number: int) -> None:

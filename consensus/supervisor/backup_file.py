@@ -18,7 +18,7 @@ from consensus.core.bank.state import BankState
 from consensus.core.replica.transfer import CHUNK_STREAM_BYTES, StateReader
 from consensus.protocol.messages.control import FEATURE_LEVEL
 from consensus.protocol.messages.rows import meta_number
-from consensus.protocol.types import AccountId, ClusterId, Slot
+from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot
 from consensus.supervisor.backup_archive import Archive, Draft, opened
 from consensus.supervisor.backup_archive import BackupError as BackupError
 
@@ -52,12 +52,14 @@ class Cut(msgspec.Struct, frozen=True):
     """Identifies the consistent snapshot (*cut*) of a backup. ``slots`` has each cluster's last slot in it.
 
     ``bank`` is the bank's identity, which releases up to 0.6 did not store.
+    ``nodes`` has the cluster of each node, since release 0.12.
     """
 
     incarnation: int
     number: int
     slots: dict[ClusterId, Slot]
     bank: str = ""
+    nodes: dict[NodeId, ClusterId] = {}
 
 
 class Contents(NamedTuple):

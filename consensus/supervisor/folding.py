@@ -12,6 +12,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from consensus.client.results import cluster_of_ballot
 from consensus.core.bank.machine import Machine
 from consensus.core.bank.migration_rules import NO_OUTCOMES, MigrationRules
 from consensus.core.bank.migration_state import Forward
@@ -23,7 +24,7 @@ from consensus.protocol.messages.entries import LIST_LEVEL
 from consensus.protocol.messages.migration import MovedSession, Retired
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import SESSIONS_MAX, AccountId, ClusterId, Slot
+from consensus.protocol.types import SESSIONS_MAX, AccountId, ClusterId, NodeId, Slot
 from consensus.supervisor.backup_file import BackupError, Contents
 
 type States = dict[ClusterId, BankState]
@@ -79,6 +80,7 @@ def first_states(contents: Contents, topology: Topology) -> States:
             state.retired[id] = replace(each, origin=origin.encode())
         state.clusters = ()  # the seal carries the list
         Machine(state, own).abort_prepared()
+        _replace_foreign_ballots(state, contents.cut.nodes if contents.cut else {}, topology)
     if not needs_folding(contents, topology):
         return {
             each.id: contents.states.get(each.id) or genesis(topology, each) for each in topology.clusters
@@ -87,6 +89,16 @@ def first_states(contents: Contents, topology: Topology) -> States:
     if sorted(Contents(contents.metadata, None, states).accounts()) != sorted(contents.accounts()):
         raise BackupError("the backup's accounts could not be fitted to this bank; nothing was changed")
     return states
+
+
+def _replace_foreign_ballots(state: BankState, homes: Mapping[NodeId, ClusterId], topology: Topology) -> None:
+    """Let each outcome name its cluster itself, unless the node of its ballot has the same cluster here."""
+    for session in state.sessions.values():
+        for number, outcome in session.outcomes.items():
+            home = outcome.ballot[0] and homes.get(outcome.ballot[1])
+            if home and home != cluster_of_ballot(outcome.ballot, topology):
+                session.outcomes[number] = replace(outcome, ballot=(0, home))
+                state.touch_session(session.id)
 
 
 def _inherited(contents: Contents, origin: Origin, slot: Slot) -> Origin:

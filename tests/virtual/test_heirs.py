@@ -18,6 +18,7 @@ from consensus.core.bank.sessions import FORGETFUL
 from consensus.core.migration.destination import Destination
 from consensus.core.step_io import Retire
 from consensus.node import inheritance
+from consensus.protocol import topology_file
 from consensus.protocol.messages.entries import LastActivate
 from consensus.protocol.topology_hosts import with_new_cluster
 from consensus.redistribution.mover import AccountMove, Mover
@@ -83,12 +84,12 @@ async def audited(bank):
     return [(row.id, row.balance, row.version) for row in cut.accounts]
 
 
-async def another_machine(bank):
-    """A new bank with the first topology takes this one's place."""
+async def another_machine(bank, topology=None):
+    """A new bank takes this one's place, by default with the first topology."""
     kill(bank, *list(bank.nodes))
     for node in bank.topology.listed_nodes:
         bank.wipe(node)
-    bank.topology = bank.setup.topology()
+    bank.topology = topology or bank.setup.topology()
     for node in bank.topology.nodes:
         bank.start(node, bootstrap=True)
     await named(bank)
@@ -345,6 +346,47 @@ async def test_a_restored_bank_knows_which_bulks_of_a_retired_cluster_it_holds(b
         results = [await client.resolve_many(progress) for progress in (*kept, *undone)]
         assert [set(each.statuses) for each in results] == [{"committed"}] * 2 + [{"not_run"}] * 2
         assert await client.balances([1, 3]) == {1: 99, 3: 101}
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+@on_virtual_bank(SINGLES)
+async def test_an_outcome_names_its_own_cluster_in_a_bank_that_numbers_its_nodes_otherwise(bank, nodes):
+    async def resolved():
+        async with bank.client() as client:
+            results = [await client.resolve(each.id, payer=each.legs[0]) for each in paid]
+        return [(each.outcome, each.clusters) for each in results]
+
+    await add_cluster(bank)
+    await drain(bank, 1, 4)
+    async with bank.client() as client:
+        client.new_tx_id()  # it is never settled, so the nodes keep the later outcomes
+        paid = [await client.transfer(*payment) for payment in EVERYWHERE]
+    await switch_off(bank, 2, 3)
+    await save(bank)
+    outcomes = [("committed", clusters) for clusters in [(4,), (2,), (3,), (4, 2), (2, 3), (3, 4)]]
+    assert await resolved() == outcomes
+    for _ in range(2):
+        await another_machine(bank, replace(SINGLES, nodes=nodes).topology())
+        await restore(bank)
+        assert await resolved() == outcomes
+        bank.topology = bank.nodes[1].topology
+        await add_cluster(bank)
+        assert await resolved() == outcomes
+        await save(bank)
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_new_bank_with_the_old_ones_file_keeps_its_added_and_retired_clusters(bank):
+    await pay(bank, EVERYWHERE)
+    await add_cluster(bank, size=3)
+    await switch_off(bank, 1, 4)
+    await save(bank)
+    saved = await audited(bank), await books(bank)
+    file = topology_file.dump(msgspec.structs.replace(bank.topology, init=False))
+    await another_machine(bank, topology_file.parse(file))
+    await restore(bank)
+    assert (await audited(bank), await books(bank)) == saved
+    assert list(bank.leader(4).replica.machine.state.accounts) == list(range(1, 11))
 
 
 @on_virtual_bank(replace(SINGLES, far_s=0.02))
