@@ -47,7 +47,7 @@ It returns the body of the reply, or None if no reply came.
 class AdminClient:
     """Sends operator commands to the nodes. The connection to each node is opened on first use.
 
-    ``topology`` follows the lists of clusters that these connections bring.
+    The attribute ``topology`` is updated when nodes report that clusters were added or retired.
     """
 
     def __init__(self, topology: Topology, secret: str) -> None:
@@ -125,7 +125,7 @@ class AdminClient:
                 call.cancel()
 
     async def _ask_all(self, name: str, timeout_s: float, **args: Any) -> dict[NodeId, Any]:
-        """Like :meth:`ask`, for the nodes that serve. The first ones to answer may name further ones."""
+        """Like :meth:`ask`, for all nodes in service, including those that only the answers reveal."""
         asked = set(self._nodes)
         replies = await self.ask(self._nodes, name, timeout_s=timeout_s, **args)
         while nodes := self._nodes.keys() - asked:
@@ -192,7 +192,9 @@ class AdminClient:
 
     @asynccontextmanager
     async def exclusive(self, title: str) -> AsyncIterator[int]:
-        """Keep other backups, restores, resets and rollouts out of the bank; they are told ``title``.
+        """Lock out other backups, restores, resets and rollouts for the duration of the block.
+
+        ``title`` describes this command in the error that the others get.
 
         Raises:
             BankBusyError: one of those is using the bank.

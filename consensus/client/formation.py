@@ -1,12 +1,13 @@
-"""Forms a new bank, or the clusters that its file has gained, for ``paxos-bank init``.
+"""Starts a new bank, or clusters that were added to its topology file, for ``paxos-bank init``.
 
 A node without data cannot tell whether it is new or has lost its disk. If it had lost its disk and voted like
-a new node, the cluster could forget a chosen value. So it waits for a seal. A new bank gets one if every node
-is empty. An added cluster gets one only while the bank's list lacks it (docs/protocol/cluster-list.md):
+a new node, the cluster could forget a chosen value. So it waits for a seal. The nodes of a new bank are
+sealed only if all are empty. An added cluster is sealed only while the bank's list of clusters lacks it
+(docs/protocol/cluster-list.md):
 
 1. *Seal* its nodes, which gives them the bank's identity.
 2. Have the registrar log ``Enrol``, which names that seal.
-3. Once that counts, *begin* the nodes that hold the seal.
+3. Once a quorum of the registrar has stored the addition, *begin* the nodes that hold the seal.
 
 The nodes' answers say which step is next, so formation can be interrupted at any point and repeated.
 """
@@ -141,7 +142,9 @@ def _require_same_file(file: Topology, clusters: Iterable[Cluster], answers: Ans
 
 
 def _unformed_cluster(file: Topology, sealing: Sealing, answers: Answers) -> Cluster | None:
-    """A cluster that has yet to begin: one of the list, or else one that only the file has.
+    """The next cluster that has yet to be started; None if there is none.
+
+    Clusters that the bank has already listed come before those that are only in the topology ``file``.
 
     Raises:
         FormationError: a cluster has lost its data, or the file gives an id that the bank has used.
@@ -199,7 +202,7 @@ async def _take_next_step(file: Topology, cluster: Cluster, sealing: Sealing, an
             await sealing.send("enrol", {node: enrolment for node in registrar.members if node in answers})
             return f"a leader of cluster {registrar.id}"
     if not (identity := max(answer.bank for answer in answers.values())):
-        return "the bank's identity, on which all its nodes must agree once"
+        return "all nodes of the bank to agree on its identity"
     id = secrets.token_hex(8)
     listed = merged(sealing.topology.listed, [replace(cluster, enrolled_by=id)])
     seal = Seal(number, id, _title(), joins=True, clusters=(cluster.id,), listed=listed, bank=identity)

@@ -55,15 +55,16 @@ class PendingResolve(msgspec.Struct, eq=False):
         refusal: the code of the last :class:`Refusal`; 0 if there was none.
         payer: the account whose owner stores the outcome; 0 if unknown.
         owner: the payer's cluster, as last seen in the client's shard map. It is used to notice a move.
-        opener: sent to each cluster that lacks the session. With ``in_doubt``, a cluster accepts it only if
-            it has evicted no session. Then it never had this one, and can abort the transaction.
+        opener: the Open message for a cluster that lacks the session. With ``in_doubt``, a cluster accepts it
+            only if it has evicted no session. Then it never had this one, and can abort the transaction.
         is_opening: whether the request waits for the answer to ``opener``.
         opened_in: the clusters that have accepted ``opener``, and do not get it again.
         is_bulk: whether the transaction is known to be a bulk, which no other cluster can have run.
         unsettled: another number of the session; ``opener`` fails if the cluster has settled it.
-        first_serial: of the first request since the last redirect or Opened; 0 until that is sent.
-        ahead_in: the cluster that has said once that the number is too far ahead; 0 if none has.
-        is_inherited: whether it follows no payer, and goes to the heir of the cluster that it was meant for.
+        first_serial: the serial number of the first request since the last redirect or Opened; 0 until then.
+        ahead_in: the cluster that has refused the number once as too far above its ``settled_below``, or 0.
+        is_inherited: whether the request has no payer and was meant for a retired cluster, so goes to the
+            heir.
     """
 
     tx_id: TxId
@@ -88,9 +89,9 @@ class PendingResolve(msgspec.Struct, eq=False):
     def is_answered_by(self, refusal: Refused, cluster: ClusterId) -> bool:
         """Whether ``refusal``, which came from ``cluster``, applies to this request as it is now.
 
-        A late refusal does not, because a redirect or an Open may have removed its cause. But one that
-        reports a fence holds for good. The refusal of an Open has no serial number, and so never counts as
-        late.
+        A refusal of an earlier try does not apply, because a redirect or an Open may have removed its cause.
+        There are two exceptions: a fence is permanent, and the refusal of an Open has no serial number to
+        date it by.
         """
         is_recent = not refusal.serial or 0 < self.first_serial <= refusal.serial
         return refusal.is_fenced or (is_recent and cluster in (0, self.clusters[0]))
@@ -115,7 +116,9 @@ class Resolves:
         If a request for the same transaction is pending already, the two are merged.
         """
         if resolve.tx_id.session.startswith(SCOPED_PREFIX):  # a cluster would abort what it has never seen
-            self._give_up(resolve, OTHER_SCOPE, "a client by URL has made this id, so resolve it by URL")
+            self._give_up(
+                resolve, OTHER_SCOPE, "this id was made through a site; connect by its URL to resolve it"
+            )
             return
         earlier_request = self._pending.setdefault(resolve.tx_id, resolve)
         if earlier_request is not resolve:
@@ -149,7 +152,10 @@ class Resolves:
         on_done: Callable[[TxResult | None], None],
         unsettled: int | None = None,
     ) -> None:
-        """Send ``opener`` until ``cluster`` answers. ``on_done`` gets the failure, or None if it is open."""
+        """Open a session in ``cluster``, by sending the message ``opener`` until the cluster answers.
+
+        ``on_done`` gets None if the session is open, and otherwise the failure.
+        """
 
         def on_resolved(result: TxResult) -> None:
             on_done(None if result.reason == NEVER_ARRIVED else result)
@@ -328,9 +334,10 @@ class Resolves:
         self._send_soon()
 
     def _catch_up(self, resolve: PendingResolve) -> bool:
-        """Send the cluster ``settled_below``, if the number is open in a session of this client.
+        """Send the session's ``settled_below`` to a cluster that has refused a resolve as too far ahead.
 
-        Returns whether it pays to ask again. Without a link to the leader it does, and the next round sends.
+        Returns whether the resolve is worth repeating, which it is if its number is open in a session of this
+        client. If the leader is not connected, nothing is sent until the resolve is refused again.
         """
         session, channel = self._host.session(resolve.tx_id.session), self._channels[resolve.clusters[0]]
         if session is None or not session.settled_below <= resolve.tx_id.number < session.next_number:

@@ -1,7 +1,7 @@
-"""What is left of a ``transfer_many`` after a reset or a restore (docs/protocol/bulks.md). Internal.
+"""Works out which payments of a ``transfer_many`` still exist after a reset or a restore. Internal.
 
-The progress stays as the call left it. The statuses are worked out from it anew each time, so they are also
-right after the next restore, which may bring transfers back.
+The call's progress is not changed. The statuses are worked out from it each time, because a further restore
+may bring transfers back (docs/protocol/bulks.md).
 """
 
 import asyncio
@@ -23,7 +23,7 @@ _FINAL = (Status.COMMITTED, Status.INSUFFICIENT_FUNDS, Status.UNKNOWN_ACCOUNT, S
 
 
 def decision_of(flight: Flight, slot: Slot) -> Decision:
-    """The progress's record that the outcome of ``flight`` is in ``slot`` of ``flight.cluster``."""
+    """Make the record, for a call's progress, that the transaction ``flight`` was decided in ``slot``."""
     rows = np.asarray(flight.rows)
     first = lowest(rows)
     span = highest(rows) - first + 1
@@ -41,7 +41,7 @@ def rows_of(decision: Decision) -> NDArray[np.int64]:
 
 
 def statuses_of(flight: Flight, outcome: Outcome) -> NDArray[np.uint8]:
-    """The code of each row of ``flight``."""
+    """The status code of each transfer in the transaction ``flight``, given its ``outcome``."""
     codes = np.frombuffer(bytearray(outcome.statuses).ljust(len(flight.rows), bytes([NOT_RUN])), np.uint8)
     if flight.payer and outcome.status in _FINAL:
         codes[0] = outcome.status
@@ -67,9 +67,10 @@ def _holds(
 async def origins_for(
     bulks: Bulks, progress: Progress, bank: str, home: ClusterId, grant_time: Callable[[], None]
 ) -> dict[ClusterId, Origin] | None:
-    """What the clusters have inherited from ``bank``, where the call began. None in an unrelated bank.
+    """Fetch the origins of a call's clusters, limited to what they have inherited from the call's ``bank``.
 
-    ``grant_time`` is called after all clusters were asked, since a silent one can use up the call's time.
+    Returns None if the client is connected to an unrelated bank. ``grant_time`` extends the call's deadline.
+    It is called if all clusters had to be asked, since a silent one can use up the call's time.
     """
     clusters = {decision.cluster for decision in progress.decisions}
     is_elsewhere = bulks.host.identity.excludes(bank)
@@ -108,11 +109,12 @@ async def codes_now(
     resolve: Callable[[Flight], Awaitable[TxResult]],
     clusters: Collection[ClusterId] = (),
 ) -> bytes:
-    """The codes of a call of a past incarnation. A commit that the bank has lost is ``NOT_RUN``.
+    """The present status code of each transfer of a call that began before a reset or a restore.
 
-    A row may have been in several transactions, of which the restore can have revived an aborted one. So the
-    row is committed if the bank holds any of them as committed, and in doubt if any cannot be asked.
-    ``clusters`` are all that the bank has.
+    A commit that the bank has lost is ``NOT_RUN``. A transfer may have been sent in several transactions, and
+    even one that had aborted may have committed after the restore. So a transfer is committed if the bank has
+    any of them as committed, and otherwise in doubt if one cannot be checked. ``clusters`` are all clusters
+    of the bank.
     """
     before = np.frombuffer(progress.codes, np.uint8)
     was_committed = before == Status.COMMITTED

@@ -77,9 +77,10 @@ async def retire_drained(
 
 
 async def until_needless(admin: AdminClient, cluster: ClusterId, report: Report = lambda _: None) -> None:
-    """Wait until every cluster has stored the retirement of ``cluster``, and the heir has its history.
+    """Wait until the nodes of the retired ``cluster`` may be switched off.
 
-    Then no reset undoes it. And no cluster is cut off whose list names only nodes that are switched off.
+    Its heir must have copied its history, and every cluster must have stored the retirement. Otherwise a
+    reset could undo the retirement, or a cluster could be left knowing only nodes that are switched off.
     """
 
     async def what_is_missing() -> str:

@@ -1,8 +1,9 @@
 """Begins an incarnation, for ``init``, a reset or a restore. docs/protocol/incarnations.md has the reasons.
 
-1. *Ask* the nodes where they stand. Each answer has a ticket, which ends if anything else happens there.
-2. *Seal* them with these tickets, and ask again. If too few still hold the seal, take it back.
-3. *Begin*. A node that misses this follows the first peer that has begun.
+1. *Ask* the nodes for their incarnations and seals. Each answer has a *ticket*, which expires if the node
+   restarts, changes its state or is asked again.
+2. *Seal* the nodes, quoting these tickets, and ask again. If too few still hold the seal, withdraw it.
+3. Tell the nodes to *begin*. A node that misses this follows the first peer that has begun.
 
 If a command ends before a node has begun, another one can withdraw its seal.
 """
@@ -63,7 +64,10 @@ type Answers = Mapping[NodeId, Answer]
 
 
 class Sealing:
-    """One run of a command. ``title`` names it to those who find the nodes sealed."""
+    """One run of ``init``, a reset or a restore, which seals the nodes and begins a new incarnation.
+
+    ``title`` describes the run to anybody who finds the nodes sealed.
+    """
 
     def __init__(
         self, topology: Topology, call: Call, title: str, ask_timeout_s: float = ASK_TIMEOUT_S
@@ -85,7 +89,7 @@ class Sealing:
         self._reasons: dict[NodeId, str] = {}
 
     async def ask(self) -> dict[NodeId, Answer]:
-        """Ask the nodes where they stand, and return the answers.
+        """Ask the nodes for their incarnations and seals, and return the answers.
 
         Raises OperatorError if a node's topology differs, or if the nodes are of two banks.
         """
@@ -138,7 +142,7 @@ class Sealing:
         return self._lives.get(node, 0)
 
     def require_quorums(self, answers: Answers, clusters: Iterable[Cluster] | None = None) -> None:
-        """Raises NoQuorumError unless these nodes can stop each of ``clusters``, by default all."""
+        """Raise NoQuorumError unless ``answers`` include a quorum of each of ``clusters``, by default all."""
         lacking = [
             cluster
             for cluster in (self.topology.clusters if clusters is None else clusters)
@@ -155,7 +159,7 @@ class Sealing:
 
     def _describe(self, missing: list[NodeId]) -> str:
         first = (self._file.listed_nodes | self.topology.listed_nodes)[missing[0]]
-        reason = self._reasons.get(first.id, "it has restarted, or another command came between")
+        reason = self._reasons.get(first.id, "it has restarted, or another command has interfered")
         return f"{numbered('node', missing)} cannot take part (node {first.id} on {first.host}: {reason})"
 
     async def begin(
@@ -223,22 +227,23 @@ class Sealing:
     async def _confirm(self) -> Answers:
         """Ask the nodes again, and return the answers of those that still hold this command's seal.
 
-        All of these held the seal at one moment, before this round. Without the round, a node could take the
-        seal, lose its disk and vote again before the next node is sealed.
+        This proves that all of them held the seal at the same moment. Without it, a node could take the seal,
+        lose its disk and vote again before the next node is sealed.
         """
         holders = await self.ask()
         return {node: answer for node, answer in holders.items() if answer.seal(self.id)}
 
     async def _withdraw(self, id: str, nodes: Collection[NodeId]) -> list[NodeId]:
-        """Returns the nodes that may have kept the seal."""
+        """Tell ``nodes`` to drop the seal ``id``. Returns those that did not confirm that they have."""
         replies = await self._send("unseal", self._ask_timeout_s, {node: {"id": id} for node in nodes})
         return [node for node in nodes if node not in replies]
 
     async def settle(self) -> Callable[[], Awaitable[None]] | None:
-        """Deal with seals that earlier commands have left: withdraw them, as :meth:`unseal` does.
+        """Withdraw the seals that interrupted commands have left, as :meth:`unseal` does.
 
-        But if an earlier run of this reset has stopped every cluster, return a function that finishes that
-        run instead. A run that has not is never finished, since the bank may have been serving ever since.
+        But if an earlier run of this same reset has sealed a quorum of every cluster, return a function that
+        finishes that run instead. A run with fewer seals is never finished, since the bank may have been
+        serving ever since.
         """
         seen, answers = await self._find_seals()
         if seen and seen[-1].title == self._title:
@@ -258,7 +263,7 @@ class Sealing:
     async def _find_seals(self) -> tuple[list[Seal], Answers]:
         """The seals that the nodes hold, and the nodes' answers in a second round of asking.
 
-        The second round ends the tickets with which further nodes could take these seals.
+        Asking again invalidates the nodes' earlier tickets, so that no further node can take these seals.
         """
         seen = {seal for answer in (await self.ask()).values() for seal in answer.seals}
         named = {id for seal in seen for id in seal.clusters}

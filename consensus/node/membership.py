@@ -1,8 +1,9 @@
 """Which bank a node belongs to, and which peers it therefore talks to. docs/protocol/identity.md explains it.
 
-Whoever has the secret can dial this node, so a ``Hello`` alone teaches it no identity. It goes by *answers*:
-the ``Welcome`` messages from the addresses in its own topology. One of those can be stale too, so it wants
-a majority of answers, or an answer from a process that also dials this node.
+Any process with the secret can dial this node, so the node never adopts a bank's identity from a ``Hello``
+alone. It relies on *answers*: the ``Welcome`` messages from the addresses in its own topology. Even such an
+address may now belong to another bank. So the node needs a majority of answers, or an answer from a process
+that also dials this node.
 """
 
 import logging
@@ -31,7 +32,7 @@ class Member(Protocol):
     def label(self) -> Label: ...
 
     def relabel(self, label: Label) -> None:
-        """Store the label durably, announce it, and close the connections that it rules out."""
+        """Store the node's new label durably, announce it, and disconnect the peers that do not match it."""
 
 
 class Membership:
@@ -76,9 +77,10 @@ class Membership:
 
     @property
     def has_found_bank(self) -> bool:
-        """Whether this node knows its bank well enough to take data from its peers, if it has none.
+        """Whether this node is sure enough of which bank it belongs to, to copy data from its peers.
 
-        Without this check, it would follow any caller that has no identity, although its own bank has one.
+        Without this check, a node with an empty folder would follow any peer that has no identity, even if
+        the node's real bank has one.
         """
         if self._node.label.bank:
             return True
@@ -97,7 +99,7 @@ class Membership:
 
     @property
     def trouble(self) -> str:
-        """Why the node cannot take part in the bank that answers it; empty if nothing says so."""
+        """Why this node cannot join the other members, judging by their answers; empty if it can."""
         answers = [self._answers[node] for node in self._members if node in self._answers]
         quorum = majority(len(self._members))
         if not self._node.incarnation and not self.has_found_bank:
@@ -134,7 +136,7 @@ class Membership:
     # --- what follows from it --------------------------------------------------------
 
     def review(self) -> None:
-        """Move a node without an identity towards one: adopt its peers', or take a step to agree on one.
+        """If this node has no bank identity yet, adopt that of its peers, or continue to agree on a new one.
 
         The node calls this at the start of each incarnation.
         """
@@ -178,9 +180,10 @@ class Membership:
         return {node: answer for node, answer in self._answers.items() if not self._misfit(answer)}
 
     def _misfit(self, answer: Welcome) -> str:
-        """Why the sender's shape would keep this node from replaying the sender's log; empty if it fits.
+        """Why this node's topology is incompatible with the data of the node that answered; empty if it fits.
 
-        Only the values that both shapes have are compared, since a node records no added cluster but its own.
+        The two *shapes* (the topology's values that the data depend on) are compared only where both have a
+        value, because a node's shape lists no added cluster other than its own.
         """
         ours, theirs = self._node.label.shape, answer.affiliation
         common = {name: value for name, value in theirs.shape.items() if name in ours}

@@ -192,9 +192,9 @@ class Node:
         return not (self.replica.applied or self._has_first_state)
 
     def is_sure_of_origin(self) -> bool:
-        """Whether this node's origin is final, so that it may be used to tell which payments are undone.
+        """Whether this node's origin is final, so that the site can tell from it which payments were undone.
 
-        A reset that only a few nodes have begun may still be withdrawn.
+        It is not final while only a few nodes have begun a reset, since that reset may still be withdrawn.
         """
         if self.replica.acceptor.learner or self.has_placeholder_state():
             return False
@@ -406,7 +406,7 @@ class Node:
     def _store_list(self, theirs: ClusterList) -> None:
         """Merge ``theirs`` into this node's list of clusters, and store and adopt the result.
 
-        A sealed node does nothing: its seal carries the list that it had when it was asked.
+        A sealed node ignores ``theirs``, because its seal has fixed the list for the next incarnation.
         """
         clusters = merged(self.folder.clusters, theirs)
         if clusters == self.folder.clusters or self.folder.seals:
@@ -431,7 +431,10 @@ class Node:
         self._peers.follow(self._nodes_to_dial())
 
     def _nodes_to_dial(self) -> list[Address]:
-        """All other serving nodes. A retired node adds its own cluster, since a reset may bring that back."""
+        """All other nodes of the clusters that are in service, and the other members of this node's cluster.
+
+        The latter matter if the cluster has retired, since a reset may bring it back.
+        """
         own = self.topology.cluster_by_node[self.me]
         nodes = self.topology.nodes | {node.id: node for node in own.nodes}
         return [node for node in nodes.values() if node.id != self.me]
@@ -694,9 +697,10 @@ class Node:
     def hear_of(
         self, incarnation: int, id: str, lives: Mapping[NodeId, int] | None = None, listed: ClusterList = ()
     ) -> None:
-        """Begin ``incarnation``, which the command ``id`` has begun, if :func:`role_in` allows it.
+        """Switch to ``incarnation``, which has begun elsewhere, if :func:`role_in` allows it.
 
-        ``lives`` is given only if the news comes from a voter of this cluster.
+        ``id`` identifies the reset or restore that began it. ``lives``, the members' lives, is given only if
+        the news comes from a voter of this cluster.
         """
         role = role_in(self.standing, incarnation, id, is_from_own_voter=lives is not None)
         if role is None:

@@ -69,9 +69,10 @@ class HeardList:
         return self.topology != former
 
     def go_back_to(self, incarnation: int) -> None:
-        """Forget the list of an incarnation later than ``incarnation``.
+        """Return to the earlier ``incarnation``, and forget the list of clusters that came from a later one.
 
-        Call this when no node reports the later one any more, since its seal may have been withdrawn.
+        Call this when no node reports the later incarnation any more: its reset or restore may have been
+        withdrawn.
         """
         if 0 < incarnation < self._incarnation:
             self._incarnation, self._clusters = incarnation, ()

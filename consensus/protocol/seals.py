@@ -17,7 +17,10 @@ from consensus.protocol.types import ClusterId, NodeId, majority
 
 
 class Seal(msgspec.Struct, frozen=True, order=True):
-    """Stops a node, and entitles it to vote in incarnation ``number`` if the command ``id`` begins that."""
+    """A record that stops a node, and lets it vote in incarnation ``number`` once that begins.
+
+    ``id`` identifies the command, such as a reset or a restore, that must begin the incarnation.
+    """
 
     number: int
     id: str
@@ -56,18 +59,19 @@ class Standing(msgspec.Struct, frozen=True, order=True):
 
 
 def is_quorum(members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
-    """Whether the ``members`` that have answered (``standings``) suffice to speak for a cluster and stop it.
+    """Whether enough ``members`` of a cluster have answered (``standings``) to reset or restore it.
 
-    That takes a majority of voters, or all members, since a learner may have forgotten a seal.
+    That takes a majority without learners, or else all members, since a learner may have forgotten a seal.
     """
     votes = [standings[node].votes for node in members if node in standings]
     return len(votes) == len(members) or sum(votes) >= majority(len(members))
 
 
 def counts(change: Cluster, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
-    """Whether the addition or retirement of the cluster ``change`` is final: every later seal carries it.
+    """Whether the addition or retirement of the cluster ``change`` is final, so that no reset undoes it.
 
-    ``members`` are the nodes of the cluster that has decided the change. A quorum must have stored it.
+    ``members`` are the nodes of the cluster that has decided the change. A quorum of them must have stored
+    it. Then every later reset or restore hears of the change, and puts it into its seal.
     """
     latest = max(standing.incarnation for standing in standings.values())
 
@@ -85,7 +89,8 @@ def next_number(standings: Iterable[Standing], above: int = 0) -> int:
 def number_to_join(standings: Collection[Standing]) -> int | None:
     """The incarnation in which an added cluster begins, which is the bank's current one.
 
-    Returns None while another kind of command is under way, since that command forms all clusters.
+    Returns None while a reset, a restore or the bank's first ``init`` is under way, since that command starts
+    all clusters itself.
     """
     is_settled = all(seal.joins for standing in standings for seal in standing.seals)
     return max(standing.incarnation for standing in standings) if is_settled else None
@@ -98,11 +103,14 @@ type Role = Literal["voter", "latecomer", "learner"]
 def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Role | None:
     """The role in which a node begins incarnation ``number``; None if it stays in its present one.
 
-    A node without the seal of the command ``id`` follows only a voter of its own cluster. Another cluster
-    cannot tell it that it has missed a seal, since an added cluster has a seal of its own. And only a voter
-    is sure to know which members were replaced. A node that still votes has forgotten nothing, so it has
-    never voted in a later incarnation. But an incarnation without an ``id`` is from before there were seals,
-    so a majority may have missed it, and must not vote without its first state.
+    A node that holds the seal of the command ``id`` becomes a voter. A node without that seal switches only
+    on the word of a voter of its own cluster. Another cluster cannot tell it that it has missed a seal, since
+    an added cluster has a seal of its own. And only a voter is sure to know which members were replaced.
+
+    A learner then stays a learner. A voter keeps its vote, as a *latecomer*: it has forgotten nothing, so it
+    cannot have voted in the new incarnation yet. But it becomes a learner if ``id`` is empty. Such an
+    incarnation is from before there were seals, so a majority may have missed it, and must not vote without
+    its first state.
     """
     if number <= own.incarnation or number < own.highest:
         return None
@@ -114,10 +122,11 @@ def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Rol
 
 
 def can_show_void(seal: Seal, cluster: Cluster) -> bool:
-    """Whether :func:`is_void` may be used with the answers of ``cluster``.
+    """Whether the answers of ``cluster`` can prove that the seal's incarnation never began (:func:`is_void`).
 
-    It may if the seal's command had to stop the cluster, or had not heard of it. An added cluster begins only
-    once its addition is final (:func:`counts`), and a seal that has quorums lists all final additions.
+    They can if the seal's command had to stop this cluster. They also can if the cluster was added, and the
+    seal does not list it: an added cluster starts only once its addition is final (:func:`counts`), and a
+    seal that has reached its quorums lists all final additions.
     """
     is_later = bool(cluster.enrolled_by) and all(each.id != cluster.id for each in seal.listed)
     return cluster.id in seal.clusters or is_later
@@ -126,7 +135,9 @@ def can_show_void(seal: Seal, cluster: Cluster) -> bool:
 def is_void(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
     """Whether one cluster's answers prove that no node has begun the seal's incarnation, or ever will.
 
-    The ``members`` must have been asked after the seal was seen, since asking ends the command's tickets.
+    The proof is a majority of ``members`` that still vote in an earlier incarnation, without the seal. They
+    must have been asked after the seal was seen. Asking invalidates a node's earlier ticket, so that it
+    cannot take the seal later.
     """
     answers = (standings[node] for node in members if node in standings)
     unsealed = [each.votes and each.incarnation < seal.number and not each.seal(seal.id) for each in answers]
@@ -134,11 +145,12 @@ def is_void(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, 
 
 
 def is_revocable(seal: Seal, members: Collection[NodeId], standings: Mapping[NodeId, Standing]) -> bool:
-    """Whether no node has begun the seal's incarnation, unless it has lost its disk since.
+    """Whether the seal can be withdrawn because all nodes answer, and none is in the seal's incarnation.
 
-    ``members`` are those of all the seal's clusters, and were asked as for :func:`is_void`. The command's
-    ``begin``, or a Welcome from that lost disk, may still be on its way. So before any node drops the seal,
-    every node must *revoke* these messages, with the ticket that it gave in this answer.
+    ``members`` are those of all the seal's clusters, and were asked after the seal was seen. A message that
+    starts the incarnation may still be in flight: the command's ``begin``, or a Welcome from a node that
+    began and then lost its disk. So before any node drops the seal, every node must get the command
+    ``revoke``, with the ticket from this answer, which makes it ignore such messages.
     """
     are_behind = (node in standings and standings[node].incarnation < seal.number for node in members)
     return not seal.joins and all(are_behind)
