@@ -1,10 +1,11 @@
-"""A bank in which time passes one happening after the other, and stops whenever its caller wants.
+"""The sandbox's simulated bank, which advances by one event at a time and can be stopped after each.
 
-A *happening* is the arrival of messages, the firing of a timer, or a request of the client.
+Such an event is called a *happening*: the arrival of messages, the firing of a timer, or a client's request.
 
-A disk write completes at once, unless the disk is stalled. A visitor who watches the disks also sees the
-instant between a message that has left too early and its write. All clocks run together, but a move may put
-one node's clock forward, which is how its timer is made to fire.
+A disk write completes at once, unless the disk is stalled. With a safety rule off, a node may send a message
+before the write that should precede it. If the visitor has chosen to watch the disks, the bank also stops
+between that message and the write. All clocks run together, but a move may put one node's clock forward, to
+make its timer fire.
 """
 
 import sys
@@ -211,9 +212,10 @@ class Bank(ManualCluster):
         return {slot: value for slot, value in values.items() if value}
 
     def with_effect(self, cluster: ClusterId, slot: Slot, deed: Mark) -> Mark:
-        """Adds ``isVoid`` to ``deed``, the picture of a log entry, if the entry was applied and did nothing.
+        """Return ``deed``, the drawing data of a log entry, with ``isVoid`` set if the entry changed nothing.
 
-        An entry can be chosen and yet do nothing: for lack of money, or because of a migration or a lock.
+        A transfer, prepare or freeze can be chosen and applied, and yet fail: for lack of money, or because
+        its account is locked or migrating.
         """
         may_fail = deed["word"] in ("transfer", "prepare", "freeze")
         is_applied = slot <= self.ahead[cluster].slot
@@ -222,7 +224,7 @@ class Bank(ManualCluster):
 
     @property
     def is_checked(self) -> bool:
-        """Whether the invariants must hold, because no rule is broken."""
+        """Whether invariants are checked: no safety rule is off, and no lock was released by hand."""
         return self.watchman is None and not self.unlocked_by_hand
 
     def has_written(self, node: NodeId) -> bool:
@@ -230,7 +232,11 @@ class Bank(ManualCluster):
         return self.nodes[node].up and not self.nodes[node].disk.dirty
 
     def deposes(self, trip: Trip) -> bool:
-        """Whether ``trip`` is a leader's routine message that will reach a leader of a lower ballot."""
+        """Whether the message ``trip`` will make an old leader step down.
+
+        That is so if it is a heartbeat or a similar notice of a leader with a higher ballot, and can get
+        through.
+        """
         target = self.nodes[trip.target].replica
         return (
             isinstance(trip.message, Heartbeat | Commit | NewViewNotice)
@@ -296,7 +302,10 @@ class Bank(ManualCluster):
             self.watchman.after(replica, events)
 
     def _early_message(self, replica: Replica, notes: list[Note]) -> Message | None:
-        """A message of this step that vouches for a record which is not on disk."""
+        """Find a message that the replica has just sent before writing the record that it reports.
+
+        An example is a Promise that is not on disk yet. That happens only with a safety rule switched off.
+        """
         if self.has_written(replica.ctx.me):
             return None
         undecided = replica.machine.state.cross.prepared
@@ -379,7 +388,7 @@ class Bank(ManualCluster):
                 checker.record_seen_versions(request.accounts, message.results[index].values, self.now_us)
 
     def settle(self, node: NodeId) -> None:
-        """Let a node finish what it can without time passing."""
+        """Run the node's pending disk writes, due timers and checkpoint, without advancing the clock."""
         sim_node = self.nodes[node]
         while (replica := sim_node.replica) is not None:
             if sim_node.disk.dirty and node not in self.stuck:
@@ -422,7 +431,10 @@ class Bank(ManualCluster):
         return True
 
     def hurry(self, node: NodeId, is_done: Callable[[], bool], within_us: int = FAR_US) -> None:
-        """Put the node's clock forward from timer to timer, until ``is_done`` or by ``within_us``."""
+        """Put the node's clock forward, and fire its timers one by one, until ``is_done()`` is true.
+
+        The clock advances by at most ``within_us``. The other nodes' clocks do not move.
+        """
         clock, end_us = self.nodes[node].clock, self.local_us(node) + within_us
         while not is_done() and self.local_us(node) < end_us:
             if node in self.sent_early:
@@ -515,7 +527,7 @@ class Bank(ManualCluster):
         self.crash(node)
 
     def kill_after_the_write(self, node: NodeId) -> None:
-        """The stalled disk completes its writes, and the node dies before it hears of that."""
+        """Complete the writes on the node's stalled disk, and kill the node before it can act on them."""
         sim_node = self.nodes[node]
         while sim_node.disk.dirty:
             self._start_write(node)
@@ -585,10 +597,11 @@ def _confirms_a_copy(message: Message) -> TypeGuard[MoveReply | MoveActivate]:
 
 
 def _revive_overtaken_requests(paxos: Paxos) -> None:
-    """Patch ``paxos`` to keep primary order only if it would drop a record that ends a two-phase commit.
+    """Patch ``paxos`` so that a new leader proposes all reported values again, as in textbook Paxos.
 
-    Otherwise a new leader proposes an older leader's transfer again, as in textbook Paxos. That is no worse
-    than a request that arrives late, and saved links keep their beats.
+    To keep primary order, the real bank drops an old leader's values that a later leader has overtaken. The
+    sandbox drops them only if one holds a decision or an end record of two-phase commit. Reviving a mere
+    transfer is no worse than a request that arrives late, and saved links depend on it for their beats.
     """
     in_primary_order = paxos._in_primary_order
 

@@ -1,4 +1,4 @@
-"""The cards of a beat's scene: accounts, with their locks and what hangs below them, and requests."""
+"""Builds the cards that show accounts (with their balances, locks and remarks) and requests in a beat."""
 
 from typing import Final
 
@@ -78,7 +78,10 @@ def _waiters(moment: Moment, cluster: Cluster, account: AccountId) -> list[Mark]
 
 
 def _abort(moment: Moment, cluster: Cluster, account: AccountId) -> Mark | None:
-    """The remark on the account's card if a transaction has just aborted: a change undone, or a shortage."""
+    """The remark on an account's card when a transaction on that account has just aborted; else None.
+
+    The remark shows either the change that was undone, or that the account had too little money.
+    """
     for node, fields in moment.events("tx.apply"):
         is_news = node in cluster.members and fields["s"] > moment.before.applied[cluster.id]
         # A node that restarts also applies the accounts' funding again, which is no request.
@@ -107,7 +110,10 @@ def _shortage(moment: Moment, cluster: Cluster, request: Request, account: Accou
 
 
 def _deadline(bank: Bank, cluster: Cluster, account: AccountId) -> Mark | None:
-    """When the leader gives up the move that has frozen the account, or the transfer that has locked it."""
+    """The countdown on a frozen or locked account's card, until its migration or transfer times out.
+
+    Returns None if there is no such timeout, or if it is still far away.
+    """
     leader, state = bank.leader_of(cluster), bank.ahead[cluster.id]
     if leader is None:
         return None

@@ -1,4 +1,7 @@
-"""The visitor's requests. Like the real client, it asks again until it has an answer, under the same id."""
+"""The simulated client, which sends the visitor's requests.
+
+Like the real client, it resends a request under the same id until it has an answer.
+"""
 
 from dataclasses import dataclass, field
 from typing import Final
@@ -32,7 +35,10 @@ BACKOFF_US: Final = 30_000
 
 @dataclass(eq=False)
 class Request:
-    """A transfer (``item``) or a read. ``node`` was asked last, and ``next_node`` will be at ``due_us``."""
+    """A transfer or a read that the visitor has asked for. Only a transfer has an ``item``.
+
+    The client has last sent it to ``node``. Without an answer, it resends it to ``next_node`` at ``due_us``.
+    """
 
     number: int
     accounts: tuple[AccountId, ...]

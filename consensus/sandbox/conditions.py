@@ -33,12 +33,14 @@ type State = World | BankAtBeat | Pass | SmallMap
 
 
 class _Kind(NamedTuple):
-    """A kind of claim. Its functions get the state, and what stands in the place of the example's names.
+    """A kind of claim that an exercise's goal can make, given by an ``example`` such as "n2 is down".
+
+    ``holds`` and ``obstacle`` are called with the sandbox's state and the claim's own node, account or value.
 
     Attributes:
-        lasts: once it is true, it stays true.
-        obstacle: why it can no longer come true, where that is cheap to know.
-        is_event: ``holds`` returns how often it has happened.
+        lasts: whether the claim stays true once it is true.
+        obstacle: returns why the claim can no longer come true, where that is cheap to find out.
+        is_event: whether the claim is about an event. ``holds`` then returns how often it has happened.
     """
 
     example: str
@@ -65,11 +67,14 @@ class Claim(NamedTuple):
 
     @property
     def is_event(self) -> bool:
-        """Whether the claim is about an event. The claim that an event never happened is about a state."""
+        """Whether the claim is about an event. A negated one ("n2 does not crash") counts as a state."""
         return self.kind.is_event and not self.is_negated
 
     def level(self, state: State) -> int:
-        """A number that rises whenever the claim's event happens, or the claim turns true."""
+        """How often the claim's event has happened; for a claim about a state, 1 if it holds, else 0.
+
+        The referee compares this number between beats. A rise means that the claim has just come true.
+        """
         return int(self.kind.holds(state, **self.names) if self.is_event else self.holds(state))
 
     def obstacle(self, state: State) -> str:
@@ -81,9 +86,11 @@ class Claim(NamedTuple):
 
 
 class Condition(NamedTuple):
-    """Each of the ``triggers`` must happen or turn true, in any order, while all ``states`` hold.
+    """One step of an exercise's goal, such as "n2 crashes while n1 is down".
 
-    Without triggers, the states must turn true together. ``claims`` has both, in the order of the text.
+    It is met once each of the ``triggers`` has happened or turned true, in any order, at a time when all
+    ``states`` held. Without triggers, it is met when the states begin to hold together. ``claims`` lists both
+    kinds in the order of the text.
     """
 
     text: str
@@ -111,7 +118,7 @@ class Condition(NamedTuple):
 
 
 def _attempt(world: World, node: NodeId, kind: str) -> list[Event]:
-    """The events of that kind in the node's latest attempt."""
+    """The events of this ``kind`` that belong to the last ballot which ``node`` has started."""
     ballots = [event.ballot for event in world.events if event.kind == "want" and event.node == node]
     return [event for event in world.events if event.kind == kind and event.ballot in ballots[-1:]]
 
@@ -240,7 +247,10 @@ def _move_is(*stages: migrations.Stage) -> Callable[..., bool]:
 
 
 def _is_broken(at: BankAtBeat) -> bool:
-    """A stale read leaves the nodes intact, so the run may go on after it."""
+    """Whether a safety property is violated: the run has ended as broken, or a read was stale.
+
+    A stale linearizable read is tested separately, because it damages no node and need not end the run.
+    """
     return at.end == "broken" or any(request.breaks_linearizability for request in at.bank.client.requests)
 
 
@@ -324,7 +334,11 @@ _NEGATIONS: Final = {
 
 
 def condition_of(text: str, shape: Shape, is_one_value: bool) -> Condition:
-    """Raises ``RefusedError`` if it is no condition, or names something that ``shape`` does not have."""
+    """Parse one condition of an exercise's goal.
+
+    Raises ``RefusedError`` if ``text`` is malformed, or names a node, cluster or account that ``shape``
+    lacks.
+    """
     kinds = _OF_ONE_VALUE if is_one_value else _OF_A_BANK
     sides = [[_claim_of(part, kinds) for part in side.split(" and ")] for side in text.split(" while ", 1)]
     claims = [claim for side in sides for claim in side]

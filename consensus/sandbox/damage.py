@@ -24,9 +24,10 @@ from consensus.sandbox.shape import Shape
 
 
 class Damage(NamedTuple):
-    """Damage that was found: the ``facts`` for its caption, and where the picture shows it.
+    """The harm that a switched-off safety rule has caused, such as a lost payment.
 
-    ``harm`` is written on the card of the request ``letter``. The cards of ``account`` turn red.
+    ``facts`` become the caption. The other fields say what the picture highlights: a ``slot`` of a
+    ``cluster``, an ``account``, or the request named ``letter``, which is labelled with the text ``harm``.
     """
 
     facts: list[Fact]
@@ -64,7 +65,10 @@ class Watchman:
         self._committed: set[tuple[int, ClusterId]] = set()
 
     def before(self, source: NodeId, replica: Replica, message: Message) -> None:
-        """Stop a message that would replace a chosen value, at which the replica would only crash."""
+        """Raise ``DamageError`` if ``message`` would overwrite a value that ``replica`` knows as chosen.
+
+        Call this before the delivery, since the replica itself would only crash on such a message.
+        """
         offered = [(entry.slot, entry.value) for entry in message.entries] if type(message) is Chosen else []
         if type(message) is Accept and message.ballot >= replica.acceptor.promised:
             offered = [(message.slot, message.value)]
@@ -96,7 +100,7 @@ class Watchman:
     def after_step(self, states: States) -> None:
         """Raise ``DamageError`` if an account has two owners or a stale copy, or a transfer has run twice.
 
-        With a rule of migration off, this takes the place of :meth:`after`.
+        This check is used instead of :meth:`after` when the switched-off rule is one of migration.
         """
         for find in (self._two_owners, self._stale_copies, self._second_runs):
             for damage in find(states):
@@ -113,9 +117,9 @@ class Watchman:
                 yield Damage([fact("two_owners", clusters=serving, accounts=(name,))], account=name)
 
     def _stale_copies(self, states: States) -> Iterator[Damage]:
-        """Find the accounts of flipped batches whose copy at the destination has a wrong balance.
+        """Find migrated accounts whose copy at the destination has a wrong balance.
 
-        That is damage, because from the flip on, the copy is all that there is of an account.
+        This counts as damage only after the flip, when the source has given the account up.
         """
         for source, state in states.items():
             for number, batch in state.moves.batches.items():
@@ -148,9 +152,10 @@ class Watchman:
         return Damage([twice], letter=request.letter, harm="paid twice")
 
     def after_move(self, told: list[Fact]) -> None:
-        """Check both sides of each transfer after a move, since a crash can erase the only trace of a yes.
+        """After a visitor's move, check that no transfer is carried out for only its payer or its payee.
 
-        ``told`` describes the move, and opens the caption of any damage.
+        A move needs this check because a crash can erase a yes vote that was only in memory. If there is
+        damage, its caption begins with ``told``, the facts that describe the move.
         """
         try:
             for request in self._requests:
@@ -218,7 +223,10 @@ class Watchman:
 
 
 def check_for_overdrafts(shape: Shape, state: BankState) -> None:
-    """After a lock was released early, an abort can take back money that has been spent."""
+    """Raise ``DamageError`` if an account has a negative balance.
+
+    That can happen after a lock was released early: an abort then takes back money that is already spent.
+    """
     for account, name in shape.names.items():
         if account in state.accounts and (balance := state.accounts[account].balance) < 0:
             raise DamageError(Damage([fact("overdrawn", accounts=(name,), number=-balance)], account=name))

@@ -20,14 +20,20 @@ type _Doubts = dict[PeerRow, dict[ClusterId, Prepared]]
 
 
 class Ending(NamedTuple):
-    """How a run has ended: a ``word`` for the end of its branch of the time line, and a caption's facts."""
+    """How a sandbox's run has ended.
+
+    ``word`` labels the end of the run on the page's time line, and ``facts`` become the last caption.
+    """
 
     word: str
     facts: list[Fact]
 
 
 def is_at_rest(bank: Bank) -> bool:
-    """Whether only heartbeats would follow. If this cannot tell, a long silence does."""
+    """Whether the bank has nothing left to do but send heartbeats.
+
+    This may miss some idle states. The caller therefore also ends a run after a long time without a beat.
+    """
     for trip in bank.network.trips:
         if not trip.is_held and not isinstance(trip.message, paxos.Heartbeat | paxos.HeartbeatAck):
             return False
@@ -62,10 +68,10 @@ def check_at_rest(bank: Bank) -> None:
 
 
 def ending_of(bank: Bank) -> Ending:
-    """How the run has ended, including where any migrated accounts are.
+    """Describe how the run has ended, and where the accounts are that were migrated.
 
-    If each cluster is a single node, the owners of migrated accounts replace the remark that the logs are
-    equal.
+    If each cluster has only one node, the remark that the replicas' logs are equal says nothing. It is then
+    replaced by the new owners of the migrated accounts, if there are any.
     """
     word, facts = _ending_of_requests(bank)
     moved = [each for each in whereabouts(bank) if each.kind != "owns" or bank.shape.is_unreplicated]
@@ -114,7 +120,10 @@ def _who_is_blocked(bank: Bank, doubts: _Doubts) -> Iterator[Fact]:
 
 
 def _peers(bank: Bank, doubts: _Doubts) -> Iterator[Fact]:
-    """Facts on whether asking the other participants can free the last of the blocked transactions."""
+    """Caption facts on whether a blocked participant could get a decision from the other participants.
+
+    Only the last transaction in ``doubts`` is considered.
+    """
     attempt, parts = [*doubts.items()][-1]
     variants, txs = bank.variants, (letter_of(attempt.session, attempt.number),)
     knowing = [each for each, state in bank.ahead.items() if variants.decision_at(each, state, attempt)]

@@ -1,8 +1,8 @@
-"""Every sentence of the bank's sandbox, and the facts that it is made from.
+"""The templates of all sentences in the sandbox's captions, and the facts that fill them in.
 
-A sentence says nothing but its :class:`Fact`, so that a test can hold each one against the replicas
-(``tests/sandbox/truth.py``). *Chosen* always means that a majority has accepted the value in one ballot.
-What a node has heard of that, it *knows*.
+Each sentence is generated from one :class:`Fact`, so a test can check every sentence against the replicas
+(``tests/sandbox/truth.py``). In the sentences, *chosen* always means that a majority has accepted the value
+in one ballot. A node *knows* a value once it has learned that the value is chosen.
 """
 
 import re
@@ -311,7 +311,7 @@ def fact(kind: str, *nodes: NodeId, **fields: Any) -> Fact:
 
 
 def held(by_slot: dict[Slot, bytes]) -> dict[str, Any]:
-    """The fields ``slots`` and ``values`` of a fact."""
+    """Convert ``by_slot`` into the keyword arguments ``slots`` and ``values`` of a :class:`Fact`."""
     slots = tuple(sorted(by_slot))
     return {"slots": slots, "values": tuple(by_slot[slot] for slot in slots)}
 
@@ -325,7 +325,7 @@ class _Phrase(NamedTuple):
 
 
 class _Wording:
-    """A fact's fields in words, by the names that the templates use."""
+    """Maps each placeholder of a sentence template to its text for one :class:`Fact`."""
 
     def __init__(self, fact: Fact) -> None:
         self._fact = fact

@@ -37,7 +37,10 @@ class Connection:
         return b""
 
     def allow(self, processor_s: float) -> None:
-        """If the request needs more processor time, the process answers with an empty line and exits."""
+        """Limit the processor time of the current request to ``processor_s`` seconds.
+
+        If the request exceeds the limit, this process answers with an empty line and exits.
+        """
         signal.setitimer(signal.ITIMER_PROF, processor_s)
 
     def answer(self, line: bytes) -> None:
@@ -51,7 +54,10 @@ class Connection:
 
 
 def serve(converse: Callable[[Connection], None]) -> None:
-    """Run ``converse`` in a child for each connection, until the site goes or has long asked for nothing."""
+    """Fork a child that runs ``converse`` for each connection from the site.
+
+    Returns when the site has exited, or has sent no connection for a long time.
+    """
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # children leave no zombies
     gc.freeze()  # or each child's collector would copy all the memory that it shares
     with socket.socket(fileno=sys.stdin.fileno()) as site:

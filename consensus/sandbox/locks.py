@@ -9,10 +9,10 @@ from consensus.sandbox.scene import letter_of
 
 
 class Wait(NamedTuple):
-    """The request ``letter`` waits for ``account``, which the request ``holder`` has locked.
+    """A request that waits for the lock on ``account``. Requests are named by letters, such as A.
 
-    With ``is_older``, the waiter holds a lock in another cluster, and wait-die lets it wait because of its
-    age.
+    ``letter`` is the waiting request, and ``holder`` the one that has the lock. ``is_older`` means that the
+    waiter holds a lock in another cluster, so wait-die lets it wait only because it is the older one.
     """
 
     letter: str

@@ -1,4 +1,4 @@
-"""What a node holds in its memory, and what on its disk: the picture of a bank of one or two single nodes."""
+"""Draws a node's memory and disk side by side, for a bank of one or two clusters with one node each."""
 
 from collections.abc import Iterator
 from typing import Final
@@ -79,7 +79,7 @@ def _records(bank: Bank, node: NodeId, slot: Slot, value: bytes) -> Iterator[Mar
 
 
 def _changes_in(value: bytes, own: ClusterId) -> Iterator[tuple[Record, list[tuple[AccountId, int]]]]:
-    """The records that change balances, each with the changes that it holds for this cluster."""
+    """Yield each record in a slot's value that changes balances, with its changes in the cluster ``own``."""
     for entry in decode_batch(value).entries:
         if isinstance(entry, entries.Transact):
             for item in entry.items:
@@ -143,7 +143,10 @@ def _account(bank: Bank, state: BankState, account: AccountId) -> Mark:
 
 
 def early_senders(bank: Bank) -> list[NodeId]:
-    """The nodes that have vouched for something that a crash would now take, because a rule is off."""
+    """The nodes that have sent a promise, an acceptance, a vote or a decision that is not on their disk.
+
+    That happens only with a safety rule switched off. A crash would make such a node forget what it has said.
+    """
     return [
         node
         for node, each in bank.nodes.items()

@@ -20,10 +20,11 @@ def is_frozen(states: States, account: AccountId) -> bool:
 
 
 class Obstacle(NamedTuple):
-    """How a migration holds a request up: ``accounts`` are frozen, or ``cluster`` does not own them.
+    """Why a migration keeps a request from running.
 
-    The protocol has the same vote and the same refusal for both causes. If neither cause holds any more,
-    ``kind`` is ``interrupted``.
+    ``kind`` is ``frozen`` if the ``accounts`` are being migrated, and ``stale_map`` if ``cluster`` does not
+    own them. It is ``interrupted`` if neither is true any longer. The protocol's votes and refusals do not
+    tell these causes apart, but captions do.
     """
 
     kind: Literal["frozen", "stale_map", "interrupted"]
@@ -65,9 +66,10 @@ def stage_of(states: States, logs: Mapping[ClusterId, Acceptances], account: Acc
 
 
 def _unapplied_decision(state: BankState, log: Acceptances, answer: PartAnswer) -> Stage:
-    """The stage that a chosen but unapplied flip or rollback gives the batch, or else "undecided".
+    """Find out whether a migration's flip or rollback is chosen, although it is not applied yet.
 
-    The first such entry in the log counts, so the search ends at a gap.
+    Returns "flipped", "rolled back" or "undecided". The first such entry in the log decides, so the search
+    stops at the first slot that is not chosen.
     """
     slot = state.slot + 1
     while slot in log.chosen:

@@ -18,13 +18,16 @@ _HEARTBEATS: Final = (paxos.Heartbeat, paxos.HeartbeatAck)
 
 
 class News(NamedTuple):
-    """Facts about ``node`` that are told together. News is told only once between two moves.
+    """Something that has happened at ``node`` and is worth a caption, which is made from ``facts``.
+
+    Between two moves of the visitor, the same news is shown only once.
 
     Attributes:
-        key: what makes it the same news. The keys decide which beats a link has, so they must not change.
-        steps: how far the protocol has come, such as ``prepare chosen``; see ``until`` in ``play.py``.
-        is_aside: it is told with other news, but is not worth a beat.
-        about: a kind of message that otherwise recedes in the picture.
+        key: equal for repetitions of the same news. Keys must not change, or saved links get other beats.
+        steps: the protocol steps that are reached, such as ``prepare chosen``. The move ``until`` waits for
+            one.
+        is_aside: the news only joins the caption of other news, and gets no beat of its own.
+        about: a type of message that the picture normally plays down, but that this news is about.
     """
 
     facts: list[Fact]
@@ -37,7 +40,10 @@ class News(NamedTuple):
 
 
 class Before(NamedTuple):
-    """The role of each node that was up, and each cluster's last applied slot and its locks."""
+    """A snapshot of the bank just before an event.
+
+    It has the role of each node that was up, and each cluster's last applied slot and locks.
+    """
 
     roles: dict[NodeId, str]
     applied: dict[ClusterId, Slot]
@@ -47,7 +53,11 @@ class Before(NamedTuple):
 
 
 class Moment:
-    """One happening. It begins when this object is created, and collects the bank's notes from then on."""
+    """Records what the replicas do during one event in the sandbox, such as the arrival of a message.
+
+    Create it just before the event. From then on, the bank reports its messages, writes and trace events
+    here.
+    """
 
     def __init__(self, bank: Bank, move: str = "") -> None:
         self.bank = bank
@@ -115,10 +125,10 @@ class Moment:
         return len(self.bank.topology.cluster_by_node[node].members)
 
     def stage(self, node: NodeId) -> tuple[ClusterId, Slot]:
-        """The node's cluster and its last applied slot before this happening, as part of a key for news.
+        """The node's cluster, and the last slot that this cluster had applied before the event.
 
-        Campaigns can fail for ever, each with a higher ballot. Until this pair changes, a further campaign is
-        no news.
+        Elections can fail again and again, each with a higher ballot. So their news is identified by this
+        pair instead of the ballot, and is not repeated until the cluster makes progress.
         """
         return self.cluster(node), self.before.applied[self.cluster(node)]
 
@@ -126,14 +136,14 @@ class Moment:
         return self.bank.client.requests[parse_tx_id(tx).number - 1]
 
     def was_locked(self, cluster: ClusterId, request: Request) -> tuple[int, ...]:
-        """The names of the accounts in ``cluster`` that the request had locked before this happening."""
+        """The accounts in ``cluster`` that ``request`` had locked before the event, by their shown ids."""
         locks, tx = self.before.locks[cluster], TxId(SESSION, request.number)
         return tuple(
             self.bank.shape.names[account] for account in request.accounts if locks.get(account) == tx
         )
 
     def accounts(self, node: NodeId, request: Request) -> tuple[int, ...]:
-        """The names of the request's accounts in the cluster of ``node``."""
+        """The request's accounts in the cluster of ``node`` (all, if none is there), by their shown ids."""
         state = self.bank.ahead[self.cluster(node)]
         own = [account for account in request.accounts if account in state.accounts] or request.accounts
         return tuple(self.bank.shape.names[account] for account in own)

@@ -325,10 +325,10 @@ def _request(bank: Bank, node: NodeId, names: list[int]) -> Request:
 
 
 def _ask(bank: Bank, kind: str, request: Request, node: NodeId) -> list[Fact]:
-    """Send a new request to ``node``, and return the facts that say so.
+    """Send a new request to ``node``, and return the facts for the caption.
 
-    A leader with an open slot would wait a moment for more requests. Its clock is put forward to skip that
-    wait.
+    A leader that is still collecting acceptances would delay the request briefly, to batch it with others.
+    The leader's clock is put forward to skip that delay.
     """
     names = tuple(bank.shape.names[account] for account in request.accounts)
     asked = fact(kind, node, txs=(request.letter,), accounts=names)
@@ -343,7 +343,10 @@ def _ask(bank: Bank, kind: str, request: Request, node: NodeId) -> list[Fact]:
 
 
 def _pay(bank: Bank, node: NodeId, paying: str | int, paid: str | int, amount: int) -> list[Fact]:
-    """Each payer pays ``amount`` to each payee, all or nothing. The first payer's cluster coordinates."""
+    """Request one transaction in which each account in ``paying`` pays ``amount`` to each in ``paid``.
+
+    The cluster of the first paying account coordinates it.
+    """
     payers, payees = _split(paying), _split(paid)
     names = [*payers, *payees]
     if len(set(names)) < len(names) or len(names) > ACCOUNTS_MAX or not amount:

@@ -1,6 +1,7 @@
-"""The messages on their way, and the faults of links.
+"""The sandbox's simulated network: the messages in transit, and the faults of links.
 
-A message's fate is settled when it is due, so a cut or a kill also takes those that have already left.
+Whether a message arrives is decided only when it is due. So cutting a link or killing a node also affects the
+messages that are already in transit.
 """
 
 from collections import Counter
@@ -68,7 +69,10 @@ class Network:
         return INSIDE_US if self._cluster_by_node[a] is self._cluster_by_node[b] else BETWEEN_US
 
     def send(self, now_us: int, source: NodeId, target: NodeId, message: Message) -> None:
-        """A repetition of a message that is still on its way is lost. So a held message stays held."""
+        """Queue a message, unless an equal one is already in transit between the same nodes.
+
+        Otherwise a sender's retry would get past a message that the visitor is holding back.
+        """
         for trip in self.trips:
             if trip.target == target and trip.source == source and trip.message == message:
                 return
@@ -86,10 +90,11 @@ class Network:
         return min([trip.due_us for trip in self.trips], default=FAR_US)
 
     def take_due(self, now_us: int) -> list[Trip]:
-        """The first message that is due, and those that belong in its beat.
+        """Remove and return the first message that is due, with the due messages that share its beat.
 
-        These are the sender's other messages to that cluster or, if it is an answer, the other answers.
-        A cluster finishes its round before it hears from another.
+        For an answer, such as a Promise, these are the other answers of its type to the same node. For any
+        other message, they are the sender's other messages to the same cluster. Messages within a cluster go
+        before those between clusters, so that a Paxos round is shown without interruption.
         """
         due = [trip for trip in self.trips if trip.due_us <= now_us]
         homes = self._cluster_by_node

@@ -37,9 +37,9 @@ _QUIET: Final = (
 def scene_of(
     moment: Moment, news: list[News], first_trip: int, is_blocked: bool, damage: Damage | None = None
 ) -> Mark:
-    """The scene of the beat that ends with ``moment``.
+    """The drawing data for the whole bank, for the beat whose last event is ``moment``.
 
-    ``first_trip`` is the id of the first message that was sent since the beat before.
+    Messages with an id of ``first_trip`` or higher were sent since the previous beat.
     """
     bank = moment.bank
     focus = next((each for each in news if each.slot), news[0] if news else None)
@@ -182,7 +182,7 @@ def _node(moment: Moment, node: NodeId, slots: list[Slot]) -> Mark:
 
 
 def _records(bank: Bank, cluster: ClusterId, node: NodeId, is_blocked: bool) -> Mark:
-    """What the disk of a cluster's only node holds about the visitor's transfers."""
+    """The drawing data for a one-node cluster's disk: the records and outcomes of the visitor's transfers."""
     records = [
         bank.with_effect(cluster, slot, record._asdict())
         for slot in sorted(bank.cells_on_disk(node))
@@ -201,14 +201,17 @@ def _records(bank: Bank, cluster: ClusterId, node: NodeId, is_blocked: bool) -> 
 
 
 def _counted_slot(leader: Replica) -> Slot:
-    """The slot whose acceptances the leader's ring counts; 0 if there is none, or it is housekeeping."""
+    """The slot for which the picture shows the leader counting acceptances; 0 if there is none.
+
+    Acceptances of housekeeping entries are not shown.
+    """
     slot = scene.open_slot(leader)
     entry = leader.acceptor.log.get(slot)
     return slot if entry is not None and is_worth_naming(entry.value) else 0
 
 
 def _won_behind_a_gap(moment: Moment, node: NodeId) -> Slot:
-    """A slot for which the leader has just counted a majority, and which it cannot apply yet; or 0."""
+    """A slot that the leader ``node`` has just seen chosen, but cannot apply because of a gap; or 0."""
     log = moment.bank.replica(node).acceptor.log
     for receiver, accepted in moment.received(paxos.Accepted):
         entry = log.get(accepted.slot)
@@ -218,7 +221,10 @@ def _won_behind_a_gap(moment: Moment, node: NodeId) -> Slot:
 
 
 def _deciding_votes(moment: Moment, node: NodeId) -> Mark:
-    """A node forgets its count once it has a majority. The beat in which that happens still shows it."""
+    """The drawing data for the promises or acceptances that have just given ``node`` a majority.
+
+    The node itself forgets the votes at that moment, but the picture of this beat should still show them.
+    """
     for _, fields in moment.events("paxos.leader", node):
         if fields.get("quorum"):
             return {"votes": fields["quorum"], "counts": "promised"}
@@ -233,7 +239,10 @@ def _deciding_votes(moment: Moment, node: NodeId) -> Mark:
 
 
 def _confirmations(moment: Moment, node: NodeId) -> Mark:
-    """Who has confirmed the leader for a read, while that waits and in the beat in which it is answered."""
+    """The drawing data for the nodes that have confirmed ``node`` as leader, for a linearizable read.
+
+    They are shown while the read waits for them, and in the beat in which it is answered.
+    """
     replica = moment.bank.replica(node)
     heartbeats = replica.leader.heartbeats
     is_waiting = replica.reads.pending and replica.reads.index.round_open
@@ -277,11 +286,11 @@ def _trip(bank: Bank, trip: Trip) -> Mark:
 
 
 def _between_beats(moment: Moment, first_trip: int) -> Mark:
-    """The messages that have both left and arrived since the last beat, under the key ``passed``.
+    """The drawing data for the messages that were both sent and received since the last beat.
 
-    A repeated message has no beat of its own, and yet it can cause a record, so it must be drawn. Its
-    ``start`` and ``end`` are fractions of the way from the last beat to this one, in the order of time.
-    ``landed`` has the arrivals of the other messages, so that no answer precedes its question.
+    A resent message gets no beat of its own, but must be drawn, because it can cause a log record. ``passed``
+    lists such messages. Their ``start`` and ``end`` lie between 0 (the last beat) and 1 (this one).
+    ``landed`` has the arrival times of older messages, so that no answer is drawn before its request arrives.
     """
     bank = moment.bank
     passed = [*_passed_trips(moment, first_trip), *_passed_requests(moment)]
@@ -301,10 +310,10 @@ def _between_beats(moment: Moment, first_trip: int) -> Mark:
 
 
 def _passed_trips(moment: Moment, first_trip: int) -> Iterator[Mark]:
-    """The marks of the nodes' messages that have both left and arrived since the last beat.
+    """Yield the drawing data of each message between nodes that was sent and received since the last beat.
 
-    Of equal messages, only the last is drawn. A question that is repeated in vain is drawn only if it has
-    arrived in this happening.
+    Of equal messages, only the last is drawn. A fruitless query for a decision, or the answer that there is
+    none yet, is drawn only if it has arrived in the current event.
     """
     bank, last = moment.bank, {}
     for trip, at_us in bank.arrivals.items():
@@ -323,9 +332,9 @@ def _is_in_vain(bank: Bank, trip: Trip) -> bool:
 
 
 def _passed_requests(moment: Moment) -> Iterator[Mark]:
-    """The marks of the client's requests that a node has taken between two beats.
+    """Yield the drawing data of the client's retries that nodes have received since the last beat.
 
-    A node may take a request without a beat, and propose it a moment later, or once it leads.
+    Such a request gets no beat of its own, but the node may propose it a moment later, or once it leads.
     """
     for (node, request), at_us in moment.bank.taken.items():
         if (node, request) not in moment.noted("asked"):
@@ -334,7 +343,10 @@ def _passed_requests(moment: Moment) -> Iterator[Mark]:
 
 
 def _dropped(moment: Moment) -> list[Mark]:
-    """A dropped message is drawn once more, as lost. It has no name, since no move can reach it."""
+    """The drawing data for the messages that the visitor has just dropped. They are drawn as lost.
+
+    They get no ``name``, because no further move can refer to them.
+    """
     return [
         scene.message_of(trip.source, trip.target, trip.message) | {"id": f"m{trip.id}", "lost": True}
         for _, trip in moment.noted("dropped")
@@ -381,9 +393,10 @@ def _refusal_label(request: Request, reason: int) -> str:
 
 
 def _client_messages(moment: Moment) -> list[Mark]:
-    """Requests and answers take no time. They are drawn in the beat in which they happen.
+    """The drawing data for the client's requests and the answers to them, which take no time to travel.
 
-    A request that is answered in its own beat gives way to the answer, which takes the same line.
+    If a request is answered in the beat in which it is sent, only the answer is drawn, as both would lie on
+    the same line.
     """
     marks: dict[tuple[str, str], Mark] = {}
     for node, request in moment.noted("asked"):
@@ -416,7 +429,10 @@ def _faults(bank: Bank) -> dict[str, str]:
 
 
 def _arcs(bank: Bank) -> list[Mark]:
-    """The links between clusters that are in use or at fault. Two clusters always show theirs."""
+    """The links between clusters to draw: those that carry a message or have a fault.
+
+    In a bank of only two clusters, the link between them is always drawn.
+    """
     topology, network = bank.topology, bank.network
     in_use = {
         network.link_of(trip.source, trip.target)
@@ -434,9 +450,10 @@ def _arcs(bank: Bank) -> list[Mark]:
 
 
 def _speaker(bank: Bank, cluster: Cluster) -> NodeId:
-    """The node at which the cluster's links are drawn: its leader, or else its first leader.
+    """The node at which the picture attaches the cluster's links to other clusters: normally its leader.
 
-    A link that jumped to another follower would suggest that this follower leads.
+    While there is no leader, it is the node that led at the start. If the link jumped to another follower,
+    that follower would seem to lead.
     """
     leader = bank.leader_of(cluster)
     return leader.ctx.me if leader is not None else cluster.first_leader

@@ -1,8 +1,8 @@
-"""From moves to beats. The same bank and moves always give the same beats.
+"""Plays a visitor's moves on a simulated bank, and returns the beats. The result is deterministic.
 
-Besides the visitor's moves (``moves.py``), the list may hold a number, which lets that many beats pass, and
-``until <cluster> <step>``, which lets them pass up to a step such as ``until 2 vote``. After the last move,
-beats pass until nothing more happens.
+Besides the visitor's moves (``moves.py``), the list of moves may hold two things. A number lets that many
+beats pass. ``until <cluster> <step>``, such as ``until 2 vote``, lets beats pass up to that protocol step.
+After the last move, beats pass until nothing more happens.
 """
 
 from collections.abc import Generator, Iterator, Sequence
@@ -54,21 +54,21 @@ type _Count = Annotated[int, msgspec.Meta(ge=0, le=10**6)]
 
 
 class Request(msgspec.Struct, frozen=True):
-    """What to play.
+    """The setup of a sandbox, the moves to play in it, and which of the resulting beats to return.
 
     Attributes:
         rule: the safety rule to switch off.
-        first: the first beat that is wanted, if the caller has those before it.
-        last: the last one.
-        ahead: how many beats are wanted after the last move.
-        kept: keep ``rule`` on after all, and end at the first beat in which that makes a difference.
-        one: the number of nodes of the mode *One value*, which has moves and rules of its own, and no bank.
-        goal: the conditions of an exercise. The moves must then begin with its ``start``, and be ``allowed``.
-        solution: of that exercise. If it is given, the answer has a hint for the end of the moves.
-        variant: those of two-phase commit that are on, with commas between them.
-        nets: with ``sides`` and ``limit``, a hypergraph on which the moves are a pass of FM, without a bank.
-        blind: in that pass, tell neither gains nor cuts, nor whether a move is right.
-        map: the traffic with which a small map begins. Its moves place accounts, without a bank.
+        first: the index of the first beat to return, if the caller already has the earlier ones.
+        last: the index of the last beat to return.
+        ahead: how many beats may pass after the last move.
+        kept: leave ``rule`` on, and stop at the first beat that differs from the run with the rule off.
+        one: selects the mode *One value* (single-decree Paxos) instead of a bank, and gives its size.
+        goal: the conditions of an exercise. The moves must then begin with ``start``, and be ``allowed``.
+        solution: the moves that solve the exercise. If given, the answer includes a hint at the next move.
+        variant: the textbook variants of two-phase commit to switch on, separated by commas.
+        nets: with ``sides`` and ``limit``, a hypergraph to partition by hand (FM) instead of a bank.
+        blind: when partitioning by hand, hide the gains, the cuts, and whether a move is right.
+        map: selects the sharding demo instead of a bank, and names the traffic pattern that it begins with.
     """
 
     bank: str = "2x3"
@@ -92,11 +92,16 @@ class Request(msgspec.Struct, frozen=True):
 
 
 class Beat(msgspec.Struct, omit_defaults=True):
-    """``move`` is the visitor's, if this beat is one. ``end`` is a word for how it came out, if it has.
+    """One beat of a sandbox, with its caption and its picture (``scene``).
 
-    From the end of an exercise's start on, ``reached`` counts the conditions that have come true, and
-    ``obstacle`` may say why the others no longer can. ``met`` says which of their claims are met now.
-    ``waited_s`` is how far ``wait`` has put a node's clock ahead of ``ms``.
+    Attributes:
+        ms: the simulated time.
+        move: the visitor's move, if this beat shows one.
+        end: a word for the run's result, such as "broken", if it has one by now.
+        reached: how many conditions of an exercise's goal have come true. None during its opening moves.
+        obstacle: why the remaining conditions can no longer come true, if that is known.
+        met: for each condition so far, which of its parts hold now.
+        waited_s: for each node, how far the move ``wait`` has put its clock ahead of ``ms``.
     """
 
     caption: str
@@ -112,7 +117,10 @@ class Beat(msgspec.Struct, omit_defaults=True):
 
 
 class Answer(msgspec.Struct, omit_defaults=True):
-    """The beats from ``first`` on. If a move was ``refused``, they stop before it."""
+    """The beats that a :class:`Request` has asked for.
+
+    If a move was impossible, ``refused`` says why, and the beats stop before that move.
+    """
 
     beats: list[Beat]
     refused: str = ""
@@ -120,12 +128,13 @@ class Answer(msgspec.Struct, omit_defaults=True):
 
 
 class Attempt(NamedTuple):
-    """How far some moves get in an exercise.
+    """The result of playing a student's moves in an exercise.
 
     Attributes:
-        moves: how many were made by hand after the start.
-        beat: the one that solves it, or else the last. ``path`` leads there from the start.
-        is_disqualified: a move was impossible or not allowed.
+        moves: how many moves the student has made after the exercise's opening moves.
+        beat: the index of the beat that solves the exercise, or else of the last beat.
+        path: one move for each beat, from the end of the opening moves to ``beat``.
+        is_disqualified: whether a move was impossible or not allowed.
     """
 
     is_solved: bool
@@ -170,7 +179,10 @@ def play_json(request: bytes | str) -> bytes:
 
 
 def attempt(request: Request, shown: int = 0) -> Attempt:
-    """Play an exercise without drawing it. In One value, *Play* goes on up to the beat that was ``shown``."""
+    """Play a student's moves in an exercise, without drawing the beats, and judge them.
+
+    In the mode *One value*, messages are delivered after the last move only up to the beat number ``shown``.
+    """
     referee, refused = _referee_of(request), ""
     left = sum(map(_is_by_hand, request.moves))
     try:
@@ -222,7 +234,10 @@ def _check_limits(request: Request) -> None:
 
 
 def _beats(request: Request, shown: int = 0) -> Generator[tuple[Beat, State]]:
-    """Every beat, though only those from ``first`` on are drawn. The rule is off until this is closed."""
+    """Yield every beat with the state after it. Beats before ``request.first`` may lack their picture.
+
+    The request's safety rule stays switched off until this generator is closed.
+    """
     if request.nets:
         for each in practice.steps(request.nets, request.sides, request.limit, request.moves, request.blind):
             yield Beat(each.caption, 0, msgspec.to_builtins(each.scene), each.move, end=each.end), each.state
@@ -284,7 +299,7 @@ def _differ(one: Beat, other: Beat) -> bool:
 
 
 def _essence(beat: Beat) -> object:
-    """The parts of a beat's scene that are compared to see whether a rule has made a difference.
+    """The parts of a beat's picture that are compared between a run with a safety rule and one without.
 
     Timers are left out, because a rule can change how long the bank takes to start.
     """
@@ -294,9 +309,9 @@ def _essence(beat: Beat) -> object:
 
 
 def _hint(request: Request, referee: Referee) -> rules.Hint:
-    """A hint towards the exercise's solution.
+    """Advise a student what to do next in an exercise, or how far to go back.
 
-    The hint's ``kept`` counts beats rather than moves, and its move may be to let one beat pass.
+    Here the hint's ``kept`` is a number of beats, not of moves. Its move may be just to let one beat pass.
     """
 
     def after_the_start(tried: Sequence[str], ahead: int = 0) -> Attempt:
@@ -332,7 +347,7 @@ class Run:
         self._end = "at rest"
 
     def beats(self) -> Iterator[Beat]:
-        """The beats that the request wants. Until the next is asked for, ``bank`` is as the beat shows it."""
+        """Yield the requested beats. While the caller handles one, ``self.bank`` is in that beat's state."""
         return islice(self.all_beats(), self._request.first, self._request.last + 1)
 
     def all_beats(self) -> Iterator[Beat]:
@@ -393,9 +408,10 @@ class Run:
         return self._beat(facts, [])
 
     def _unseen_causes(self, news: list[News]) -> list[Fact]:
-        """Facts on the prepare requests and decisions that caused ``news``, but had no beat of their own.
+        """Caption facts on the resent prepare requests and decisions that have caused ``news``.
 
-        Such messages are repetitions. Without a word on them, a participant would seem to act alone.
+        A resent message gets no beat of its own. If the caption did not mention it, the participant would
+        seem to act without a cause.
         """
         causes = [
             fact("arrives", trip.source, other=trip.target, word=MESSAGES[type(trip.message)].noun)
@@ -447,10 +463,10 @@ class Run:
         return Beat(caption, ms, marks, moment.move, steps, self._end, waited_s=waited_s)
 
     def _with_ignored(self, facts: list[Fact], opening: int) -> list[Fact]:
-        """Add to ``facts`` the sentences on messages that were ignored, as far as the caption has room.
+        """Add to a caption's ``facts`` the messages that nodes have ignored, as far as there is room.
 
-        After a move, they follow the first ``opening`` facts, which describe the move. Otherwise they come
-        first, since the messages were ignored before the beat.
+        If the beat shows a move, they follow the first ``opening`` facts, which describe that move. Otherwise
+        they come first, since the messages were ignored before the beat.
         """
         place, told = opening if self._moment.move else 0, list[Fact]()
         for each in self.bank.ignored:
@@ -461,7 +477,10 @@ class Run:
         return [*facts[:place], *told, *facts[place:]]
 
     def _caption(self, opening: list[Fact], news: list[News]) -> list[Fact]:
-        """A caption's facts: ``opening``, the news, and what was chosen or held up since the last beat."""
+        """Assemble a caption's facts: ``opening``, then ``news``, then newly chosen slots and new gaps.
+
+        If the caption gets too long, minor news is left out.
+        """
         holdups = rounds.holdups(self.bank)
         closing = [
             *rounds.choices(self.bank),

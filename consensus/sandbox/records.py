@@ -13,9 +13,10 @@ _OF_MOVES: Final = MOVE_STEPS.keys() - {"reserve"}
 
 
 class Record(NamedTuple):
-    """``word`` is prepare, commit, abort or end; or transfer, for one inside a cluster.
+    """A log record as the picture shows it: a ``word`` for its type, and the letter of its transaction.
 
-    A migration's records, such as freeze, have no ``tx``.
+    The word is prepare, commit, abort or end in two-phase commit, and transfer for a transaction within one
+    cluster. A migration's records, such as freeze, have an empty ``tx``.
     """
 
     word: str

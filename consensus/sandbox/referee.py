@@ -27,7 +27,7 @@ def is_allowed(move: str, allowed: Sequence[str], is_one_value: bool) -> bool:
 
 class Referee:
     def __init__(self, start: Sequence[str], allowed: Sequence[str], goal: list[Condition]) -> None:
-        """``start`` is the exercise's opening as a *path*: a list with one move for each beat."""
+        """``start`` has the exercise's opening moves, expanded so that there is one for each beat."""
         self.start, self._allowed, self._goal = start, allowed, list(goal)
         self.path: list[str] = []
         self.ticks: list[int] = []
@@ -46,7 +46,10 @@ class Referee:
         return len(self.ticks) == len(self._goal)
 
     def see(self, move: str, state: State) -> None:
-        """To be called at every beat. Raises ``RefusedError`` if the exercise does not permit its move."""
+        """Check one beat against the goal. Call this for every beat, with its move and the state after it.
+
+        Raises ``RefusedError`` if the exercise does not permit the move.
+        """
         if self._state is not None:
             self._admit(" ".join(move.split()) or PASS, is_one_value=isinstance(state, World))
         self._state = state
@@ -67,7 +70,7 @@ class Referee:
             self.ticks.append(len(self.path))
 
     def _fired(self, state: State) -> list[Claim]:
-        """The triggers that have happened or turned true since the last call. None have at the first call."""
+        """The goal's claims that have happened or turned true since the last call; none at the first call."""
         levels = [claim.level(state) for claim in self._triggers]
         before, self._levels = self._levels or levels, levels
         return [claim for claim, old, new in zip(self._triggers, before, levels, strict=True) if new > old]

@@ -1,6 +1,6 @@
-"""The messages between clusters that come again or too late, and why their receiver may ignore them.
+"""Explains why a cluster ignores a message from another cluster that is a duplicate or comes too late.
 
-They change nothing, so they have no beat. Their sentence stands in the caption of the next one.
+Such a message changes nothing, so it gets no beat. The explanation goes into the caption of the next beat.
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,8 @@
-"""Reads simulated replicas into the parts of a scene for the stage (static/js/stage/stage.js has the type).
+"""Converts simulated replicas into the data from which the stage is drawn (a *scene*).
 
-A scene holds facts in the trace's words, such as a message's type, ballot and slot. What is written on the
-things is up to static/js/stage/notation.js, as it is for a real bank.
+static/js/stage/stage.js defines the type of a scene. It holds plain data with the trace's field names, such
+as a message's type, ballot and slot. static/js/stage/notation.js derives the labels, as it does for a real
+bank.
 """
 
 from collections.abc import Iterator, Mapping
@@ -29,7 +30,10 @@ HOUSEKEEPING: Final = frozenset(words.word for words in (*ENTRIES.values(), NO_O
 
 
 class Deed(NamedTuple):
-    """What an entry does for one transaction. ``amount`` is what a transfer pays, or a lock's change here."""
+    """What a log entry does for one transaction, such as a transfer or a prepare. ``word`` says which.
+
+    ``amount`` is the sum that a transfer pays or, for a prepare, the change to a balance in this cluster.
+    """
 
     word: str
     tx: str = ""
@@ -93,7 +97,7 @@ def deed_marks(value: bytes) -> list[Mark]:
 
 
 def columns_of(last: Slot) -> list[Slot]:
-    """The slots up to ``last`` that a wide picture has room for, and empty ones to fill it."""
+    """The slots that the picture shows as the log's columns: the newest ones, and at least one empty slot."""
     return list(range(max(1, last - COLUMNS + 1), max(last + 1, COLUMNS) + 1))
 
 
@@ -112,7 +116,7 @@ def _cell(entry: LogEntry) -> Mark:
 
 
 def chosen_marks(chosen: Mapping[Slot, Choice], slots: list[Slot]) -> dict[Slot, Mark]:
-    """The scene's field ``chosen`` of a cluster: which ``slots`` are chosen, whatever its nodes know."""
+    """The drawing data for those of ``slots`` that are truly chosen, even if no node knows that yet."""
     return {slot: _choice(chosen[slot]) for slot in slots if slot in chosen}
 
 

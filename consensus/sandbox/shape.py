@@ -1,7 +1,8 @@
-"""The clusters, nodes and accounts of a sandbox.
+"""Parses the text that gives a sandbox's clusters, nodes and accounts.
 
-``2x3`` is two clusters of three nodes. A re-enactment lists its clusters, joined by ``_``, each as
-``id:nodes:accounts`` with the leader first, such as ``1:2.1.3:21-100_3:7.8.9:7000-100``.
+``2x3`` is two clusters of three nodes. A sandbox that copies part of a real bank lists its clusters instead,
+joined by ``_``. Each is written ``id:nodes:accounts``, with the leader first. So ``1:2.1.3:21-100`` is
+cluster 1, with the leader n2, the followers n1 and n3, and account 21, which holds 100.
 """
 
 import re
@@ -23,13 +24,15 @@ _CLUSTER: Final = re.compile(rf"({_ID}):({_ID}(?:\.{_ID})*):({_ACCOUNT}(?:\.{_AC
 
 
 class RefusedError(ValueError):
-    """The sandbox does not take this bank or these moves. The text says why, to a visitor."""
+    """A sandbox cannot be set up as asked, or a move is impossible. The text tells the visitor why."""
 
 
 class Shape(NamedTuple):
-    """Replicas number their accounts from 1 and give all the same balance, so a re-enactment renames them.
+    """A sandbox's topology, with the id under which each account is shown (``names``) and its balance.
 
-    One that is to start with less pays the difference to its cluster's last account, which has no name.
+    A sandbox may copy a few accounts of a real bank, with any ids and balances. But simulated replicas number
+    their accounts from 1, and give all the same balance. So ``names`` translates the ids. An account that
+    should start with less first pays the difference to a hidden extra account of its cluster.
     """
 
     topology: Topology
@@ -38,7 +41,7 @@ class Shape(NamedTuple):
 
     @property
     def is_unreplicated(self) -> bool:
-        """Several clusters of one node each: two-phase commit as a database course has it."""
+        """Whether there are several clusters of one node each, as in a textbook's two-phase commit."""
         return len(self.topology.cluster_by_node) == len(self.topology.clusters) > 1
 
     def account_named(self, name: int) -> AccountId:
@@ -74,7 +77,7 @@ def shape_of(text: str) -> Shape:
 
 
 def one_cluster(nodes: int) -> Shape:
-    """A shape of one cluster, with no check of its size: the mode One value has limits of its own."""
+    """The shape of a single cluster, of any size. The mode *One value* checks its own limits."""
     return _build([_plain_cluster(0, nodes)], spare=0)
 
 

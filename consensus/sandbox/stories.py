@@ -12,7 +12,7 @@ from consensus.sandbox.shape import shape_of
 
 
 class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """``answer`` is the index of the right choice, and ``why`` says of each why it is right or wrong."""
+    """A multiple-choice question. ``answer`` is the index of the right choice, and ``why`` explains each."""
 
     ask: str
     choices: list[str]
@@ -25,11 +25,14 @@ class Question(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
-    """A story of Learn. It plays on a ``bank``, on a small ``map``, or in One value on ``one`` nodes.
+    """A prepared series of moves with captions and questions, as the Learn page lists it.
 
-    ``rule`` is a safety rule to switch off, if any. ``card`` is the beat that the story's card shows.
-    ``scenario`` names a scenario that does the same on real processes. ``answers`` lists the questions of a
-    syllabus that the story answers, by which Learn's filter finds it.
+    Attributes:
+        bank, one, map: what it plays on: a simulated bank, the mode *One value*, or the sharding demo.
+        rule: a safety rule to switch off, if any.
+        card: the beat whose picture is the story's preview on Learn.
+        scenario: the name of a scenario that does the same on real processes.
+        answers: typical syllabus questions that the story answers. Learn's filter searches them.
     """
 
     name: str
@@ -64,9 +67,9 @@ class Story(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
 
     @property
     def query(self) -> str:
-        """The query string of the story's URL, which makes some stories open as a diagram of messages.
+        """The query string of the story's URL: ``?view=messages`` to open it as a message diagram, or "".
 
-        These are the stories on clusters of one node that show a migration, or have more than two clusters.
+        The diagram is used if each cluster has one node, and the story has a migration or over two clusters.
         """
         if not self.bank or not (shape := shape_of(self.bank)).is_unreplicated:
             return ""

@@ -1,9 +1,9 @@
-"""Ways in which textbooks recover a two-phase commit, and the real bank does not.
+"""Textbook variants of recovery in two-phase commit, which the sandbox offers and the real bank lacks.
 
-Each wraps a few methods of a sandbox's own replicas, so all else is the bank's code.
+Each variant wraps a few methods of the sandbox's replicas. Everything else is the bank's own code.
 
-To ask its peers, a participant must know them. The bank's messages do not list them, so the sandbox supplies
-that list.
+In some variants, a participant asks the other participants (its *peers*) for the decision. The bank's
+messages do not list the participants, so the sandbox supplies that list.
 """
 
 from collections import defaultdict
@@ -52,14 +52,17 @@ ABORTED_ALREADY: Final = Status.CONDITION_FAILED
 
 
 class PeerRow(TxRow):  # type: ignore[misc]  # msgspec inherits ``frozen``
-    """The attempt about which one participant asks another. A plain row would get a coordinator's answer."""
+    """Identifies the transaction attempt whose decision one participant asks another for.
+
+    It is a type of its own, because a cluster would answer a plain ``TxRow`` as if it were the coordinator.
+    """
 
     coordinator: ClusterId
 
 
 class Variants:
     def __init__(self, text: str, logs: Mapping[ClusterId, Acceptances]) -> None:
-        """``text`` is from a link, and has commas between the names."""
+        """``text`` names the variants to switch on, separated by commas, as in a sandbox's link."""
         self.on = frozenset(text.split(",")) if text else frozenset()
         if unknown := sorted(self.on - VARIANTS.keys()):
             raise RefusedError(f"There is no variant “{unknown[0][:40]}”. A bank has {', '.join(VARIANTS)}.")
@@ -128,12 +131,14 @@ class Variants:
         ]
 
     def _has_prepared_twice(self, cluster: ClusterId, tx: TxRow) -> bool:
-        """Whether ``cluster`` has logged two prepares of ``tx``, of which one may be a late copy.
+        """Whether ``cluster`` has logged two prepares of ``tx``, so that one may be a delayed duplicate.
 
-        The coordinator's ``verdict`` on a late copy differs between participants, so no peer may pass it on.
+        The coordinator's answer about such a duplicate can differ from one participant to the next. So a
+        participant must not pass that answer on to the others.
 
-        A participant that is asked again after a no prepares the same attempt again. That is no late copy,
-        but links from earlier releases with ask-peers depend on its counting as one.
+        A participant that has voted no and is asked again also logs a second prepare, for the same attempt.
+        That is harmless, and the variant ``cooperative`` does not count it. ``ask-peers`` does, because links
+        from earlier releases depend on that.
         """
         values = [each.value for each in self._logs[cluster].chosen.values()]
         if COOPERATIVE not in self.on:
@@ -152,10 +157,12 @@ class Variants:
     # --- asking and answering ---
 
     def _list_participants(self, replica: Replica) -> None:
-        """Two leaders can give their attempts one number, and ask different clusters if an account has moved.
+        """Patch the replica's coordinator to record which clusters take part in each attempt.
 
-        A peer may abort only what it takes part in. So with cooperative, the first list holds, and no vote
-        counts for another.
+        Two leaders can give their attempts the same number, and yet ask different clusters if an account has
+        moved. With the variant ``cooperative``, a participant may abort an attempt, but only one that it
+        takes part in. So there the first list stays valid, and yes votes for an attempt with another list are
+        ignored.
         """
         coordinator, own = replica.coordinator, replica.ctx.cluster.id
         ask_for_votes, on_votes = coordinator._ask_for_votes, replica._leader_handlers[TxVote]
@@ -207,7 +214,10 @@ class Variants:
                 replica.groups.send(message.participant, TxPending(row.coordinator, [row], state.audit))
 
         def on_no_decision(message: TxPending) -> None:
-            """Wait-die must not take a peer's "don't know" for the coordinator's "not yet"."""
+            """Drop another participant's answer that it does not know the decision.
+
+            Wait-die would mistake it for the coordinator's answer that the transaction is still undecided.
+            """
             if not isinstance(message.rows[0], PeerRow):
                 on_pending(message)
 
@@ -215,7 +225,11 @@ class Variants:
         replica.participant.on_pending = on_no_decision  # type: ignore[method-assign]
 
     def _abort_when_asked(self, replica: Replica) -> None:
-        """A peer that has not voted yes logs an abort, and only then answers."""
+        """Patch a participant for cooperative termination.
+
+        If another participant asks it for the decision before it has voted yes, it logs an abort, and then
+        answers.
+        """
         participant, own = replica.participant, replica.ctx.cluster.id
         answer, on_decided = replica._leader_handlers[TxResolve], participant.on_decided
         on_decision = replica._leader_handlers[TxDecision]
@@ -246,7 +260,10 @@ class Variants:
             on_decision(message)
 
         def on_logged(result: PartDecided) -> None:
-            """The coordinator has sent no decision, so it gets no acknowledgement."""
+            """Once a decision is logged, answer the participants that have been waiting for it.
+
+            If the decision did not come from the coordinator, the coordinator gets no acknowledgement.
+            """
             on_decided(result)
             for row in result.acks:
                 if (attempt := _attempt(row, result.coordinator, row.attempt_slot)) in unbidden:
@@ -285,7 +302,10 @@ def _is_in_doubt(state: BankState, attempt: PeerRow) -> bool:
 
 
 def _covers(decided: PeerRow, attempt: PeerRow) -> bool:
-    """A decision also ends the earlier attempts of its coordinator."""
+    """Whether a decision on ``decided`` also ends ``attempt``.
+
+    It ends the same attempt, and all earlier attempts of the same coordinator.
+    """
     return decided.coordinator == attempt.coordinator and decided.attempt_slot >= attempt.attempt_slot
 
 
@@ -296,7 +316,10 @@ def is_between_peers(message: Message, source: ClusterId, target: ClusterId) -> 
 
 
 def _abort_on_restart(replica: Replica) -> None:
-    """A new leader counts as restarted. Its abort takes the usual way, so it is logged before it is sent."""
+    """Patch a coordinator to abort its undecided transactions whenever it restarts or has a new leader.
+
+    Like any decision, the abort is logged before it is sent.
+    """
     coordinator, adopt = replica.coordinator, replica.coordinator.adopt
 
     def adopt_and_abort() -> None:

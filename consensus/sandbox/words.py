@@ -55,5 +55,8 @@ def value_words(*values: bytes) -> str:
 
 
 def is_worth_naming(value: bytes) -> bool:
-    """Whether captions name this value. Of all housekeeping, only the no-op is part of textbook Paxos."""
+    """Whether captions should mention this slot value.
+
+    They skip housekeeping entries, except for the no-op, which is part of textbook Paxos.
+    """
     return not is_housekeeping(value) or deeds_of(value)[0].word == NO_OP.word

@@ -1,4 +1,7 @@
-"""A stepped cluster or a failed run as a *board*: the sandbox's scene, with its own moves and caption."""
+"""Draws a board: the picture, the offered moves and the caption of a cluster that is stepped by hand.
+
+A board can also show a simulated run that has failed. The picture has the form of the sandbox's scenes.
+"""
 
 import re
 from collections.abc import Mapping
@@ -38,7 +41,7 @@ _OPENINGS = {
 
 
 class Waiting(NamedTuple):
-    """A message on its link. ``id`` lasts as long as it waits; ``name`` stands for it in moves."""
+    """A message in transit. ``id`` identifies it in the picture, and ``name`` in moves (``1-2 Accept``)."""
 
     id: str
     name: str
@@ -60,10 +63,10 @@ def actor_of(move: str) -> NodeId | None:
 
 
 def conflict_of(view: View, topology: Topology, replicas: Replicas) -> Conflict | None:
-    """The slot that the view's violation names, and the nodes that disagree on it. None if it names none.
+    """Find the slot that a safety violation is about, and the nodes that hold conflicting values in it.
 
-    The slot's number is read from the violation's text. Its cluster is the one in which the last move
-    happened.
+    The slot's number is parsed from the violation's text, and its cluster is that of the last move. Returns
+    None if there is no violation, or if its text names no slot.
     """
     named = re.search(r"[Ss]lot (\d+)", view.reason) if view.end == "broken" and view.turns else None
     cluster = named and topology.cluster_by_node.get(actor_of(view.turns[-1].move) or 0)
@@ -81,9 +84,10 @@ def draw(
     waiting: list[Waiting],
     first_slot: Slot = 1,
 ) -> Board:
-    """Draw the board, as yet without accounts and caption.
+    """Draw the nodes, logs and messages of the board. The caller adds the accounts and the caption.
 
-    ``moves`` has the moves that each node offers. Slots below ``first_slot`` recede in the picture.
+    ``moves`` lists the moves that the visitor can make at each node. Slots below ``first_slot`` are drawn
+    less prominently.
     """
     conflict = conflict_of(view, topology, replicas)
     actor = actor_of(view.turns[-1].move if view.turns else view.run.next if view.run else "")
@@ -132,7 +136,10 @@ def _outcome(cluster: SteppedCluster, payment: Item) -> str | None:
 
 
 def lost_payment(cluster: SteppedCluster, conflict: Conflict | None) -> Item | None:
-    """The payment that its client saw committed, and that another value contradicts."""
+    """Find a payment in the conflicting slot that was reported to its client as committed.
+
+    Another node holds a different value in that slot, so the payment may be lost.
+    """
     for held in conflict.entries.values() if conflict else ():
         for entry in decode_batch(held.value).entries:
             for item in entry.items if isinstance(entry, Transact) else ():
@@ -234,7 +241,10 @@ def caption_of_turn(
 
 
 def caption_of_choice(before: Mapping[NodeId, Glance], after: Mapping[NodeId, Glance], node: NodeId) -> str:
-    """A sentence on the slots that the move of ``node`` has made chosen, if no node knows so; else empty."""
+    """A sentence on the slots that the last move, at ``node``, has got chosen without any node knowing it.
+
+    It is empty if there are no such slots.
+    """
     earlier = set[Slot]().union(*(each.truly_chosen for each in before.values()))
     known = set[Slot]().union(*(each.chosen for each in after.values()))
     slots = sorted(after[node].truly_chosen - earlier - known)

@@ -89,7 +89,10 @@ class Unchecked(Checker):
 
 
 class Film:
-    """Records the moves as a trace, one second apart. It passes itself to the tracer as the simulator."""
+    """Records the visitor's moves as a trace, in which the moves are one second apart.
+
+    :class:`Tracer` expects a simulator with a clock and nodes, so this object stands in for one.
+    """
 
     def __init__(self, topology: Topology, nodes: dict[NodeId, SimNode]) -> None:
         self.now_us = 0
@@ -340,7 +343,11 @@ class SteppedCluster(ManualCluster):
         return [*announce, f"retry {node}", f"restart {node}"]
 
     def _check(self, node: NodeId) -> None:
-        """Check that ``node`` agrees with all chosen values seen so far, and that no account has overpaid."""
+        """Raise :class:`BrokenError` if ``node`` has a conflicting chosen value, or has paid too much.
+
+        A value conflicts if any node has ever considered another one chosen in that slot. An account has paid
+        too much if it has lost more than its client asked to pay.
+        """
         replica = self.replica(node)
         for account, requested_total in self._requested_total_by_account().items():
             balance = replica.machine.state.accounts[account].balance

@@ -1,4 +1,4 @@
-"""The few words that fit on a cell, a message or a move of the board. :mod:`words` has the sentences."""
+"""The short labels of a board's log slots, messages and moves. :mod:`words` has the full sentences."""
 
 from typing import Final
 

@@ -138,7 +138,10 @@ def _available_moves(cluster: SteppedCluster, node_text: str) -> list[str]:
 
 
 def _first_slot(cluster: SteppedCluster) -> int:
-    """The first slot on the board. In a plain cluster, slot 1 only opens the client's session."""
+    """The first slot of interest to the visitor.
+
+    That is slot 2 in a plain :class:`SteppedCluster`, whose slot 1 only opens the client's session.
+    """
     return 2 if type(cluster) is SteppedCluster else 1
 
 

@@ -272,17 +272,17 @@ SOLUTIONS: Final = {
 
 
 class Hint(NamedTuple):
-    """Keep the first ``kept`` moves, and then make ``move``."""
+    """Advice to the visitor: undo all but the first ``kept`` moves, and then make ``move``."""
 
     kept: int
     move: str
 
 
 def hint_towards(solution: list[str], moves: list[str], wins: Callable[[list[str]], bool]) -> Hint:
-    """A hint that leads from the visitor's ``moves`` towards the ``solution``.
+    """Advise the visitor, who has made ``moves``, what to do next in order to solve a puzzle.
 
-    If adding the solution's missing moves wins, the hint is the first of them. Otherwise the hint goes back
-    to where the visitor left the solution.
+    If the moves of ``solution`` that are still missing would win from here, the hint is the first of them.
+    Otherwise it tells the visitor to go back to where ``moves`` began to differ from the solution.
     """
     missing = list(solution)
     for move in moves:

@@ -187,7 +187,11 @@ def participant_ends_it_by_the_clock(patch: Patch) -> None:
 
 
 def transfers_ignore_the_freeze(patch: Patch) -> None:
-    """Only the entries of migrations see which accounts are frozen. The flip still waits for their locks."""
+    """Let transfers use accounts that a migration has frozen.
+
+    The migration's own log entries still respect the freeze. The source also still waits until the accounts
+    are unlocked before it gives them up.
+    """
     original_apply, original_rebuild = MigrationRules.apply, MigrationState.rebuild_derived
     original_advance = Source._advance
 

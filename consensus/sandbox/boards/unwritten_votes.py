@@ -69,7 +69,10 @@ def _vote_yes(self: Participant, coordinator: ClusterId, tx: TxId, row: PrepareR
 
 
 def _postpone(self: Participant, decision: DecisionRow) -> bool:
-    """Keep a commit until its prepare record is logged. Returns False if the decision need not wait."""
+    """Hold back a commit decision that arrives before the participant has logged its prepare record.
+
+    Returns whether ``decision`` was held back.
+    """
     votes, tx = unwritten_votes(self), TxId(decision.session, decision.number)
     if tx not in votes:
         return False

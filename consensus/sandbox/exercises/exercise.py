@@ -50,9 +50,9 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
     homework: bool = False
 
     def request(self, moves: tuple[str, ...]) -> Request:
-        """The request that plays ``moves`` in this exercise. The moves must begin with its ``start``.
+        """Build the request that plays ``moves`` in this exercise. They must begin with its ``start``.
 
-        After the last move a bank runs on, but in One value no further message is delivered.
+        After the last move, a simulated bank runs on by itself. In the mode *One value*, the run stops there.
         """
         return Request(
             self.bank,
@@ -71,12 +71,15 @@ class Exercise(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
         )
 
     def published(self) -> Exercise:
-        """What students may see."""
+        """A copy for students, without the teacher's test answers. Homework also loses hints and solution."""
         shown = msgspec.structs.replace(self, must_pass=(), must_fail=())
         return msgspec.structs.replace(shown, hints=(), solution=()) if self.homework else shown
 
     def link_fields(self) -> dict[str, str]:
-        """The fields of a link that holds the exercise, without hints and solution, for any playground."""
+        """The fields of a link that defines the whole exercise, so that any playground can open it.
+
+        The hints and the solution are left out.
+        """
         words = {name: getattr(self, name) for name in (*SETUP, "title", "task")}
         lists = {name: ",".join(getattr(self, name)) for name in ("start", "allowed", "goal")}
         graph = {name: getattr(self, name) for name in GRAPH} | {"homework": "1" * self.homework}
@@ -88,7 +91,10 @@ def fragment_of(fields: dict[str, str]) -> str:
 
 
 def check(exercise: Exercise) -> None:
-    """Raises ``RefusedError``, whose text begins with the key that is wrong."""
+    """Check that a teacher's exercise is valid, and that its solution reaches its goal.
+
+    Raises ``RefusedError``, whose text begins with the faulty key of the file, such as ``goal:``.
+    """
     _check_words(exercise)
     _check_kind(exercise)
     if not exercise.goal:
@@ -114,7 +120,10 @@ def check(exercise: Exercise) -> None:
 
 
 def warnings_on(exercise: Exercise) -> list[str]:
-    """What may be unfair in an exercise that has passed the check."""
+    """Warnings for the teacher of a valid exercise that might fail a right answer.
+
+    The risk arises if the solution meets two conditions in the same beat, so that their order is accidental.
+    """
     beats = play(exercise.request(exercise.start + exercise.solution)).beats
     reached = [beat.reached for beat in beats if beat.reached is not None]
     return [

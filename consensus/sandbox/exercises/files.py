@@ -28,7 +28,7 @@ def exercises() -> list[Exercise]:
 
 
 def puzzles() -> list[Exercise]:
-    """An exercise for each rule of the bank, named after it: do the damage that the rule prevents."""
+    """One puzzle for each safety rule that can be switched off. Each has the name of its rule."""
     return [
         Exercise(
             name=name,
@@ -53,18 +53,19 @@ def _hints() -> dict[str, tuple[str, ...]]:
 
 
 def opening_of(puzzle: Exercise) -> tuple[str, ...]:
-    """The moves with which the puzzle's page opens: its ``start``, and perhaps a move to watch the disks.
+    """The moves that are already made when the puzzle's page opens.
 
-    That move is not part of ``start``, which must stay as it is in answers made with earlier releases.
+    These are the puzzle's ``start`` and, for a rule about disk writes, the move that makes those writes
+    visible. That move cannot be added to ``start``, or answers made with earlier releases would not match it.
     """
     return (*puzzle.start, WATCH) if puzzle.rule in SENT_EARLY else puzzle.start
 
 
 def _solution(rule: str) -> tuple[str, ...]:
-    """The moves that solve the puzzle of ``rule``.
+    """The moves that solve the puzzle of ``rule``, converted from the solution on a board.
 
-    While the disks are watched, a crash before a write is a move of its own, so ``deliver ... crash`` becomes
-    a delivery and a restart.
+    A board delivers a message and crashes its receiver in one move, ``deliver ... crash``. A puzzle shows the
+    moment before the disk write, so there this takes two moves: a delivery and a restart.
     """
     moves = [WATCH] if rule in SENT_EARLY else []
     for move in SOLUTIONS[rule]:

@@ -1,6 +1,7 @@
-"""Judges a student's pass of FM. Its moves are ``move A``, and in the end ``keep 3`` for the best prefix.
+"""Judges a pass of the Fiduccia-Mattheyses method (FM) that a student makes by hand.
 
-This chooses no move; only the planner's FM does that. It counts cuts and gains from their definitions.
+The student writes ``move A`` to move a vertex, and finally ``keep 3`` to name the best prefix. This module
+never picks a move itself, and computes cuts and gains from their definitions, apart from the partitioner.
 """
 
 import re
@@ -38,7 +39,11 @@ class Scene(msgspec.Struct, omit_defaults=True):
 
 
 class Pass(NamedTuple):
-    """The ``moved`` vertices, and how many of these moves are ``kept``. A ``mistake`` ends the pass."""
+    """The state of a student's pass of FM.
+
+    ``moved`` lists the vertices moved so far. ``kept`` is the length of the prefix that the student has
+    picked at the end. ``mistake`` describes a wrong step, which ends the pass.
+    """
 
     graph: SmallGraph
     moved: tuple[int, ...] = ()

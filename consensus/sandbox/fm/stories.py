@@ -19,12 +19,13 @@ class Graph(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Beat(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The step ``at`` of the planner's run on one of the story's graphs, with another sentence.
+    """One beat of a story: step number ``at`` of the partitioner's run, with ``say`` as its caption.
 
     Attributes:
-        show: what stands beside the graph, if not the step's own panels. ``nets`` hides the cut and the
-            gains, and ``open table`` the gains of the next move, so that a question may ask for them.
-        pick: the vertex whose gain is explained by its nets.
+        graph: the index of the story's graph that is partitioned.
+        show: which panel is shown beside the graph; empty for the usual ones. So that a question can ask for
+            them, ``nets`` hides the cut and the gains, and ``open table`` hides the gains of the next move.
+        pick: a vertex whose gain the page explains, net by net.
     """
 
     say: str

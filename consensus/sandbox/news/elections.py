@@ -1,4 +1,7 @@
-"""The news of phase 1: timers, ballots, promises and their reports, and what a new leader makes of them."""
+"""Finds the caption facts about elections (phase 1 of Paxos).
+
+They cover timeouts, ballots, promises, the values that promises report, and what a new leader proposes.
+"""
 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
@@ -107,7 +110,10 @@ def _who_reports_what(reports: Reports) -> list[Fact]:
 
 
 def _brief(reports: Reports) -> list[Fact]:
-    """Facts on all that the promises report if that takes few words, and otherwise on one slot only."""
+    """Caption facts on the accepted values that the promises report.
+
+    If these would make the caption too long, only one slot is described, and the others are just named.
+    """
     facts = _who_reports_what(reports)
     if len(reports) == 1 or len(facts) + len(reports) <= _REPORTS_MAX:
         return facts
@@ -153,7 +159,10 @@ def victories(moment: Moment) -> Iterator[News]:
 
 
 def _recovery(node: NodeId, proposed: dict[Slot, bytes], reports: Reports) -> list[Fact]:
-    """Why the new leader proposes these values. The last of them is its NEW-VIEW."""
+    """Caption facts on why a new leader proposes the values ``proposed``, given the promises' reports.
+
+    The value in the highest slot is the leader's NEW-VIEW.
+    """
     for slot in sorted(proposed.keys() & reports.keys()):
         best = max(reports[slot].values(), key=lambda entry: (entry.chosen, entry.ballot))
         ours = held({slot: proposed[slot]})

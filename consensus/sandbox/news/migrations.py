@@ -1,4 +1,4 @@
-"""What the entries of a migration do, and where the accounts are when nothing more happens."""
+"""Finds the caption facts about migrations: what their log entries do, and where the accounts end up."""
 
 from collections.abc import Iterator, Mapping
 from typing import Final
@@ -20,9 +20,10 @@ _AGAINST_THE_RULE: Final = {
 
 
 def results(bank: Bank, cluster: ClusterId, batches: Mapping[str, str]) -> Iterator[Fact]:
-    """Facts on the states that migrating batches have reached in ``cluster``.
+    """Caption facts on the steps that migrations have just made in ``cluster``, such as a freeze or a flip.
 
-    ``batches`` is the field of that name in the event ``paxos.applied``.
+    ``batches`` maps each migrating batch of accounts to its new state, as in the trace event
+    ``paxos.applied``.
     """
     rule = bank.watchman.rule if bank.watchman else ""
     for batch, state in batches.items():
@@ -34,7 +35,10 @@ def results(bank: Bank, cluster: ClusterId, batches: Mapping[str, str]) -> Itera
 
 
 def left_out(moment: Moment, node: NodeId, applied: Fields) -> Iterator[Fact]:
-    """Facts on the accounts that a freeze has left out, since it does not wait until an account is free."""
+    """Caption facts on the accounts that a migration wanted to freeze, but has skipped.
+
+    A migration does not wait for an account that is locked, or that another migration has taken.
+    """
     bank, cluster = moment.bank, moment.cluster(node)
     for entry in applied["batch"].entries:
         if isinstance(entry, entries.MovePrepare):
@@ -62,7 +66,7 @@ def _locks_after(moment: Moment, node: NodeId, slot: Slot) -> dict[AccountId, Tx
 
 
 def why_again(moment: Moment, node: NodeId, message: MoveInstall | MoveFlip | MoveRollback) -> str:
-    """The kind of fact that says why a source repeats its message."""
+    """Why the source cluster of a migration resends ``message``, as the key of a sentence template."""
     if any(asked == node and message.number in each.numbers for asked, each in moment.received(MoveResolve)):
         return "resends_asked"
     was_locked = moment.bank.confirmed.get((moment.bank.replica(node).acceptor.promised, message.number))
@@ -72,7 +76,10 @@ def why_again(moment: Moment, node: NodeId, message: MoveInstall | MoveFlip | Mo
 
 
 def whereabouts(bank: Bank) -> list[Fact]:
-    """Facts on where each account is that a migration has taken: frozen, with an owner, or unserved."""
+    """Caption facts on the state of each account that was part of a migration.
+
+    Such an account is still frozen, or has an owner, or is between two clusters and served by neither.
+    """
     alike: dict[Fact, list[int]] = {}
     for account, name in bank.shape.names.items():
         if stage_of(bank.ahead, bank.acceptances, account):

@@ -1,4 +1,4 @@
-"""The news of the client's requests: retries, refusals, and how a read is answered."""
+"""Finds the caption facts about the client's requests: retries, refusals, and how a read is answered."""
 
 from collections.abc import Iterator
 

@@ -62,7 +62,10 @@ def acceptances(moment: Moment) -> Iterator[News]:
 
 
 def early_messages(moment: Moment) -> Iterator[News]:
-    """News of messages that have left before their disk write, for a visitor who watches the disks."""
+    """News that a node has sent a message before the disk write that should precede it.
+
+    This needs a safety rule to be off, and a visitor who has chosen to see the disk writes.
+    """
     early = {
         node: message
         for node, message in moment.bank.sent_early.items()
@@ -89,14 +92,20 @@ def _who_accepts_what(moment: Moment, accepted: list[tuple[NodeId, Fields]], is_
 
 
 def _broken_promise(moment: Moment, node: NodeId, ballot: Ballot) -> list[Fact]:
-    """The fact that ``node`` has accepted ``ballot`` below its promise, as it can with a rule off."""
+    """The caption fact that ``node`` has accepted ``ballot`` although it had promised a higher one, if so.
+
+    That can happen only with a safety rule switched off.
+    """
     promised = moment.bank.replica(node).acceptor.promised
     had_promised = promised > ballot and not moment.events("paxos.ballot", node)
     return [fact("breaks_promise", node, ballot=promised)] if had_promised else []
 
 
 def _standing(moment: Moment, node: NodeId, ballot: Ballot, values: dict[Slot, bytes]) -> list[Fact]:
-    """Why acceptances have not made their values chosen: they are too few, or they were not needed."""
+    """Caption facts on why the acceptances of ``values`` in ``ballot`` have chosen nothing new.
+
+    Either no majority has accepted in this ballot yet, or the values were chosen in an earlier one.
+    """
     bank, cluster = moment.bank, moment.bank.topology.cluster_by_node[node]
     history, total = bank.acceptances[cluster.id], len(cluster.members)
     chosen = {slot: history.chosen[slot] for slot in values if slot in history.chosen}
@@ -143,9 +152,10 @@ def _replacements(moment: Moment) -> Iterator[News]:
 
 
 def choices(bank: Bank) -> list[Fact]:
-    """Facts on the slots that were chosen since the last beat, and that no node knows to be chosen.
+    """Caption facts on the slots that were chosen since the last beat, although no node knows that yet.
 
-    A slot that a node knows of is told as that node's news. A second value for a slot is always told here.
+    Once a node knows, :func:`learning` reports the slot instead. But if a second, different value is chosen
+    for a slot, that is always reported here.
     """
     unknown: dict[Cluster, dict[Slot, Choice]] = {}
     facts = []
@@ -165,7 +175,10 @@ def choices(bank: Bank) -> list[Fact]:
 
 
 def _choice(bank: Bank, cluster: Cluster, by_slot: dict[Slot, Choice]) -> Fact:
-    """The fact that these slots are chosen. It counts the acceptances only in a bank of one cluster."""
+    """The caption fact that the slots in ``by_slot`` are chosen.
+
+    Only in a bank of one cluster does it also say how many nodes have accepted, and in which ballot.
+    """
     brief = fact(
         "chosen_in", clusters=(cluster.id,), **held({slot: each.value for slot, each in by_slot.items()})
     )
@@ -176,7 +189,7 @@ def _choice(bank: Bank, cluster: Cluster, by_slot: dict[Slot, Choice]) -> Fact:
 
 
 def holdups(bank: Bank) -> list[Fact]:
-    """Gaps in a log, and the slots that a leader knows to be chosen but cannot apply yet."""
+    """Caption facts on gaps in a log, and on the chosen slots that a leader cannot apply because of a gap."""
     facts = []
     for cluster in bank.topology.clusters:
         if gaps := bank.acceptances[cluster.id].gaps():
@@ -247,7 +260,7 @@ def _how_it_knows(moment: Moment, node: NodeId, values: dict[Slot, bytes]) -> Fa
 def announcements(moment: Moment) -> Iterator[News]:
     """News that a leader announces a chosen slot to its followers.
 
-    A bank of several clusters has many rounds already, so its followers learn without a beat of their own.
+    In a bank of several clusters this gets no beat, since its many Paxos rounds already take enough beats.
     """
     for node, commit in moment.sent(paxos.Commit) if len(moment.bank.topology.clusters) == 1 else ():
         slot = commit.watermark
@@ -258,7 +271,11 @@ def announcements(moment: Moment) -> Iterator[News]:
 
 
 def misread_announcement(moment: Moment, slot: Slot) -> list[Fact]:
-    """Without the rule ``same-ballot``: the message on which a node has taken an older value as chosen."""
+    """The caption fact on the message that has made a follower wrongly consider ``slot`` chosen.
+
+    With the rule ``same-ballot`` off, a follower that hears that a slot is chosen trusts the value that it
+    has in that slot, even if that value is from an older ballot.
+    """
     for kind in (paxos.Commit, paxos.Accept, paxos.Heartbeat):
         for node, message in moment.received(kind):
             entry = moment.bank.replica(node).acceptor.log.get(slot)

@@ -1,4 +1,4 @@
-"""The news of what the log's entries are for: transfers, two-phase commit and migrations."""
+"""Finds the caption facts about what log entries do: transfers, two-phase commit and migrations."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -64,9 +64,10 @@ def proposal(moment: Moment, node: NodeId, slot: Slot, value: bytes) -> Fact:
 
 
 def _round_in_vain(moment: Moment, node: NodeId, entry: entries.PartPrepare, plain: Fact) -> Fact | None:
-    """The fact that a participant logs a prepare for accounts that are frozen or gone; else None.
+    """The caption fact that a participant logs a prepare for accounts that are frozen or have moved away.
 
-    It replaces the fact ``plain``, whose sentence would let the visitor expect a yes vote.
+    Such a prepare must fail, but the usual fact, ``plain``, would make the visitor expect a yes vote. Returns
+    None if no account is frozen or gone.
     """
     state = moment.bank.replica(node).machine.state
     asked = [account for row in entry.rows for account in row.legs[::2]]
@@ -86,7 +87,7 @@ def _is_own_abort(moment: Moment, node: NodeId, entry: entries.Entry) -> bool:
 
 
 def _purpose(entry: entries.Entry) -> str:
-    """The kind of fact that says why a leader proposes ``entry``; empty for housekeeping."""
+    """Why a leader proposes ``entry``, as the key of a sentence template; empty for housekeeping."""
     match entry:
         case entries.Transact():
             return "proposes_transfer"
@@ -106,9 +107,10 @@ def _purpose(entry: entries.Entry) -> str:
 
 
 def with_reason(moment: Moment, applied: Fact) -> list[Fact]:
-    """The fact ``applied``, with the reason why the record is logged if the cluster has only one node.
+    """Add to the caption fact ``applied`` why the record was logged, if its cluster has only one node.
 
-    Such a cluster has no beat for its proposal, which would otherwise give the reason.
+    In a larger cluster, the beat in which the record is proposed gives the reason. A single node has no such
+    beat.
     """
     deed, *others = (deed for value in applied.values for deed in deeds_of(value))
     (node,), txs = applied.nodes, (deed.tx,)
@@ -125,9 +127,9 @@ def with_reason(moment: Moment, applied: Fact) -> list[Fact]:
 
 
 def end_records(bank: Bank) -> list[Fact]:
-    """Facts on the end records that were chosen since the last beat.
+    """Caption facts on the end records of two-phase commit that were chosen since the last beat.
 
-    Nobody waits for an end record, so it has no beat of its own.
+    Nothing waits for an end record, so it is only mentioned in another beat's caption.
     """
     return _joined(
         [
@@ -140,7 +142,10 @@ def end_records(bank: Bank) -> list[Fact]:
 
 
 def effects(moment: Moment, node: NodeId) -> Iterator[Fact]:
-    """What the slots that ``node`` has applied do. What another node has applied before is no news."""
+    """Caption facts on the locks, outcomes and migration steps in the slots that ``node`` has just applied.
+
+    Slots that another node of the cluster has applied earlier are skipped, since they were described then.
+    """
     cluster = moment.cluster(node)
     for reporter, event in moment.noted("event"):
         fields = event.fields
@@ -158,18 +163,19 @@ def effects(moment: Moment, node: NodeId) -> Iterator[Fact]:
 
 
 def _asking_alone(moment: Moment, node: NodeId, letter: str) -> Iterator[Fact]:
-    """The fact that a coordinator of one node asks its participants to prepare the request ``letter``.
+    """The caption fact that a coordinator asks its participants to prepare the request named ``letter``.
 
-    A larger cluster tells this in the beat of its proposal, but a cluster of one node has no such beat.
+    It is yielded only for a cluster of one node. For a larger cluster, the beat in which the prepare record
+    is proposed says so, but a single node has no such beat.
     """
     if moment.size(node) == 1 and (asked := _addressed(moment, node, txn.TxPrepare, letter)):
         yield fact("asks_too", node, txs=(letter,), clusters=asked)
 
 
 def _outcome(moment: Moment, node: NodeId, fields: Fields) -> Iterator[Fact]:
-    """Facts on a commit or abort that ``node`` has applied: the locks it frees, and whom the node tells.
+    """Caption facts on a commit or abort that ``node`` has applied, the locks it frees, and who is told.
 
-    A participant ends only its part of one attempt. The coordinator's decision is the outcome.
+    At the coordinator, they state the transaction's outcome. At a participant, they speak only of its part.
     """
     request, cluster, tx = moment.request(fields["tx"]), moment.cluster(node), parse_tx_id(fields["tx"])
     about: dict[str, Any] = {"txs": (request.letter,), "clusters": (cluster,)}
@@ -290,7 +296,7 @@ def _reminder(moment: Moment, node: NodeId, message: Message, row: Any, is_takeo
 
 
 def recovery(moment: Moment, node: NodeId) -> list[Fact]:
-    """What a cluster of one node makes of its records when it restarts."""
+    """Caption facts on how a restarted one-node cluster resumes unfinished transactions and migrations."""
     facts = [each for each in effects(moment, node) if each.kind == "aborts_on_restart"]
     for kind in (txn.TxDecision, txn.TxPrepare):
         for _, message in moment.sent(kind):
@@ -312,7 +318,10 @@ def _between_peers(moment: Moment, kind: type[Message]) -> list[Any]:
 
 
 def peers(moment: Moment) -> Iterator[News]:
-    """The questions and answers between participants, in the variants that have them."""
+    """News of participants that ask each other for a transaction's decision, and of their answers.
+
+    Only the textbook variants of two-phase commit send such messages (``variants.py``).
+    """
     kinds: dict[type[Message], str] = {
         txn.TxResolve: "asks_peers",
         txn.TxDecision: "passes_on",
@@ -331,7 +340,7 @@ def peers(moment: Moment) -> Iterator[News]:
 
 
 def _joined(facts: list[Fact]) -> list[Fact]:
-    """One sentence for the requests of which the same is true."""
+    """Merge the facts that differ only in their transactions, so that each group makes one sentence."""
     alike: dict[Fact, tuple[str, ...]] = {}
     for each in facts:
         rest = each._replace(txs=())

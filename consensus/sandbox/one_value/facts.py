@@ -1,4 +1,8 @@
-"""What a beat says. Its events become facts, which tests compare with the nodes, and those sentences."""
+"""The captions of the mode *One value*.
+
+The events of a beat are turned into facts, and each fact into a sentence. Tests check the facts against the
+nodes.
+"""
 
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
@@ -62,7 +66,7 @@ SENTENCES: Final = {
 
 
 class Fact(NamedTuple):
-    """``kind`` is a key of :data:`SENTENCES`, and ``nodes`` are those of whom it is true."""
+    """What one sentence of a caption claims about ``nodes``. ``kind`` selects one of :data:`SENTENCES`."""
 
     kind: str
     nodes: tuple[NodeId, ...] = ()
@@ -95,7 +99,7 @@ def sentence_of(fact: Fact, world: World) -> str:
 
 
 def facts_since(world: World, first: int) -> list[Fact]:
-    """The facts of the events from the index ``first`` on. Those that differ only in their nodes are one."""
+    """The caption facts for ``world.events[first:]``. Facts that differ only in their nodes are merged."""
     merged: dict[tuple[Fact, NodeId], list[NodeId]] = {}
     for fact in _Beat(world, first).facts():
         key = (fact._replace(nodes=()), fact.nodes[0] if fact.kind == "hears" else 0)
@@ -187,7 +191,7 @@ class _Beat:
                     yield Fact("needs", (node,), ballot, number=len(world.promises(ballot)))
 
     def _reason(self, promises: list[Event]) -> str:
-        """Why a proposer takes its value."""
+        """Why a proposer picks its value after these ``promises``, as the key of a sentence template."""
         votes = {event.vote for event in promises if event.vote}
         if not votes:
             return "free"

@@ -1,8 +1,11 @@
-"""A node of single-decree Paxos: the bank's ``Paxos``, which only ever proposes for slot 1.
+"""A node of single-decree Paxos, made from the bank's ``Paxos`` class by using only slot 1.
 
-It differs in three things. It campaigns when it is told to, without a pre-vote. Having won, it proposes one
-value in place of NEW-VIEW. And what it has learned stays out of its log, as Lamport keeps the learner apart
-from the acceptor, so that a later proposer finds a chosen value only by the rule of the highest ballot.
+It differs from a node of the bank in three ways:
+
+* It starts a ballot when it is told to, without a pre-vote.
+* With a majority of promises, it proposes one value instead of a NEW-VIEW.
+* It does not store in its log that a value is chosen, since Lamport separates the learner from the acceptor.
+  So a later proposer finds a chosen value only by taking the reported value with the highest ballot.
 """
 
 from typing import Final, NamedTuple
@@ -26,7 +29,7 @@ class Vote(NamedTuple):
 
 
 class _NoBank:
-    """The ``Host`` of a log that is never applied."""
+    """A stand-in for the replica that ``Paxos`` calls back. It does nothing, as no log is applied here."""
 
     checkpoint = applied = 0
     is_receiving_state = False
@@ -91,7 +94,7 @@ class Member(Paxos):
 
     @property
     def waits_in(self) -> Ballot | None:
-        """The ballot for which it collects promises or acceptances."""
+        """The ballot for which this node collects promises or acceptances, if any."""
         return self.leader.ballot if self.leader and self.leader.in_flight else self.asks_in
 
     def want(self, value: str, prepares: bool = True) -> Ballot:
@@ -122,7 +125,10 @@ class Member(Paxos):
             self.step_down()
 
     def _advance_watermark(self, leader: Leader) -> None:
-        """The proposer is the distinguished learner, which tells the others (Paxos Made Simple, 2.3)."""
+        """When a majority has accepted, learn the value and send it to all other nodes.
+
+        So the proposer acts as the distinguished learner (Paxos Made Simple, 2.3).
+        """
         entry = self.log.get(SLOT)
         if entry and entry.chosen:
             entry.chosen = False
@@ -137,10 +143,10 @@ class Member(Paxos):
 
 
 class Proposer(Member):
-    """A proposer and learner that is no acceptor.
+    """A node that proposes and learns, but is not an acceptor.
 
-    ``Paxos`` always counts its own promise and acceptance. Here they are blanks: they report nothing, and the
-    quorum is larger by one.
+    The ``Paxos`` class always counts a node's own promise and acceptance. To cancel that out, this node needs
+    one more vote for a quorum, and its own promise never reports a value.
     """
 
     def __init__(self, ctx: Context, last_round: int) -> None:

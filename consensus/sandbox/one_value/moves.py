@@ -1,4 +1,4 @@
-"""What the visitor does, and what *Play* does. docs/howto/one-value.md lists the moves."""
+"""The moves of the mode *One value*, and what its Play button does. docs/howto/one-value.md lists them."""
 
 import re
 from typing import Final
@@ -50,9 +50,10 @@ def make(world: World, move: str) -> str:
 
 
 def offered(world: World) -> list[Flight]:
-    """The messages that *Play* delivers next.
+    """The messages that the Play button would deliver next. They all have the same type and ballot.
 
-    They belong to the latest attempt or, if that has nothing to deliver, to the newest attempt that has.
+    The ballot of the most recent event is preferred. If it has nothing to deliver, the highest round is
+    taken.
     """
     attempts = [
         event.ballot for event in world.events if event.ballot != BALLOT_NONE and event.kind != "quit"
@@ -69,7 +70,7 @@ def offered(world: World) -> list[Flight]:
 
 
 def play_on(world: World) -> None:
-    """One beat of *Play*: all that is offered arrives, and is answered."""
+    """Advance by one beat, as the Play button does: deliver the next messages, and then their answers."""
     _answer(world, [answer for flight in offered(world) for answer in _arrive(world, flight)], "")
 
 
@@ -109,9 +110,10 @@ def _crash(world: World, verb: str, node: NodeId) -> str:
 
 
 def _reach(world: World, sender: NodeId, kind: str, receivers: list[NodeId], fate: str) -> None:
-    """Deliver the sender's message of this ``kind`` to ``receivers``; ``fate`` applies to their answers.
+    """Deliver the sender's message of this ``kind`` to ``receivers``.
 
-    The sender may be among the receivers, and is skipped, because it needs no message from itself.
+    ``fate`` says whether their answers are delivered, lost or left in transit. If the sender is among the
+    receivers, it is skipped, because it needs no message from itself.
     """
     answers = []
     for receiver in receivers:

@@ -1,9 +1,10 @@
-"""Which values may still be chosen, while every rule is on.
+"""Computes which values may still be chosen in single-decree Paxos, provided that every safety rule is on.
 
-A value can be chosen just if a new, highest ballot can come to propose it: as its own value, if a majority
-has accepted nothing, or as the highest report of some majority. An acceptance that helps a value need not
-exist yet. An Accept may be under way, and a proposer that still collects promises may come to send one. No
-other acceptance ever has to happen, and a node that is down may restart.
+A value can be chosen exactly if a new, highest ballot could propose it. Such a ballot is free to propose any
+value if a majority has accepted nothing. Otherwise it must propose the highest report of some majority.
+
+Acceptances that may still happen count too: an Accept may be in transit, and a proposer that is collecting
+promises may yet send one. None of them has to happen, and a node that is down may restart.
 """
 
 from collections.abc import Iterable, Iterator
@@ -19,7 +20,7 @@ type _Reports = dict[NodeId, set[Vote]]
 
 
 def may_be_chosen(world: World, values: Iterable[str]) -> list[str]:
-    """Those of ``values`` that some continuation gets chosen, or leaves chosen."""
+    """Those of ``values`` that are chosen already, or that some further moves could get chosen."""
     members = world.members
     votes = {node: {members[node].vote or _NOTHING} for node in world.acceptors}
 
@@ -53,7 +54,11 @@ def _further_reports(world: World, ballot: Ballot, votes: _Reports) -> _Reports:
 
 
 def _highest(counted: _Reports, further: _Reports, quorum: int) -> Iterator[Vote]:
-    """The reports that can be the highest of a quorum that includes all of ``counted``."""
+    """Yield each accepted value that could have the highest ballot in a quorum of promises.
+
+    Both arguments map acceptors to what their promises may report. The quorum must include all acceptors in
+    ``counted``, whose promises have arrived, and may include any in ``further``.
+    """
     reports = counted | further
     for vote in set().union(*reports.values()):
         below = {node for node, its in reports.items() if min(its).ballot <= vote.ballot}

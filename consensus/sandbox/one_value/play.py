@@ -1,4 +1,8 @@
-"""From moves to beats. A number lets that many beats of *Play* pass, and so does the end of the moves."""
+"""Plays the visitor's moves in the mode *One value*, and yields the beats.
+
+A number among the moves lets that many beats pass, as the Play button would. Beats also pass after the last
+move.
+"""
 
 import re
 from collections.abc import Generator, Sequence
@@ -18,7 +22,7 @@ OPENING_APART: Final = "The acceptors must choose one value. Click a proposer to
 
 
 class Step(NamedTuple):
-    """A beat. ``world`` is not a copy: it changes as soon as the next step is asked for."""
+    """One beat, with the state after it. ``world`` is not a copy, so it changes with the next step."""
 
     world: World
     facts: list[Fact]

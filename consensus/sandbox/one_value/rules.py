@@ -37,7 +37,7 @@ _AS_IN_THE_BANK: Final = ("promise", "earlier-values", "highest-ballot")
 
 
 def rules_in(text: str) -> frozenset[str]:
-    """The rules of a link, which has commas between them."""
+    """Parse the comma-separated names of the rules that a link switches off. Raises ``RefusedError``."""
     names = frozenset(text.split(",")) if text else frozenset()
     if unknown := sorted(names - RULES.keys()):
         raise RefusedError(f"One value has no rule “{unknown[0][:40]}”. It has {', '.join(RULES)}.")

@@ -1,4 +1,4 @@
-"""The nodes, their disks, the messages under way, and the events so far, of which the picture is drawn."""
+"""The state of the mode *One value*: nodes, disks, messages in transit, and the events so far."""
 
 from typing import Final, Literal, NamedTuple
 
@@ -37,13 +37,15 @@ type EventKind = Literal[
 
 
 class Event(msgspec.Struct, omit_defaults=True):
-    """What has happened at ``node``, in the attempt ``ballot``.
+    """Something that has happened at ``node`` and concerns ``ballot``, such as a promise or an acceptance.
 
     Attributes:
-        message: the kind of the message that has arrived, was lost, or was not there to be delivered.
-        sender: of that message. ``cause`` is the index of the event that has sent it.
-        promised: the node's promise before the event. Likewise ``vote``, which a promise reports.
-        basis: the indexes of the promises on which a proposal rests, or of the acceptances that choose.
+        message: the type of the message that has arrived, was lost, or was not there to be delivered.
+        sender: the node that has sent that message.
+        cause: the index of the event in which that message was sent.
+        promised: the ballot that the node had promised before the event.
+        vote: what the node had accepted before the event. A promise reports it.
+        basis: the indexes of earlier events: a proposal's promises, or the acceptances that chose a value.
         damage: in a few words, what a crash or a restart has done because a rule is off.
     """
 
@@ -62,7 +64,11 @@ class Event(msgspec.Struct, omit_defaults=True):
 
 
 class Flight(NamedTuple):
-    """A message under way. ``ballot`` is that of its attempt, also for a Nack, which names a higher one."""
+    """A message in transit.
+
+    ``ballot`` is the ballot that the message is about. For a Nack, it is the rejected one, not the higher
+    one.
+    """
 
     sender: NodeId
     receiver: NodeId
@@ -76,7 +82,7 @@ class Flight(NamedTuple):
 
 
 class Disk(msgspec.Struct):
-    """A proposer keeps ``last_round``, so that no ballot is used twice."""
+    """The state of a node that survives a crash. ``last_round`` keeps a proposer from reusing a ballot."""
 
     promised: Ballot = BALLOT_NONE
     vote: Vote | None = None
@@ -84,9 +90,11 @@ class Disk(msgspec.Struct):
 
 
 class World:
-    """Use it inside ``rules.switched_off(off)``. A write to a disk takes no time.
+    """A run of single-decree Paxos: its nodes, their disks, the messages in transit and the events so far.
 
-    The first ``size`` nodes are acceptors. They also propose, unless separate ``proposers`` follow them.
+    Nodes 1 to ``size`` are acceptors. If ``proposers`` is nonzero, that many further nodes propose; otherwise
+    the acceptors do. Disk writes take no time. ``off`` names the rules that are off, and the object must be
+    used inside ``rules.switched_off(off)``.
     """
 
     def __init__(self, size: int, off: frozenset[str] = frozenset(), proposers: int = 0) -> None:
@@ -109,7 +117,7 @@ class World:
 
     @property
     def decided(self) -> dict[NodeId, str]:
-        """The first value that each node has acted on. A crash cannot take that back."""
+        """The first value that each node has learned or decided on, even if the node has crashed since."""
         return {each.node: each.value for each in reversed(self.events) if each.kind in ("decide", "learn")}
 
     @property
@@ -227,7 +235,10 @@ class World:
         )
 
     def _settle(self, node: NodeId, event: Event) -> None:
-        """Note ``event`` and what the node has gone on to do, and put its messages on their way."""
+        """Finish a step of ``node``: sync its disk, record ``event``, and queue the messages that it sends.
+
+        If the node has gone on to propose or to learn a value, that is recorded as a further event.
+        """
         self._sync(node)
         cause = self._note(event)
         ctx, ballot = self.members[node].ctx, event.ballot
@@ -246,7 +257,11 @@ class World:
                 self.flights += [Flight(node, to, send.message, ballot, cause) for to in receivers]
 
     def _sync(self, node: NodeId) -> None:
-        """A node counts its own promise or acceptance once it is on disk, and may then write again."""
+        """Write the node's promise and acceptance to its disk, and tell the node so.
+
+        The node then counts its own vote, which may cause another write. So this repeats until none is
+        pending.
+        """
         member, disk = self.members[node], self.disks[node]
         ctx = member.ctx
         while ctx.out.persist:
@@ -256,7 +271,7 @@ class World:
             member.on_persisted()
 
     def _note(self, event: Event) -> int:
-        """Returns the event's index."""
+        """Record ``event``, and return its index. If it gets a value chosen, record that as well."""
         index = len(self.events)
         self.events.append(event)
         if event.kind in ("propose", "accept") and event.node in self.acceptors:

@@ -2,9 +2,9 @@
 
 
 class Hints:
-    """Where each account has been, and which of those places the client has heard of.
+    """The clusters that have owned each account, and which of them the client believes to be the owner now.
 
-    Here the news of a move reaches every cluster at once, so each can give the newest hints.
+    As a simplification, all clusters learn of a migration at once, so any of them can give the newest hint.
     """
 
     def __init__(self, owners: dict[int, int]) -> None:
@@ -25,13 +25,19 @@ class Hints:
             self.homes[account].append(cluster)
 
     def hear(self, account: int, epoch: int) -> bool:
-        """The higher epoch wins. Returns whether the client has taken the hint."""
+        """Tell the client who owned ``account`` in ``epoch``. Returns whether it has taken the hint.
+
+        The client ignores a hint unless its epoch is higher than that of the hint which it already has.
+        """
         is_news = epoch > self.heard[account]
         if is_news:
             self.heard[account] = epoch
         return is_news
 
     def hear_all(self) -> None:
-        """Give the client the newest hint on every account. A real refusal also has hints on others."""
+        """Tell the client the current owner of every account.
+
+        This models a refusal in the real bank, which also carries hints on accounts that were not asked for.
+        """
         for account in self.homes:
             self.hear(account, self.epoch(account))

@@ -33,7 +33,7 @@ def steps(traffic: str, moves: Sequence[str]) -> Iterator[tuple[str, SmallMap]]:
 
 
 def figures_of(state: SmallMap) -> dict[str, int]:
-    """What the picture shows. A story's caption names them as in ``{across}``."""
+    """The numbers that the picture shows, by name. A story's caption can insert them, as in ``{across}``."""
     figures = {
         "accounts": len(ACCOUNTS),
         "transfers": len(state.transfers),
@@ -84,7 +84,7 @@ def caption_of(state: SmallMap) -> str:
 
 
 def _why_uneven(state: SmallMap) -> str:
-    """Why the planner has left a cluster hot or empty, if it has."""
+    """A sentence on why the redistribution planner has left a cluster overloaded or empty; else ""."""
     empty = [cluster for cluster, size in enumerate(state.sizes, 1) if not size]
     if empty and not state.moved:
         return (

@@ -1,4 +1,4 @@
-"""A map that is small enough to count by eye. Accounts and clusters are numbered from 1."""
+"""The state of the sharding demo: which cluster owns each of twelve accounts. Both are numbered from 1."""
 
 import re
 from itertools import combinations, pairwise, takewhile
@@ -36,7 +36,7 @@ TRAFFIC: Final = {
 
 
 class Lookup(NamedTuple):
-    """The client has asked ``cluster`` for ``account``. A former owner refuses, and gives a ``hint``."""
+    """The client's request to ``cluster`` for ``account``. If the account has left, ``hint`` says where."""
 
     account: int
     cluster: int
@@ -82,7 +82,7 @@ class SmallMap:
 
     @property
     def loads(self) -> list[int]:
-        """The accesses to each cluster: a transfer is one to each of its accounts."""
+        """The number of account accesses in each cluster. A transfer accesses both of its accounts."""
         return self._by_cluster([self.owners[account] for pair in self.transfers for account in pair])
 
     @property
@@ -98,7 +98,7 @@ class SmallMap:
         return placements.ring_of(self.clusters, SEED, RING_POINTS)
 
     def make(self, move: str) -> None:
-        """Raises ``RefusedError`` if the move is impossible."""
+        """Apply a visitor's move, such as ``place ring``. Raises ``RefusedError`` if it is impossible."""
         verb, *words = move.split() or [""]
         if self.lookup and self.lookup.hint:
             self._correct(self.lookup.account, self.lookup.hint)
@@ -144,7 +144,10 @@ class SmallMap:
         return [clusters.count(cluster) for cluster in range(1, self.clusters + 1)]
 
     def _place(self, placement: str) -> None:
-        """Switch to ``placement``. A directory leaves the accounts in place; hints begin with ranges."""
+        """Switch to another scheme of placing accounts.
+
+        With "directory", the accounts stay where they are. With "hints", they start out in contiguous ranges.
+        """
         self.placement, self.hints = placement, None
         if placement == "hints":
             self.owners = self._by_rule("ranges")
@@ -178,7 +181,10 @@ class SmallMap:
         self.owners = self.owners | targets
 
     def _split(self, first: int, cluster: int) -> None:
-        """The rest of the range, from ``first`` on, goes to ``cluster``, which may be a new one."""
+        """Split the range that holds account ``first``, and give the part from ``first`` on to ``cluster``.
+
+        That cluster may be a new one.
+        """
         owner = self.owners[first]
         if self.placement != "ranges":
             raise RefusedError("Only a range can be split, and this placement has none.")
@@ -191,7 +197,10 @@ class SmallMap:
         self.clusters = max(self.clusters, cluster)
 
     def _remove(self) -> None:
-        """Each account of the last cluster goes to the one with the fewest. The client gets a new copy."""
+        """Remove the last cluster, and move each of its accounts to the cluster with the fewest accounts.
+
+        The client is told all the new owners.
+        """
         for account in [account for account in ACCOUNTS if self.owners[account] == self.clusters]:
             sizes = self.sizes[:-1]
             self._move({account: sizes.index(min(sizes)) + 1})
@@ -208,7 +217,7 @@ class SmallMap:
             self.lookup = Lookup(account, cluster, owner if self.hints else self._forwards[account, cluster])
 
     def _correct(self, account: int, cluster: int) -> None:
-        """The client learns from a refusal."""
+        """Update the client's shard map after a refusal, which has said that ``cluster`` owns ``account``."""
         if self.hints:
             self.hints.hear_all()
         self.copy = self.hints.client_map if self.hints else self.copy | {account: cluster}
