@@ -84,7 +84,7 @@ class BreadthFirstSearch[State: Hashable](ABC):
         """Check a new state, to which a step of ``node`` has led."""
 
     def _key(self, state: State) -> Hashable:
-        """What is kept of each state that was seen."""
+        """The key under which ``state`` is remembered as visited. States with equal keys count as one."""
         return state
 
     def run(self) -> Found:

@@ -13,7 +13,7 @@ from consensus.protocol.types import Ballot, NodeId, Slot
 
 
 class Choice(NamedTuple):
-    """``by`` are the nodes that have accepted ``value`` in ``ballot``, also after it was chosen."""
+    """A slot's chosen ``value``. ``by`` has all nodes that have accepted it in ``ballot``, even late ones."""
 
     ballot: Ballot
     value: bytes
@@ -48,7 +48,7 @@ class Acceptances:
         return self._nodes[slot, ballot, value]
 
     def values_chosen(self, slot: Slot) -> set[bytes]:
-        """More than one only if a safety rule is switched off."""
+        """The values that are chosen for ``slot``. There can be several only if a safety rule is off."""
         return {
             value
             for (its_slot, _, value), nodes in self._nodes.items()

@@ -265,10 +265,14 @@ def _check_unknown(accounts: tuple[AccountId, ...], last_acknowledged: AccountId
 
 
 class Transaction(msgspec.Struct):
-    """An open transaction. ``again_us``, if nonzero, is the time of a resend before the usual timeout.
+    """A transaction that the simulated client has sent, and whose outcome it still awaits.
 
-    ``resolving``: the client asks for the final outcome instead of submitting it. If it is a ``bulk``,
-    ``item`` has no legs, and ``place`` never changes. ``has_strayed``: it may have run in another place.
+    Attributes:
+        item: the transaction. For a ``bulk``, it has no legs.
+        place: the cluster to which it is sent. For a ``bulk``, that never changes.
+        resolving: whether the client now asks for the final outcome, instead of submitting it again.
+        again_us: if nonzero, the time of a resend before the usual timeout.
+        has_strayed: whether it may have run in another cluster than ``place``.
     """
 
     item: Item

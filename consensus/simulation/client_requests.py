@@ -88,9 +88,9 @@ class ClientRequests:
         return Item(number, (sender, -amount, receiver, amount))
 
     def generate_zero_transfer(self, number: int, now_us: int) -> Item:
-        """Generate a transaction whose amounts are all 0.
+        """Generate a zero transfer: a transaction whose amounts are all 0.
 
-        As an edge case, a few keep their amounts, which a session of zero transfers must not pay.
+        A few keep nonzero amounts, to check that the bank pays nothing in a session meant for zero transfers.
         """
         item = self.generate_transaction(number, now_us)
         if self._rng.chance(self._habits.odd / 2):
@@ -101,9 +101,11 @@ class ClientRequests:
     def generate_for_newcomers(
         self, number: int, now_us: int, last_initial: AccountId, last: AccountId
     ) -> Item:
-        """An opening, or a payment with one of the ids around ``last``, or else any transaction.
+        """Generate a transaction for a run in which accounts are opened. ``last`` is the highest known id.
 
-        No payer is unknown before the first opening, since such a transaction needs counted refusals.
+        The result is an opening, a payment to or from a new account (which may not exist yet), or any
+        ordinary transaction. Before the first opening, the payer always exists. Otherwise a safe retry would
+        need the real client's counting of refusals (docs/protocol/openings.md).
         """
         rng = self._rng
         if rng.chance(self._habits.openings):
@@ -146,7 +148,11 @@ class ClientRequests:
         return Item(number, tuple(flat_legs), conditions, first_attempt_us)
 
     def generate_transfers(self, anywhere: bool = False) -> list[tuple[AccountId, AccountId, int]]:
-        """Transfers for bulks, from the home cluster to one cluster or to any. Some name no account."""
+        """Generate the (sender, receiver, amount) rows of a bulk. A few name a receiver that does not exist.
+
+        The senders are in the client's home cluster. The receivers share one cluster, unless ``anywhere`` is
+        set.
+        """
         rng, habits = self._rng, self._habits
         crosses = self._other_clusters and rng.chance(habits.cross)
         to = rng.pick(self._other_clusters) if crosses else self._home_cluster

@@ -24,7 +24,10 @@ LAZY_SHARE: Final = 0.7
 
 
 class Weather(msgspec.Struct, frozen=True):
-    """The storms of a run (``storms.py``). Each has up to ``strikes_max`` of the ``strikes``."""
+    """The settings for a run's storms, which are bursts of faults (``storms.py``).
+
+    Each storm injects up to ``strikes_max`` faults, of the kinds in ``strikes``.
+    """
 
     strikes: tuple[str, ...]
     strikes_max: int

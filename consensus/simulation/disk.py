@@ -103,7 +103,10 @@ class Disk:
         return Recovered(INCARNATION, bootstrap, journal.tracked.learner, rows, journal.records), journal.loss
 
     def peek(self, has_checkpoint: bool = True) -> Recovered:
-        """What a start would find after a power cut, perhaps without the checkpoint. Nothing changes."""
+        """What the node would recover if the power failed now, without changing the disk.
+
+        If ``has_checkpoint`` is false, the checkpoint is treated as lost.
+        """
         files = MemoryFiles()
         files.content = {path: bytearray(data) for path, data in self._files.content.items()}
         rows, slot = (self._read_checkpoint(), self.checkpoint_slot) if has_checkpoint else ([], 0)
@@ -332,7 +335,11 @@ class Disk:
         return bool(rows)
 
     def spoil_journal_file(self) -> bool:
-        """Flip a bit in the file ``first``, cut a file short, or zero a sector of a closed segment."""
+        """Damage a random file of the journal. Returns False if there is none.
+
+        A file is cut short, an old segment has a sector zeroed, or a file that is no segment has a bit
+        flipped.
+        """
         paths = [path for path, data in sorted(self._files.content.items()) if data]
         if not paths:
             return False

@@ -296,7 +296,7 @@ class Checker(ReplyChecker):
         return self._watched[node].marked
 
     def check_lost_votes(self, node: NodeId, log: Log) -> None:
-        """A rebuilt node's disk must again have an entry in every slot that was chosen with its vote."""
+        """Check that a node that votes again after a data loss has every slot that it helped to choose."""
         for slot, ballot in self._chosen_in_ballot.items():
             if slot > log.truncated and log.get(slot) is None and node in self._acceptors[slot][ballot]:
                 raise Violation("disk", f"n{node} votes again, but a power cut would leave it no slot {slot}")
@@ -461,7 +461,10 @@ class Checker(ReplyChecker):
                 raise Violation("leader completeness", f"n{node} leads {ballot} without chosen slot {slot}")
 
     def _check_rebuilt(self, node: NodeId, replica: Replica) -> None:
-        """A rebuilt node must keep its earlier promises, except to a candidate that also lost its disk."""
+        """Check that a node which has lost its disk and caught up has not lowered its earlier promise.
+
+        A promise to a candidate that has also lost its disk is exempt.
+        """
         observed = self._watched[node]
         observed.damaged = False
         self.rebuilt += 1
@@ -526,9 +529,11 @@ class Checker(ReplyChecker):
 
 
 def _check_waiters(node: NodeId, replica: Replica) -> None:
-    """When a leader goes to sleep, each waiter is behind a lock, a claim or an older waiter.
+    """Check that an idle leader has no transaction waiting for accounts that it could have.
 
-    That waiter may be in another cluster. For a turn, a bulk in flight counts as a claim.
+    Each waiting transaction must need an account that is locked, claimed by a proposal, or wanted by an older
+    waiting transaction, possibly one in another cluster. A request for a turn may also wait for a bulk in
+    flight.
     """
     has_bulk_in_flight = replica.scheduler.bulk_slot > replica.applied
     locks, taken = replica.machine.state.cross.locks, set(replica.scheduler.claims)

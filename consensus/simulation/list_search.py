@@ -1,12 +1,13 @@
-"""Exhaustive search of how changes of the list meet a reset, by the real rules of seals and lists.
+"""Exhaustive search of a reset that races with adding or retiring a cluster, using the real rules.
 
-A cluster that serves may decide a change, and each of its nodes may apply that at any later time. A command
-*acts* on a change that counts: it begins the added cluster, or lets the retired one be switched off. Any step
-may be the last of a command or of a node, one node may lose its disk, and the reset has the first file.
+A running cluster may decide a change to the list of clusters, and each of its nodes may apply it at any later
+time. Once the change counts, an operator's command *acts* on it: it starts the added cluster, or lets the
+retired one be switched off. A command or a node may stop for good after any step, and one node may lose its
+disk. The reset is run with the original topology file.
 
 Invariants of every state:
 
-* the reset's list has every change on which a command has acted;
+* the reset's list of clusters has every change on which a command has acted;
 * after the reset, every node has the reset's list;
 * an added node does not begin as a voter twice.
 
@@ -46,7 +47,7 @@ _EMPTY: Final = Standing(0, votes=False)
 class Scope(NamedTuple):
     """The bounds of a search over two clusters, whose numbers of nodes are ``sizes``.
 
-    ``inits`` is how many seals may be drawn to add the second cluster. With 0, it is there from the start.
+    ``inits`` is how many commands may try to add the second cluster. With 0, it is there from the start.
     """
 
     sizes: tuple[int, int]
@@ -138,9 +139,10 @@ class ListSearch(BreadthFirstSearch[State]):
     # --- commands and logs -------------------------------------------------------------------
 
     def _draws_a_seal_to_join(self, state: State) -> Iterator[State]:
-        """A command makes a seal that adds the second cluster.
+        """An operator's command begins to add the second cluster, by creating a seal for its nodes.
 
-        The command may act on old answers, so it does not matter whether the cluster is listed by now.
+        The command may rely on outdated answers, so this step is possible even if the cluster was added
+        meanwhile.
         """
         if len(state.joins) < self._scope.inits:
             new = replace(self._both[1], enrolled_by=f"init {len(state.joins)}")
@@ -225,7 +227,7 @@ class ListSearch(BreadthFirstSearch[State]):
                 yield _with(state, me, own=own, begun_by=heard.id, has_ticket=False, began=began)
 
     def _learns(self, state: State, me: NodeId) -> Iterator[State]:
-        """The node learns a newer list of clusters, from its log or from a Welcome."""
+        """Yield the states after node ``me`` has learned a newer list of clusters, from its log or a peer."""
         node, own = state.nodes[me], state.nodes[me].own
         if not own.incarnation or (own.seals and self._without != "sealed"):
             return
@@ -237,9 +239,9 @@ class ListSearch(BreadthFirstSearch[State]):
             yield _with(state, me, own=replace(own, listed=listed), has_ticket=has_ticket)
 
     def _loses_or_regains(self, state: State, me: NodeId) -> Iterator[State]:
-        """The node loses its disk, or regains its vote.
+        """Yield the states after the node ``me`` has lost its disk, or has caught up and votes again.
 
-        A cluster's only node loses its disk only if that cluster is the added one.
+        The node of a one-node cluster may lose its disk only if that cluster is the added one.
         """
         node, own = state.nodes[me], state.nodes[me].own
         members = [each.own for each in state.nodes if each.cluster == node.cluster]

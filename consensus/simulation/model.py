@@ -148,10 +148,10 @@ class Bank(ModelState):
                     self.whole.paid_by.setdefault(payer_of(item.legs), []).append(tx)
 
     def _open(self, entry: OpenAccounts, changed_accounts: set[AccountId]) -> None:
-        """Apply an opening of accounts.
+        """Apply a log entry that opens new accounts.
 
-        The new ids come from the whole bank's count. So a replica that lacks births, and gives other ids,
-        differs from the model.
+        The model takes the new ids from a counter of the whole bank, not from this cluster's records. So a
+        replica that has missed earlier openings, and gives out other ids, is caught.
         """
         whole, session = self.whole, self._touch_session(entry.session)
         whole.begun.add(self.cluster_id)
@@ -572,7 +572,7 @@ class Bank(ModelState):
     # --- convoys -------------------------------------------------------------------------
 
     def _prepare_convoy(self, convoy: Convoy) -> None:
-        """A convoy is prepared only if each member, run after the one before, would be prepared."""
+        """Prepare a convoy, but only if all its transactions would succeed when run one after the other."""
         for member in convoy.members:
             if (session := self._touch_session(member.session)) is not None:
                 session.settle(member.settled_below)
@@ -624,10 +624,11 @@ class Bank(ModelState):
             self._end_member(member, Status.COMMITTED, item, states)
 
     def _abort_members(self, members: dict[TxId, CrossItem], held: Held, row: DecideRow) -> None:
-        """Abort those members of a convoy that are to blame for a no vote.
+        """After a convoy has failed to prepare, abort those of its transactions that caused the failure.
 
-        These are the members whose accounts stayed locked or whose cluster did not answer, and those that
-        fail both after the earlier members and alone.
+        A transaction is at fault if one of its accounts stayed locked, or one of its clusters did not answer.
+        If the cause is a lack of money or a condition, it must fail both on its own and after the earlier
+        transactions.
         """
         legs = zip(held.all_legs[::2], held.homes, _pairs(tuple(row.states)), strict=False)
         voted = {account: state for account, home, state in legs if home in row.parts}
@@ -655,7 +656,10 @@ class Bank(ModelState):
 
 
 def _run_on(states: dict[AccountId, tuple[int, int]], item: CrossItem) -> int:
-    """The status of ``item`` on the (version, balance) of some of its accounts, which a commit updates."""
+    """Run ``item`` on ``states``, which maps accounts to (version, balance), and return its status.
+
+    Legs on other accounts are ignored. If the transaction commits, ``states`` is updated.
+    """
     legs = [(account, delta) for account, delta in _pairs(item.legs) if account in states]
     if any(states[account][1] + delta < 0 for account, delta in legs):
         return Status.INSUFFICIENT_FUNDS

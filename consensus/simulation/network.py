@@ -104,7 +104,10 @@ class Network:
 
 
 class FromReplacement(NamedTuple):
-    """A message of a node that has been replaced ``life`` times. Real nodes say that when they connect."""
+    """A message, tagged with its sender's ``life``: how often the sender's machine has been replaced.
+
+    Real nodes state that number when they connect, but the simulated network has no connections.
+    """
 
     message: Any
     life: int

@@ -1,7 +1,8 @@
-"""Remembers what was sent in a run, and delivers it again when its receiver is least prepared for it.
+"""Remembers the messages of a run, and delivers duplicates when they are most likely to expose a bug.
 
-That is just after the receiver has forgotten something or changed its role. This module knows the tables of
-the bank's state and which of their keys a message names, but no rule of any protocol.
+That is just after the receiver has changed its role, or has deleted its record of the transaction or
+migration that a message is about. To notice deletions, this module watches the tables of the bank's state. It
+knows no rule of any protocol.
 """
 
 from collections import defaultdict
@@ -35,7 +36,10 @@ class Copy(NamedTuple):
 
 
 def shape_of(thing: Struct) -> Hashable:
-    """The type of a message or record, and which fields are set. A vote for yes differs from one for no."""
+    """Classify a message or record by its type, and by which of its fields are nonzero or nonempty.
+
+    For example, a yes vote and a no vote get different results.
+    """
     rows = getattr(thing, "rows", None)
     if rows and isinstance(rows[0], Struct):
         return type(thing), *map(bool, astuple(rows[0])[2:])  # without the transaction's id
@@ -54,7 +58,10 @@ def keys_in(message: Any) -> list[Hashable]:
 
 
 def _memory_of(state: BankState, cluster: ClusterId) -> list[dict[Hashable, None]]:
-    """The keys of each table. Unlike sets, dictionaries have the same order in every process."""
+    """The ids of the transactions and migrations that each table of ``state`` holds.
+
+    They are returned as dictionary keys, because the order of a set could differ between processes.
+    """
     cross, moves = state.cross, state.moves
     tables: list[Iterable[Hashable]] = [
         cross.prepared,
@@ -68,9 +75,10 @@ def _memory_of(state: BankState, cluster: ClusterId) -> list[dict[Hashable, None
 
 
 class OldMessages:
-    """Stores the sent messages, and repeats some of them.
+    """Stores the messages that were sent in a run, and delivers some of them again.
 
-    ``share`` is the chance that a message which has arrived comes again once its receiver forgets its key.
+    ``share`` is the chance that a delivered message is repeated when its receiver deletes the record of the
+    transaction or migration that the message is about.
     """
 
     def __init__(self, rng: SeededRandom, push: Push, share: float) -> None:
@@ -81,7 +89,10 @@ class OldMessages:
         self._memories: dict[ClusterId, tuple[int, list[dict[Hashable, None]]]] = {}
 
     def note(self, source: NodeId, target: NodeId, cluster: ClusterId, message: Any, copy: Copy) -> None:
-        """Note a message to a member of ``cluster``. Of its retries, one is kept."""
+        """Store a message to a node of ``cluster``, so that it can be delivered again later.
+
+        In the index by transaction or migration, a message and its retries count as one.
+        """
         shape = shape_of(message)
         for node in (source, target):
             self._by_node[node].setdefault((shape, node == target, copy.was_lost), []).append(copy)
@@ -89,7 +100,10 @@ class OldMessages:
             self._by_key[cluster, key].setdefault((shape, source, target), copy)
 
     def on_applied(self, now_us: int, cluster: ClusterId, state: BankState) -> None:
-        """Repeat, in their order, some of the messages about whatever a leader has just forgotten."""
+        """Repeat some old messages about each transaction or migration that has just left ``state``.
+
+        Call this when a leader has applied a slot. The messages keep their original order.
+        """
         slot, before = self._memories.get(cluster, (0, []))
         if state.slot <= slot:
             return
@@ -101,7 +115,10 @@ class OldMessages:
                     self._repeat(now_us, self._by_key[cluster, key].values())
 
     def on_change(self, now_us: int, node: NodeId) -> None:
-        """Repeat messages from and to a node. Each shape has the same chance, however rare it is."""
+        """Repeat some old messages from and to ``node``, for example because its role has just changed.
+
+        Each kind of message (see :func:`shape_of`) has the same chance, so that rare kinds are repeated too.
+        """
         rng = self._rng
         share = rng.pick(SHAPE_SHARES)
         for copies in self._by_node[node].values():

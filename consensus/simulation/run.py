@@ -162,7 +162,10 @@ def _run_to_rest(world: World) -> None:
 
 
 def _check_primary_order(checker: Checker) -> None:
-    """Once a leader's entry is chosen in its own ballot, no later slot may hold an earlier leader's."""
+    """Check primary order in the chosen log, and raise :class:`Violation` if it is broken.
+
+    Once a leader has got an entry chosen in its own ballot, no later slot may hold an earlier leader's entry.
+    """
     term = BALLOT_NONE
     for slot in range(1, checker.chosen_to + 1):
         choice = checker.choice_in(slot)

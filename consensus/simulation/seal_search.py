@@ -1,20 +1,20 @@
-"""Exhaustive search of how commands begin incarnations, by the real rules of ``protocol/seals.py``.
+"""Exhaustive search of how a reset or ``init`` begins an incarnation, by the rules of ``protocol/seals.py``.
 
-Paxos is left out: a cluster *serves* while a majority of it votes in one incarnation and is not sealed.
-Any step may be the last of a command or of a node, which covers interruptions and nodes that are down.
-Whatever was sent may arrive at any later time, and again. One node may lose its disk.
+A *command* is one run of such a program. Paxos is left out: a cluster *serves* while a majority of it votes
+in one incarnation and is not sealed. A command or a node may stop for good after any step. A message may
+arrive at any later time, and repeatedly. One node may lose its disk.
 
 Invariants of every state:
 
-* no node begins, or is in, the incarnation of a command if an earlier one has served since its last round;
-* two commands do not begin one number;
-* a node that has lost its disk does not begin an incarnation again in which its votes may count;
-* latecomers, who lack the first state, are a minority of their cluster;
+* a command's incarnation begins at no node if an older one has served since the command's last round;
+* two commands do not begin incarnations with the same number;
+* a node that has lost its disk does not begin an incarnation again in which its lost votes may count;
+* latecomers, who lack the incarnation's initial state, are a minority of their cluster;
 * ``init`` erases no bank that has served;
 * the bank recovers without a further reset, once every node is up and the seals are settled.
 
-The order of a command's steps and a learner's return are models. Replacements and uploads are left out,
-and ``list_search.py`` has the clusters that come and go.
+The order of a command's steps and the way a learner regains its vote are modelled, not the real code.
+Replaced nodes and uploads of backups are left out. ``list_search.py`` covers adding and retiring clusters.
 """
 
 from collections.abc import Callable, Hashable, Iterator
@@ -39,7 +39,11 @@ _NOBODY: Final = -1
 
 
 class Scope(NamedTuple):
-    """``clusters`` has the size and the first incarnation of each. A restore acts like a reset."""
+    """The bank and the operator's commands of one search.
+
+    ``clusters`` has each cluster's number of nodes and initial incarnation. A restore is not listed, since it
+    behaves like a reset.
+    """
 
     clusters: tuple[tuple[int, int], ...]
     commands: tuple[Literal["reset", "init", "withdraw"], ...]
@@ -65,7 +69,11 @@ class Phase(IntEnum):
 
 
 class News(IntEnum):
-    """Whether a Welcome with a command's id may yet reach a node, and from whom. The highest value counts."""
+    """From whom a node may still hear that a command has begun its incarnation.
+
+    A node that has begun it says so in its Welcome messages. If several senders apply, the highest value is
+    kept.
+    """
 
     NONE = auto()
     FROM_ANY_PEER = auto()
@@ -82,9 +90,9 @@ class Command(Struct, frozen=True):
 
 
 class Node(Struct, frozen=True, order=True):
-    """The state of a node, including what the commands and other nodes know about it.
+    """The state of a node in the search, including what the operator's commands and other nodes know of it.
 
-    Keeping that knowledge here means that sorting the nodes makes symmetric states equal.
+    With that knowledge stored here, sorting the nodes makes symmetric states of the search equal.
     """
 
     cluster: int
@@ -118,7 +126,10 @@ class State(NamedTuple):
 
 
 class SealSearch(BreadthFirstSearch[State]):
-    """A step's event is an index into ``_actions``. Steps of a command as a whole have node 0."""
+    """Searches all orders in which commands and nodes can act while a new incarnation is begun.
+
+    In each :class:`Step`, ``event`` is an index into ``_actions``, and the node is 0 if a command acts.
+    """
 
     _violation = ViolationError
 
@@ -278,7 +289,10 @@ class SealSearch(BreadthFirstSearch[State]):
         return self._with(state, me, own=replace(own, seals=others), ticket=_NOBODY, may_begin=may_begin)
 
     def _hears_of_beginning(self, state: State, me: NodeId, index: int) -> State | None:
-        """The node begins a command's incarnation, told by the command or by a peer's Welcome."""
+        """The node ``me`` begins the incarnation of command number ``index``; None if it cannot now.
+
+        It hears of that incarnation either from the command itself, or from a peer that has begun it.
+        """
         node, command = state.nodes[me], state.commands[index]
         if command.phase != Phase.BEGINNING or not (node.may_begin[index] or node.news[index] > News.NONE):
             return None
@@ -294,7 +308,11 @@ class SealSearch(BreadthFirstSearch[State]):
         return self._anew(state, me, Standing(seal.number, votes), index, is_latecomer=role == "latecomer")
 
     def _anew(self, state: State, me: NodeId, own: Standing, begun_by: int, **changes: object) -> State:
-        """The state after the node's data were replaced. If a command did that, the node sends Welcomes."""
+        """The state after the node ``me`` has had its data replaced, by a new incarnation or a lost disk.
+
+        If the command ``begun_by`` has caused that, the node's peers may now hear of the new incarnation from
+        it.
+        """
         no = (False,) * len(state.commands)
         state = self._with(state, me, own=own, begun_by=begun_by, ticket=_NOBODY, may_begin=no, **changes)
         if begun_by == _NOBODY:
@@ -388,7 +406,11 @@ class SealSearch(BreadthFirstSearch[State]):
             raise ViolationError("the bank stays stopped, although only one node has lost its data")
 
     def _recovers(self, nodes: tuple[tuple[Standing, int], ...]) -> bool:
-        """With all commands gone, the nodes follow each other and drop seals, until nothing changes."""
+        """Whether the bank gets back to work on its own from these node states, with no command running.
+
+        The nodes join each other's newer incarnations and drop obsolete seals until nothing changes. Then all
+        must be in one incarnation, unsealed, with a voting majority in each cluster.
+        """
         standings = {me: own for me, (own, _) in enumerate(nodes)}
         for me, peer in permutations(standings, 2):
             (theirs, begun_by), is_member = nodes[peer], self._cluster_of[me] == self._cluster_of[peer]

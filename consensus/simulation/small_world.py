@@ -364,7 +364,10 @@ def find_chosen_values(votes: Iterable[Vote], majority: int) -> tuple[dict[Slot,
 
 
 def check_primary_order(votes: Iterable[Vote], chosen: Mapping[Slot, bytes], majority: int) -> None:
-    """Once a leader's entry is chosen in its own ballot, no later slot may get an earlier leader's."""
+    """Check primary order in the ``chosen`` slots, and raise :class:`ViolationError` if it is broken.
+
+    Once a leader has got an entry chosen in its own ballot, no later slot may hold an earlier leader's entry.
+    """
     vote_counts = Counter((vote.slot, vote.ballot) for vote in votes)
     term = BALLOT_NONE
     for slot, value in sorted(chosen.items()):

@@ -1,13 +1,13 @@
-"""Faults that react to a run: storms in one cluster, and calm between them.
+"""Injects *storms*: bursts of faults in one cluster that are timed by what its nodes do, with calm between.
 
-A schedule's faults come at fixed times, so they rarely meet the few milliseconds in which a protocol is
-tender. And in a bank that is never calm, nothing is ever forgotten. So:
+Faults at fixed times rarely hit the few milliseconds in which a protocol is vulnerable. And under constant
+faults, a bank never gets to delete its old records, so bugs in that cleanup stay hidden. Therefore:
 
-* A *storm* has a few *strikes*. Each hits a node as it sends or writes something, and the rarer that thing
-  is, the likelier. Meanwhile some types of messages are lost or late.
+* A storm has a few *strikes*. Each is a fault that hits a node just as it sends a message or writes a record,
+  the rarer kinds by preference. Meanwhile some types of messages are lost or late.
 * A *sleeper* is a leader that is cut off from its peers, and whose timers do not fire. So it goes on
   answering and proposing from its old state, while its peers elect others. Its clock runs on.
-* Old messages come again, in any weather (``old_messages.py``).
+* Old messages are delivered again, during storms and between them (``old_messages.py``).
 * Some storms are followed by a *rest*: all faults are healed, and nobody asks for anything. Every node must
   then catch up and vote, without the help of new slots.
 
@@ -69,7 +69,8 @@ class StormyWorld(FaultyWorld, Protocol):
 class Storms:
     """Runs the storms of one simulated run.
 
-    ``seen`` counts the faults that a schedule has no name for. The injector counts the others.
+    ``seen`` counts the faults that only storms can cause. The world's fault injector counts the ordinary
+    ones.
     """
 
     def __init__(self, world: StormyWorld, weather: Weather) -> None:
@@ -118,7 +119,10 @@ class Storms:
         return {**self.seen, "old_messages": self.old.repeated}
 
     def end(self) -> None:
-        """Heal what the injector does not know of, and let the clients work briskly."""
+        """Stop the storms for good: wake the cut-off leaders, and let the clients send many requests at once.
+
+        The ordinary faults are healed by the world's fault injector.
+        """
         self._check_disks()
         self._is_stormy = self.is_idle = False
         for node in list(self._sleeps):
@@ -195,7 +199,10 @@ class Storms:
     # --- what the world reports ------------------------------------------------------------
 
     def stepped(self, node: SimNode, outputs: Outputs, sends: list[Send]) -> None:
-        """React to a step of ``node``, with old messages or a strike. Called before its messages leave."""
+        """React to a step of ``node``: perhaps repeat old messages, or inject a fault at that node.
+
+        Call this before the step's messages are sent.
+        """
         world, replica = self._world, node.replica
         assert replica is not None
         if world.injector.ended:
@@ -220,7 +227,10 @@ class Storms:
     def delays(
         self, source: NodeId, target: NodeId, message: Any, delays_us: tuple[int, ...], copy: Copy
     ) -> tuple[int, ...]:
-        """What becomes of a message that the network alone would deliver after ``delays_us``."""
+        """Apply the storm to a message, and return the delay of each copy that arrives; none if it is lost.
+
+        ``delays_us`` is what the network alone would do. The message is also stored, to be repeated later.
+        """
         if self._world.injector.ended:
             return delays_us
         cluster = self._cluster_of[target]
@@ -239,7 +249,7 @@ class Storms:
         return delays_us
 
     def _has_rival(self, source: NodeId, target: NodeId) -> bool:
-        """Whether a sleeper could answer another cluster in the place of ``target``."""
+        """Whether ``target`` gets a message from another cluster that a cut-off old leader could answer."""
         is_from_afar = source > 0 and source not in self._members and target in self._members
         return is_from_afar and target not in self._sleeps and len(self._sleeps) > len(self._mute)
 
@@ -247,14 +257,14 @@ class Storms:
         return node in self._sleeps and (node not in self._dozing or hasattr(message, "ballot"))
 
     def is_unheard(self, source: NodeId, target: NodeId, message: Any) -> bool:
-        """Whether a message from a peer arrives at a sleeper that must not get it."""
+        """Whether a message within the cluster must be dropped, because ``target`` is a cut-off leader."""
         return source in self._members and self._is_cut_off(target, message)
 
     def _lag_us(self, target: NodeId, message: Any) -> int:
         """The extra delay that the storm gives to a message for ``target``.
 
-        Followers forward what other clusters send. So such a message is delayed alike for all nodes of the
-        cluster that are awake.
+        A message from another cluster gets the same delay at all nodes but a cut-off old leader. Otherwise a
+        follower would forward its copy to the leader, and the delay would have no effect.
         """
         rng, now_us, cluster = self._rng, self._world.now_us, self._cluster_of[target]
         if isinstance(message, TxnMessage | MigrationMessage | BirthsMessage):
@@ -288,7 +298,10 @@ class Storms:
         return Fault(self._world.now_us, kind, node.id, for_us=self._rng.pick(spans_us))
 
     def _sleep(self, node: SimNode) -> bool:
-        """Make an established leader a sleeper. If too few nodes would be awake, another sleeper wakes."""
+        """Cut a leader off from its peers and stop its timers, so that it goes on believing that it leads.
+
+        If the cluster would be left without a quorum, another such leader is reconnected first.
+        """
         if node.replica is None or not node.replica.established or node.sleeps:
             return False
         others = list(self._sleeps)
@@ -313,7 +326,10 @@ class Storms:
             self._after(DREAM_GAP_US, lambda: self._dream(node, sleep))
 
     def _wake(self, node_id: NodeId) -> None:
-        """End a sleep. The node's links come back a little before its timers, and bring old messages."""
+        """Reconnect a leader that a storm has cut off, and deliver old messages to and from it.
+
+        Its timers start again a little later, so it handles the first messages in its outdated state.
+        """
         world, node, sleep = self._world, self._world.nodes[node_id], self._sleeps.pop(node_id)
         self._mute.discard(node_id)
         self._dozing.discard(node_id)
@@ -342,7 +358,7 @@ class Storms:
                 self._after(turn * RUSH_GAP_US, begin_some)
 
     def _isolate(self, node: SimNode) -> bool:
-        """Cut the node's links to its peers. The link to the node that has crashed last may stay."""
+        """Cut the node's links to its peers, usually except the link to the node that crashed last."""
         cut = self._fault("cut", node, HINDRANCE_SPANS_US)
         spared = self._last_struck if self._rng.chance(0.7) else node.id
         for peer in self._members:
@@ -360,7 +376,10 @@ class Storms:
         return True
 
     def _stall(self, node: SimNode) -> bool:
-        """The journal's writes hang, perhaps links fail too, and then the power does."""
+        """Make the node's disk writes hang, and crash the node before they finish.
+
+        Half of the time, its links are cut as well.
+        """
         if self._rng.chance(0.5):
             self._isolate(node)
         stall = self._fault("slow_disk", node, (30 * MS, 90 * MS))

@@ -1,7 +1,8 @@
-"""Draws the configuration of a run with storms (``storms.py``). Each seed has few kinds of faults and load.
+"""Generates the random configuration of a run with storms, which are bursts of faults (``storms.py``).
 
-Cluster 1 has the storms. The others have one node each, which makes a run cheap. Clients are nearly idle, so
-that terms are short in slots, and what a sleeper has proposed reaches beyond its successor's log.
+Each seed uses only a few kinds of faults and load. Cluster 1 has the storms. The others have one node each,
+which makes a run cheap. Clients are nearly idle, so that each leader fills only a few slots. The proposals of
+a cut-off old leader then reach beyond its successor's log.
 """
 
 from typing import Final
@@ -22,7 +23,10 @@ DEPOSALS, RECOVERIES = "deposals", "recoveries"
 
 
 def stormy_config(seed: int, schedule: list[Fault] | None = None, theme: str = "") -> Config:
-    """Without a ``theme``, the seed draws one. The faults of ``schedule`` come on top of the storms."""
+    """The configuration of a run with storms for ``seed``. The faults of ``schedule`` are injected too.
+
+    ``theme`` says whether the storms mainly depose leaders or damage disks. If it is empty, the seed decides.
+    """
     theme = theme or SeededRandom(seed, "theme").pick((DEPOSALS, DEPOSALS, RECOVERIES))
     rng, is_recovery = SeededRandom(seed, "stormy", theme), theme == RECOVERIES
     weather = _draw_recoveries(rng) if is_recovery else _draw_deposals(rng)
@@ -94,10 +98,10 @@ def _draw_deposals(rng: SeededRandom) -> Weather:
 
 
 def _draw_recoveries(rng: SeededRandom) -> Weather:
-    """Draw the storms of a run that damages disks, and may replace nodes.
+    """Generate the storm settings for a run that damages disks, and may replace a node's machine.
 
-    A real replacement can read its life from the topology, but a simulated one cannot. So in a run with
-    replacements, a disk is lost whole, and single files are never damaged.
+    A real replacement can read its generation number (life) from the topology, but a simulated one cannot. So
+    a run with replacements only loses whole disks, and never damages single files.
     """
     has_replacements = rng.chance(0.15)
     others = rng.subset(("sleep", "sleep", "stall", "stall", "crash", "isolate"), 0.6)

@@ -1,12 +1,13 @@
 """The rules for waiting that the sandbox teaches: wait-die (Rosenkrantz, Stearns and Lewis, 1978).
 
-A waiter has a *place* in the queue of each of its accounts, oldest first. A client's transaction holds
-nothing while it waits at its coordinator, so it may wait for anybody. A prepare holds locks in another
-cluster. It may wait for a younger transaction, but gives way to an older one (``lock_conflict``). It does so
-at once if this cluster coordinates the older one. Otherwise that one may be decided already, so the prepare
-waits while the participant asks. Whoever still waits after ``lock_wait_ms`` aborts (``lock_timeout``).
+A waiting transaction has a *place* in the queue of each of its accounts, oldest first. At its coordinator, a
+transaction holds no lock while it waits, so it may wait for anybody. At a participant, it already holds locks
+in another cluster. There it may wait for a younger transaction, but aborts if it meets an older one
+(``lock_conflict``). It aborts at once if this cluster coordinates the older one. Otherwise the older one may
+be decided already, so the younger one waits while the participant asks. A transaction that still waits after
+``lock_wait_ms`` aborts (``lock_timeout``).
 
-The beats of saved links depend on every order in this file.
+Changing the order of anything in this file changes the beats of saved sandbox links.
 """
 
 from bisect import insort
@@ -78,7 +79,7 @@ class WaitDie(Scheduler):
         self._changed += filter(self._queues.__contains__, self._queues if accounts is None else accounts)
 
     def _on_locked(self, accounts: Sequence[AccountId]) -> None:
-        """Do nothing: who must wait or give way was decided when these accounts were claimed."""
+        """Do nothing when accounts get locked. Conflicts were settled when the locks were proposed."""
 
     def dispatch(self) -> None:
         while self._changed:
@@ -94,7 +95,10 @@ class WaitDie(Scheduler):
         return [waiter for waiter in self.waiters.values() if type(waiter.request) is Prepare]
 
     def _older_rivals(self, waiter: Waiter, only_holders: bool = False) -> list[Holder]:
-        """The older transactions ahead of ``waiter`` that may yet wait for a lock in another cluster."""
+        """The older, undecided cross-cluster transactions that hold or queue for the accounts of ``waiter``.
+
+        They may yet wait for a lock in another cluster, so waiting for them could deadlock.
+        """
         ahead = [*self._holders_before(waiter), *(() if only_holders else self._places_before(waiter))]
         older = [each for each in ahead if each.coordinator and age_of(each) < waiter.age]
         return [each for each in older if not self.participant.is_decided(each)]
@@ -138,7 +142,7 @@ class WaitDie(Scheduler):
         self.dispatch()
 
     def _is_about_to_start(self, waiter: Waiter) -> bool:
-        """Whether it is next in line, and the decisions that will free its accounts are being logged."""
+        """Whether ``waiter`` is next in line, and all holders of its locks are already decided."""
         holders = self._holders_before(waiter)
         is_next = not any(ahead.coordinator for ahead in self._places_before(waiter))
         return bool(holders) and is_next and all(map(self.participant.is_decided, holders))

@@ -42,7 +42,8 @@ class AccountContents(NamedTuple):
 class WholeBank:
     """Collects what the models of all clusters report, and checks that they agree.
 
-    With ``is_strict``, a commit that is forgotten too early fails at once, before it costs money.
+    With ``is_strict``, it is also an error if a coordinator deletes a commit record before all participants
+    have applied the commit. Otherwise that is caught only if it leads to a wrong outcome.
     """
 
     def __init__(self, topology: Topology, is_strict: bool = False) -> None:
@@ -169,10 +170,12 @@ class WholeBank:
                     )
 
     def _check_single_runs(self) -> None:
-        """No transaction may commit in two clusters, which leaves the total right and may reach no client.
+        """Check that no transaction has run and committed twice, in two different clusters.
 
-        An outcome that has moved with its payer is the same object in both. The bank promises nothing about
-        a request that is under way while its session is forgotten.
+        The other checks could miss that, since the total stays right and the client may see only one answer.
+        An outcome that has migrated with its payer is the same object in both clusters, and counts once.
+        Sessions that a cluster has forgotten are skipped, because the bank promises nothing for their pending
+        requests.
         """
         first_runs: dict[TxId, tuple[ClusterId, Any]] = {}
         for cluster, verdict_by_tx in self.verdicts_by_cluster.items():

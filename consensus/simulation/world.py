@@ -266,7 +266,10 @@ class World:
             hash_input.clear()
 
     def _add_input(self, node: SimNode, input: Input, idle_inputs: Iterable[Input] = ()) -> None:
-        """Add inputs to the node's current turn. If ``turn_us`` is 0, step the node immediately."""
+        """Queue inputs for the node, which handles all that arrive within up to ``turn_us`` in one step.
+
+        If ``turn_us`` is 0, the node is stepped immediately.
+        """
         if not self.config.turn_us:
             node.inbox += idle_inputs
             self.step(node, input)
@@ -438,7 +441,7 @@ class World:
             self.set_timer(node)
 
     def set_timer(self, node: SimNode) -> None:
-        """Let a node that has no timer do what is due, and set its next one."""
+        """Restart the timers of a node that has none pending: wake it now, and let it set the next one."""
         node.wake_us = node.wake_due_us = FAR_US
         self.push(self.now_us, self._wake, (node, node.life, self.now_us))
 
@@ -561,11 +564,12 @@ class World:
         self.push(self.now_us + self.config.audit_every_us, self._audit, number + 1)
 
     def _move(self, part: int) -> None:
-        """Migrate a few accounts from one cluster to another, as part number ``part`` of :data:`PLAN`.
+        """Migrate a few accounts between two random clusters, and schedule the next migration.
 
-        Migrations normally stop when the faults end. If none has completed by then, they continue until one
-        completes or the clients stop starting transactions. Like the real mover, they then wait for each
-        other: on a slow cluster, a batch every few milliseconds would let every batch time out for ever.
+        ``part`` numbers this migration within :data:`PLAN`. Migrations normally stop when the faults end. If
+        none has completed by then, they continue until one does, or until the clients stop. In that phase, a
+        migration waits for the previous one, as in a real bank. Otherwise all of them could time out on a
+        slow cluster.
         """
         if self.injector.ended and (
             self.whole.moved or all(client.draining for client in self.clients.values())
@@ -599,7 +603,7 @@ class World:
         self.push(self.now_us + self.config.move_every_us, self._move, part + 1)
 
     def _move_everything(self, part: int) -> None:
-        """Each leader deals out its accounts to all other clusters, with a plan for each destination."""
+        """Make each leader migrate all its accounts at once, each to a random other cluster."""
         for node in self.nodes.values():
             replica = node.replica
             if replica is None or not replica.leads or replica.frozen:

@@ -17,7 +17,7 @@ from consensus.simulation.small_world import ViolationError
 
 
 class Holding(NamedTuple):
-    """An account's balance without prepared transactions, and what a commit of these would add."""
+    """An account's committed ``balance``, and the change that its ``prepared`` transactions would make."""
 
     balance: int
     prepared: int = 0
@@ -76,9 +76,10 @@ def check_replies(transfers: Sequence[Transfer], committed: set[Transfer], repli
 
 
 def check_openings(scope: Scope, clusters: Sequence[Applied], replies: Iterable[object]) -> None:
-    """Raises :class:`ViolationError` if an opening has run twice, or its account is called unknown.
+    """Raise :class:`ViolationError` if an opening ran twice, or an opened account was reported as unknown.
 
-    A scope that opens accounts sends its transfers only after the first opening is answered.
+    In these searches, the client sends transfers only after its first opening is answered. So the first new
+    account must exist for all of them.
     """
     first_id = ACCOUNTS * scope.clusters + 1
     if max(each.machine.state.accounts_total for each in clusters) >= first_id + scope.openings:
@@ -92,7 +93,11 @@ def check_openings(scope: Scope, clusters: Sequence[Applied], replies: Iterable[
 
 
 def _holdings(banks: Mapping[ClusterId, BankState], retired: set[ClusterId]) -> dict[AccountId, Holding]:
-    """Every account, at its owner. Between flip and activation, the destination's copy counts."""
+    """Find the balance of every account. Raises :class:`ViolationError` unless each has exactly one owner.
+
+    If a migration's source has given an account up, its copy at the destination counts, even before it is
+    active.
+    """
     found: list[tuple[AccountId, Holding]] = []
     for cluster, bank in banks.items():
         for id, account in () if cluster in retired else bank.accounts.items():

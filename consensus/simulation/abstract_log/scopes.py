@@ -25,7 +25,10 @@ Request = Submit | SubmitPackedBulk | ResolveRequest
 
 
 class Transfer(NamedTuple):
-    """``row`` is its position in a bulk. Amounts are powers of ten, so a balance shows what has run."""
+    """One transfer that the client requests. ``row`` is its position if it is part of a bulk.
+
+    The amounts are different powers of ten, so the digits of a balance show which transfers have run.
+    """
 
     number: int
     legs: tuple[int, ...]
@@ -33,7 +36,7 @@ class Transfer(NamedTuple):
 
 
 class Relocation(NamedTuple):
-    """An operator moves these accounts, at any time after the scope's previous move has arrived."""
+    """A migration that the operator may start at any time after the scope's previous one has completed."""
 
     accounts: tuple[AccountId, ...]
     source: ClusterId
@@ -51,21 +54,24 @@ class Retirement(NamedTuple):
 
 
 class Scope(msgspec.Struct, frozen=True):
-    """The bounds of a search.
+    """The requests of one search, and the bounds that keep it finite.
 
     Attributes:
-        requests: each may arrive at any time and any number of times, once the client knows the outcomes
-            below its ``settled_below``. Unless it is a bulk, it goes to every cluster that ever owns its
-            payer.
-        slots: no attempt or no-op gets a higher slot. ``leader.takes_a_number`` says which slots are counted.
-        ahead: a deposed leader gives an attempt any of this many slots after those that it has applied.
+        requests: the client's requests. Each may arrive at any time and any number of times, once the client
+            knows the outcomes below its ``settled_below``. Unless it is a bulk, it goes to every cluster that
+            ever owns its payer.
+        slots: the highest slot number for a prepare or a no-op. See ``leader.takes_a_number`` for which slots
+            are counted.
+        ahead: a deposed leader may propose a prepare in any of this many slots after its last applied one.
         window: a leader takes no input while this many of its proposals are not chosen yet.
-        elections: how many there are in the whole bank. Deposed leaders need none.
-        timeouts: how often timers expire with an effect on a leader. Repeats and queries are not counted.
-        held_back_max: after this many slots or moves, each cluster is told separately what it may forget.
-        revives: whether a new leader may choose any proposal of any earlier leader, even behind the entries
-            of later ones. Plain Multi-Paxos allows that, and primary order forbids it.
-        failing: how many of the transfers cannot commit beside the others, or of the retirements.
+        elections: the number of elections in the whole bank. Deposed leaders can act without using one up.
+        timeouts: how often a timeout may change a leader's state. Mere resends and queries are not counted.
+        held_back_max: for how many slots or migrations one cluster may keep the others from forgetting
+            finished work. After that, each cluster is told separately what it may forget.
+        revives: whether a new leader may get any earlier leader's proposal chosen, even after the entries of
+            later leaders. Plain Multi-Paxos allows that, and primary order forbids it.
+        failing: how many of the transfers and retirements must fail even in the best case, as for lack of
+            money.
         forgets: whether a cluster that retires may evict the client's session.
     """
 
@@ -90,7 +96,7 @@ class Scope(msgspec.Struct, frozen=True):
 
     @property
     def openings(self) -> int:
-        """How many accounts its requests open."""
+        """The number of new accounts that the scope's requests open."""
         items = {item for request in self.requests if isinstance(request, Submit) for item in request.items}
         return sum(opening_count(item.legs, item.conditions) for item in items)
 

@@ -1,8 +1,9 @@
-"""Visits the states of a scope depth first, and skips each that can do no more than one already seen.
+"""Searches the states of a scope depth first, and skips a state whose futures an earlier one includes.
 
-Many paths lead to the same leaders, with different deposed leaders behind them. What counts of those is their
-*rules*: which message they would answer with which. Rules can be listed only for known messages. So the
-search runs in rounds, each with the messages of those before it, until a round sends no new one.
+Many paths lead to the same current leaders, and differ only in the deposed leaders that they leave behind. A
+deposed leader matters only through its *rules*: the pairs of a message and the answer that it would send. The
+rules can be listed only for messages that are known. So the search runs in rounds, each with the messages
+that the earlier rounds have found, until a round finds no new message.
 """
 
 from collections.abc import Callable, Iterable
@@ -18,10 +19,11 @@ from consensus.simulation.small_world import ViolationError
 
 
 class Reach(NamedTuple):
-    """What decides the future of a state, besides its leaders.
+    """Everything that determines a state's possible futures, apart from its current leaders.
 
-    These are the sent messages, the deposed leaders' rules, and the elections and timeouts that are left.
-    Having more of any of them only makes more futures possible.
+    That is the sent messages, the answers that deposed leaders would give (``rules``), and the numbers of
+    elections and timeouts that are left. More of any of these only adds futures. So the search skips a state
+    if it has seen one with the same leaders and at least as much of each.
     """
 
     network: int
@@ -39,7 +41,10 @@ class Reach(NamedTuple):
 
 
 class _Round:
-    """One round of the search. It numbers the deposed leaders' rules about the ``known`` messages."""
+    """One round of the search, in which the messages in the bit mask ``known`` are taken into account.
+
+    It numbers each *rule*, a pair of a known message and a deposed leader's answer to that message.
+    """
 
     def __init__(self, world: World, known: int) -> None:
         self._world, self._known = world, known
@@ -48,7 +53,11 @@ class _Round:
         remember(self, self._of_deposed, self._of_past, self._spent)
 
     def reach(self, state: State) -> Reach:
-        """The state's :class:`Reach`. Rules whose answers were sent add nothing, so all are included."""
+        """Compute the :class:`Reach` of ``state``, by which the search compares it with others.
+
+        A deposed leader's rule makes no difference once its answer has been sent. All such rules are
+        therefore included, so that states do not differ by them.
+        """
         rules = union(map(self._of_past, state.pasts)) | self._spent(state.network)
         return Reach(state.network, rules, state.elections, state.timeouts)
 

@@ -1,6 +1,7 @@
-"""Tells a path of the search in words.
+"""Describes a path that the search has found, such as one to a violation, in sentences.
 
-Most messages are sent without a step, by deposed leaders. The story adds those on which its steps depend.
+The search has no step for sending a message that changes no state, such as a deposed leader's answer. The
+description adds those of these messages on which the path's steps depend.
 """
 
 from collections.abc import Iterable, Iterator
@@ -21,7 +22,7 @@ _MOVE_STEPS = {value: name.lower() for name, value in vars(migration.Step).items
 
 
 class _Origin(NamedTuple):
-    """The origin of a message that was sent without a step of the search.
+    """Who has sent a message that no step of the search accounts for, such as a deposed leader's answer.
 
     ``cause`` is the message that it answers, and ``steps_before`` the number of steps of the path before it.
     """
@@ -58,9 +59,10 @@ def tell(world: World, path: list[Step]) -> list[str]:
 
 
 def _origins(world: World, states: list[State], path: list[Step]) -> dict[int, _Origin | None]:
-    """The origin of every message on the path, in the order of sending.
+    """For each message on ``path``, in the order of sending, find who has sent it and in answer to what.
 
-    The origin is None for a message that a step, the client or the operator has sent.
+    The value is None if that needs no explanation: a step of the path, the client or the operator has sent
+    it.
     """
     origins: dict[int, _Origin | None] = {}
     for index, state in enumerate(states):
@@ -79,9 +81,10 @@ def _origins(world: World, states: list[State], path: list[Step]) -> dict[int, _
 
 
 def _answers(world: World, state: State, letters: list[int]) -> Iterator[tuple[str, int | None, int]]:
-    """Yield (sender, cause, messages) for all that leaders can send in ``state`` without a step.
+    """Yield (sender, cause, messages) for all that leaders can send in ``state`` without changing it.
 
-    A cluster's present leader comes before its deposed ones.
+    ``cause`` is the one of ``letters`` (numbered messages) that is answered. A cluster's current leader comes
+    before its deposed ones.
     """
     for leader, past in zip(state.leaders, state.pasts, strict=True):
         inbox = [letter for letter in letters if world.letters[letter].target == leader.cluster]

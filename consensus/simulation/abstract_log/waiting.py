@@ -1,8 +1,8 @@
-"""Searches every order of a few transactions that conflict, for a deadlock or a waiter that is passed.
+"""Searches every order of a few conflicting transactions for a deadlock, or for starvation.
 
-The other scopes ask whether anything wrong can happen. These ask whether everything ends: each message
-arrives once and in order, no leader fails, and no timer fires, so a timeout cannot hide a deadlock.
-Acknowledgements are left out, since nobody waits for one.
+The other searches check safety; this one checks that every transaction ends. Each message arrives once and in
+order, and no leader fails. No timer fires, so a timeout cannot hide a deadlock. Acknowledgements are left
+out, since nobody waits for one.
 """
 
 from collections import deque
@@ -40,7 +40,7 @@ SCOPES: Final[dict[str, tuple[tuple[AccountId, ...], ...]]] = {
 
 
 class Letter(NamedTuple):
-    """A message under way. ``source`` is 0 for the client, and ``message`` is the number of its content."""
+    """A message in transit. ``source`` is 0 for the client. ``message`` is an id for its content."""
 
     source: ClusterId
     target: ClusterId
@@ -163,9 +163,9 @@ def _steps(state: State) -> list[Step]:
 def _check_not_passed(
     oldest: Request, claims_before: dict[AccountId, Request], replica: AbstractLeader
 ) -> None:
-    """Raise :class:`ViolationError` if a younger transaction has claimed an account of the oldest waiter.
+    """Raise :class:`ViolationError` if a younger transaction took an account that the oldest one waits for.
 
-    That counts as starvation, because what can overtake the oldest waiter once can do so for ever.
+    That counts as starvation: if the oldest transaction can be overtaken once, it can be overtaken for ever.
     """
     waiters = replica.scheduler.waiters
     if oldest.tx in waiters and waiters[oldest.tx].age == min(each.age for each in waiters.values()):

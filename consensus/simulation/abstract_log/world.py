@@ -1,10 +1,11 @@
-"""The states of the whole bank, and the steps between them. A *letter* is a numbered message.
+"""The states of the whole bank in the search, and the steps between them.
 
-The network is a set that only grows. So whatever merely adds messages can happen at once, and is no step: the
-answers of deposed leaders, the answers that leave a leader as it was, and the requests of the client. A step
-changes the leader of one cluster.
+The network is a set of messages that only grows. So an action that merely adds messages can be taken at once,
+and needs no step. Such actions are the client's requests, the answers of deposed leaders, and the answers
+that leave a leader unchanged. A *step* changes the leader of one cluster.
 
-Messages and deposed leaders are numbered as they are discovered, and sets of them are bit masks.
+Messages and deposed leaders are numbered as they are discovered, and sets of them are bit masks. A numbered
+message is called a *letter*.
 """
 
 from collections.abc import Callable, Iterator
@@ -49,7 +50,7 @@ EVERY_FEATURE: Final = 1_000
 
 
 class Told(msgspec.Struct, frozen=True):
-    """The client's outcome of a transaction: its status, and for a bulk that of each transfer."""
+    """The outcome that the client is told for transaction ``number``. A bulk has ``statuses`` by transfer."""
 
     number: int
     status: int
@@ -59,7 +60,10 @@ class Told(msgspec.Struct, frozen=True):
 
 
 class Raised(msgspec.Struct, frozen=True):
-    """An exception of the core. As a message, it counts only in the states in which it can happen."""
+    """An exception that the replica code has raised, wrapped as a message.
+
+    The search reports it only when it reaches a state in which this message has been sent.
+    """
 
     error: str
 
@@ -77,9 +81,10 @@ class Letter(NamedTuple):
 
 
 class Step(NamedTuple):
-    """A step of one cluster's leader. ``letter`` is the message that arrives, or a revived proposal.
+    """A step of one cluster's leader: it receives a message, times out, gets a slot chosen, or is replaced.
 
-    ``kept`` says which open proposals survive an election.
+    ``letter`` is the number of the message, or of an old proposal that a new leader revives. ``kept`` says
+    which of the proposals in flight survive an election.
     """
 
     cluster: ClusterId
@@ -117,7 +122,11 @@ def remember(owner: object, *methods: Callable[..., object]) -> None:
 
 
 class World:
-    """The core is deterministic, so it runs once for each pair of a leader's state and an input."""
+    """Computes the states of the bank in one scope, and the steps between them.
+
+    The replica code is deterministic, so its result for each leader state and input is computed once and
+    cached.
+    """
 
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
@@ -177,7 +186,7 @@ class World:
         return len(leader.in_flight) >= self.scope.window
 
     def _settled(self, leaders: tuple[LeaderState, ...], pasts: tuple[int, ...], network: int) -> int:
-        """The network with all that can be sent without a step."""
+        """Add to ``network`` every message that can be sent without changing a leader, and return the set."""
         while True:
             before = network
             network |= self._requests(network & self.addressed_to[OUTSIDE])
@@ -190,7 +199,11 @@ class World:
     # --- the leader --------------------------------------------------------------------------
 
     def _options(self, leader: LeaderState, inbox: int) -> tuple[int, list[Step]]:
-        """What the leader can send and stay as it is, and the steps that change it."""
+        """What ``leader`` can do, given the messages in ``inbox``.
+
+        Returns the messages that it can send without changing its state, and the steps that do change its
+        state.
+        """
         cluster, sent = leader.cluster, 0
         steps = [Step(cluster, "choose")] if leader.in_flight else []
         if steps and self._runs_again_too_late(self.effect(leader, steps[0]).leader):
@@ -223,10 +236,10 @@ class World:
         )
 
     def _runs_again_too_late(self, leader: LeaderState) -> bool:
-        """Whether the leader has proposed a convoy beyond the scope's last slot.
+        """Whether the leader has proposed a convoy in a slot beyond the scope's limit.
 
-        This needs a bound: an applied abort queues a convoy's members again, and they can give way without
-        end.
+        The members of an aborted convoy are queued again, and may be aborted again without end. Without this
+        limit, the search would never finish.
         """
         last_slot = self.scope.slots + self.scope.elections
         return any(
@@ -252,7 +265,11 @@ class World:
         return Effect(replica.state(), self._sent(replica))
 
     def recovered(self, leader: LeaderState, step: Step) -> list[Proposal]:
-        """What an election appends: old proposals in their slots, and a no-op that stands for NewView."""
+        """The entries that the election ``step`` appends to the log.
+
+        They are the old proposals that survive, in their slots, and then a no-op that stands for the
+        NEW-VIEW.
+        """
         proposals = [each for each, is_kept in zip(leader.in_flight, step.kept, strict=False) if is_kept]
         slot = proposals[-1].slot if proposals else leader.bank.slot
         if step.letter >= 0 and isinstance(revived := self.letters[step.letter].content, Revived):
@@ -263,9 +280,9 @@ class World:
     # --- deposed leaders -----------------------------------------------------------------------
 
     def depose(self, leader: LeaderState) -> tuple[int, int]:
-        """Make a deposed leader: one that takes over in the state ``leader``, and gets no slot chosen.
+        """Create a deposed leader: one that took over in the state ``leader``, but never got a slot chosen.
 
-        Returns its number, and the messages that it sends as it takes over.
+        Returns its number, and the bit mask of the messages that it sends as it takes over.
         """
         replica = self.replicas[leader.cluster]
         replica.enter(leader)
@@ -281,7 +298,10 @@ class World:
         return self._deposed_numbers[deposed], sent
 
     def answer(self, deposed: int, letter: int) -> int:
-        """What a deposed leader sends. It may have had open slots, so a request can get any of several."""
+        """The bit mask of the messages that a deposed leader may send on receiving message ``letter``.
+
+        That leader may have had other proposals in flight, so a client's request is tried in several slots.
+        """
         leader, content = self.deposed[deposed], self.letters[letter].content
         if isinstance(content, Revived):
             return 0
@@ -316,7 +336,11 @@ class World:
         return sent
 
     def _orders(self, leader: LeaderState) -> int:
-        """The operator orders a move once the one before it has arrived."""
+        """The bit mask of the operator's requests that ``leader``'s state makes possible.
+
+        The operator asks for a migration once the previous one has completed. The mask also has the messages
+        that follow from a retirement that this leader knows of.
+        """
         moves, sent = self.scope.moves, 0
         for part, (accounts, source, destination) in enumerate(moves):
             if part:
@@ -328,9 +352,10 @@ class World:
         return sent | union(self._news(Retirement(id, each.heir)) for id, each in leader.bank.retired.items())
 
     def _news(self, retirement: Retirement) -> int:
-        """The messages that follow a retirement, as a bit mask.
+        """The bit mask of the messages that are sent once a cluster has retired.
 
-        The other leaders hear of the retirement, and the client sends the heir its resolves without a payer.
+        The other leaders are told of the retirement. The client's resolve requests that only the retired
+        cluster could answer go to its heir.
         """
         sent = union(
             self._post(OUTSIDE, each, retirement) for each in self.replicas if each != retirement.cluster
