@@ -177,9 +177,10 @@ class Questions:
         return Answer(step_indexes[0], step_indexes[-1], asked.question, asked.choices, truth, label, reason)
 
     def _broader_choices(self, truth: str) -> tuple[str, ...]:
-        """The less specific choices that include ``truth``. For example, ``final`` includes ``aborted``.
+        """The less specific answers that are also right if the exact answer is ``truth``.
 
-        The first choice applies to a question about a leader, the second to a question about an outcome.
+        For example, ``final`` is right if a transfer is ``aborted``. The result has two items: one for a
+        question about a leader, and one for a question about an outcome.
         """
         return (
             SAME_LEADER if truth == f"n{self._leader_when_asked}" else OTHER_LEADER,

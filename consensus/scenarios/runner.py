@@ -94,15 +94,15 @@ class NodesSnapshot(msgspec.Struct, frozen=True):
 
 
 class WaitingStep(msgspec.Struct, frozen=True):
-    """The step that waits for permission to run.
+    """The next step of a scenario, which waits until the user lets it run.
 
-    The permission also covers the ``at_once`` steps that directly follow this step.
+    Any directly following steps that are marked ``at_once`` then run with it.
 
     Attributes:
         step: the index of the step.
         of: the total number of steps.
         asked: the step's question, if it has one.
-        later: the captions of the steps that will wait after it.
+        later: the captions of the later steps at which the scenario will wait again.
     """
 
     step: int

@@ -282,7 +282,10 @@ def _total_bytes(events: list[tuple[Line, bytes]]) -> int:
 
 
 def with_start_position(block: Block) -> Block:
-    """Return a segment's block with its start filled in, if the segment's first keyframe is written."""
+    """Return ``block`` with its ``start`` set from the first keyframe in its segment file.
+
+    ``start`` stays None if that keyframe has not been written yet.
+    """
     if block.start is not None:
         return block
     point = _first_keyframe(block.path, *_size_and_mtime(block.path))

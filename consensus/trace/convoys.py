@@ -1,4 +1,4 @@
-"""Gives the members of a convoy their own steps, at the place where the reports of all nodes meet.
+"""Derives trace events for each transaction in a convoy, when the events of all nodes are merged.
 
 Two-phase commit runs under the convoy's id, and only the coordinator's nodes know its members. They report
 each member's ``tx.lock`` and ``tx.apply``, with the field ``convoy``. A member's other steps are copies of

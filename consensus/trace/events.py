@@ -406,7 +406,10 @@ class Numbering:
 
 
 def node_names(header: dict[str, Any]) -> dict[int, str]:
-    """The node names in a recording of a third-party program; empty for a recording of this bank."""
+    """The names of the nodes by id, if the recording is of another program, such as a student's.
+
+    The bank's own nodes have no names, so the result is then empty.
+    """
     clusters = header["topology"]["clusters"]
     return {int(node): name for cluster in clusters for node, name in cluster.get("names", {}).items()}
 

@@ -224,9 +224,10 @@ def _on_leader(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def _prefer_report_from_leader(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """Put a new leader's own, more detailed report of its election into the feed.
+    """Put a new leader's own report of its election into the page's list of recent events.
 
-    It replaces a follower's report of the same election, if the feed has one.
+    If a follower's report of the same election is there, it is replaced, because the leader's has more
+    detail.
     """
     feed = draft.part("feed")
     for index in range(len(feed) - 1, -1, -1):

@@ -70,7 +70,10 @@ def on_map_moved(draft: CopyOnWrite, event: TraceEvent) -> None:
 
 
 def on_map_opened(draft: CopyOnWrite, event: TraceEvent) -> None:
-    """Handle ``map.opened``. Only the state of a bank that has opened accounts has ``births``."""
+    """Handle ``map.opened``: store in ``births`` which cluster has opened which account ids.
+
+    The state lacks that key until the bank has opened an account.
+    """
     draft.state["births"] = list(event["rows"])
 
 

@@ -1,7 +1,8 @@
-"""Traces the first few reads of each second at one node, and the messages that confirm them.
+"""Traces a sample of the reads at one node, and the heartbeats and other messages that those reads wait for.
 
-A read has no log slot and no session, so nothing marks it for the other nodes. Each node therefore records
-the first confirming messages of each second, which are all of them while reads are few.
+A read has no log slot and no session, so the other nodes cannot tell which messages belong to a traced read.
+Each node therefore records the first few reads and the first few such messages of each second. While reads
+are rare, that covers all of them.
 """
 
 from collections import Counter
@@ -37,7 +38,10 @@ _LEVEL_NAMES: Final = {int(level): level.name.lower() for level in Level}
 
 
 class ReadTrace:
-    """Records one node's reads and their messages. Call it only while a watcher has level 1 or above."""
+    """Records one node's reads and their messages.
+
+    Use it only while a subscriber of the trace asks for detail level 1 or above.
+    """
 
     def __init__(self, me: NodeId, tell: EventReporter, clock: Clock = SYSTEM) -> None:
         self._me = me
@@ -87,7 +91,11 @@ class ReadTrace:
     def passed(
         self, sender: NodeId, to: NodeId, connection: str, messages: Sequence[Message | bytes], first: int
     ) -> None:
-        """Look through a frame that this node has sent (encoded) or received (decoded)."""
+        """Record those of ``messages`` that confirm a read, such as a heartbeat that a read waits for.
+
+        Sent messages are given as bytes, and received ones decoded. ``first`` is the first one's sequence
+        number.
+        """
         for index, given in enumerate(messages, first):
             if not (given[1] in _TAGS if isinstance(given, bytes) else type(given) in _NAMES):
                 continue

@@ -40,7 +40,10 @@ def lines_of(events: list[TraceEvent]) -> bytes:
 
 
 def write_recording(path: Path, header: dict[str, Any], events: list[TraceEvent], left_out: int = 0) -> None:
-    """Number the events of a finished run and write them to a file. A last mark counts those ``left_out``."""
+    """Number the events of a finished run, and write them to a file.
+
+    If the caller has dropped ``left_out`` further events, a caption at the end says so.
+    """
     if left_out:
         text = f"{left_out:,} further events are left out"
         events = [*events, {"k": "mark", "ts": events[-1]["ts"], "text": text}]

@@ -22,10 +22,11 @@ _INCIDENTAL: Final = tuple(dict.fromkeys(words.word for words in ENTRIES.values(
 
 
 def slot_fields(batch: entries.Batch | bytes) -> dict[str, Any]:
-    """The fields ``value``, ``txs``, ``does`` and ``holds``. Kept transactions come first.
+    """Summarize the contents of a log slot, as fields for a trace event.
 
-    A slot with several entries is called "12 transfers", "12 entries" or, after its first kept transaction,
-    "21→700 +11".
+    ``value`` is the slot's label, such as "12 transfers", "12 entries" or "21→700 +11" (one transfer and 11
+    more). ``txs`` has the ids of the first few transactions, fully traced ones first. If the slot holds
+    several things, ``does`` has a label for each of ``txs``, and ``holds`` counts the contents by kind.
     """
     if isinstance(batch, bytes):
         batch = decode_batch(batch)

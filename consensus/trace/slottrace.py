@@ -1,4 +1,4 @@
-"""Traces selected log slots at one node, with their messages, and links each event to its cause.
+"""Traces selected log slots at one node, called *open* slots, with their messages and each event's cause.
 
 The trace goes to subscribers, called *watchers*. Each watcher asks for a level of detail, and receives the
 events whose minimum level is at most that level. Users' transactions have the minimum level 0. A sample of
@@ -78,7 +78,7 @@ def _is_slot_message(message: Message | bytes) -> bool:
 
 
 class OpenSlot:
-    """An open slot. It stores the numbers of its events, which later events may cite as their cause."""
+    """A log slot that is being traced. Keeps its events' numbers, so that later events can name a cause."""
 
     __slots__ = (
         "accept_received_event",
@@ -152,13 +152,13 @@ class SlotTrace:
         self._last_expiry_check_s = 0.0
 
     def set_watcher_level(self, level: int) -> None:
-        """Set the highest level among the watchers; -1 means that there is no watcher."""
+        """Set the highest level of detail that any subscriber of the trace wants; -1 if there is none."""
         self.level = level
         if level < 0:
             self.forget()
 
     def forget(self) -> None:
-        """Close all slots. Call this when the bank is reset or the last watcher has left."""
+        """Stop tracing all slots. Call this when the bank is reset, or the last subscriber has left."""
         self.open.clear()
         self._last_frame = None
         self._event_number_by_mid.clear()
@@ -282,7 +282,7 @@ class SlotTrace:
     # --- events ------------------------------------------------------------------------------
 
     def count_slots(self, slots: int) -> None:
-        """Add to the measured traffic. ``slots`` is the number of newly accepted or applied slots."""
+        """Count newly accepted or applied ``slots``, to judge whether traffic is light."""
         self._slots_this_second += slots
         self._advance_second()
 

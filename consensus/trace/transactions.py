@@ -36,10 +36,10 @@ def without_replays(steps: Iterable[TraceEvent]) -> list[TraceEvent]:
 
 
 def with_convoy(steps: list[TraceEvent], steps_of: Callable[[str], Iterable[TraceEvent]]) -> list[TraceEvent]:
-    """A transaction's ``steps``, followed by the further steps of the convoy that decided it, if one did.
+    """Complete a transaction's trace events (``steps``) with those of the convoy in which it was decided.
 
-    The further steps are the messages, and in a recording of release 0.6 all of two-phase commit. Once the
-    transaction is decided, the steps of an attempt that gave way are left out, be it a convoy's or its own.
+    ``steps_of`` returns the events for a convoy's id. They add the messages, and in a recording of release
+    0.6 all of two-phase commit. For a decided transaction, the events of attempts that gave way are left out.
     """
     outcomes = [step for step in steps if step["k"] == "tx.apply"]
     if not outcomes:

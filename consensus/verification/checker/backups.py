@@ -1,5 +1,6 @@
-"""Checks each backup in a history against the transfers around it.
+"""Checks that each backup in a history is a consistent snapshot from the time when it was taken.
 
+A backup must hold all the money, no half of a transfer, and every transfer that was answered before it began.
 :mod:`.version_order` checks that each of its balances is the right one for its version.
 """
 

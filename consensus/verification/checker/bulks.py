@@ -23,7 +23,10 @@ def check(history: History) -> list[Anomaly]:
 
 
 def _replay(bulk: Operation) -> list[Anomaly]:
-    """Run the transfers in order, from the balances that the answer implies for the start."""
+    """Check that each transfer of a bulk has the status that it gets when they all run in order.
+
+    The starting balances are the final ones in the bulk's answer, minus the bulk's net changes.
+    """
     deltas = bulk.deltas
     before = {account: state.balance - deltas[account] for account, state in bulk.reported_accounts.items()}
     changes: Counter[int] = Counter()

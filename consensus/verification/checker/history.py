@@ -148,7 +148,7 @@ class History(msgspec.Struct):
     operations: list[Operation]
 
     def beginnings(self) -> dict[int, AccountState]:
-        """The genesis, and the empty state with which each further account of the history was opened."""
+        """The initial state of every account. One that was opened later begins with version and balance 0."""
         named = {account for each in self.operations for account in (*each.deltas, *each.reported_accounts)}
         return dict.fromkeys(sorted(named), AccountState(0, 0)) | self.genesis
 

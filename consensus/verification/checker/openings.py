@@ -1,4 +1,4 @@
-"""Checks that ids are given once and in order, and that no opened account is called unknown."""
+"""Checks openings of accounts: ids are given once and in order, and an opened account is never "unknown"."""
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
@@ -16,7 +16,10 @@ def check(history: History) -> list[Anomaly]:
 
 
 def last_opened_before(history: History) -> Callable[[int], int]:
-    """A function from a time to the highest id known by then: an initial one, or of an answered opening."""
+    """Build a function that gives, for a time, the highest account id that is sure to exist by then.
+
+    An id is sure to exist if it is an initial one, or if its opening has been answered.
+    """
     answered = sorted((each.end_ns, max(each.reported_accounts)) for each in _committed(history))
     times = [end_ns for end_ns, _ in answered]
     lasts = list(accumulate((last for _, last in answered), max, initial=max(history.genesis)))

@@ -1,4 +1,7 @@
-"""Opens accounts under the faults, uses them at once, and moves them and their opener."""
+"""A workload that opens accounts while faults are injected, and uses the new accounts at once.
+
+It also migrates the new accounts, and the account whose cluster handles the openings.
+"""
 
 import asyncio
 import itertools
@@ -18,9 +21,10 @@ NEWEST: Final = 6
 
 
 class Newcomers:
-    """The load that opens accounts, and pays between them and the existing accounts ``funders``.
+    """Opens accounts, and makes payments between them and the existing accounts ``funders``.
 
-    ``opener`` is the client that opens them. The recorder has another, whose shard map is thus out of date.
+    The client ``opener`` opens the accounts. The payments go through the recorder's own client, so they test
+    a client that has not heard of the new accounts yet.
     """
 
     def __init__(

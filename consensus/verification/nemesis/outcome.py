@@ -22,7 +22,7 @@ PAUSE_S = 0.01
 
 
 class Gap(NamedTuple):
-    """The interval between two successive commits of a probe, on the monotonic clock."""
+    """The time between two successive commits of a client that sends transfers nonstop (a *probe*)."""
 
     begin_s: float
     end_s: float
@@ -176,9 +176,9 @@ class Outcome(msgspec.Struct):
 
 
 def _further_faults(gap: Gap, faults: list[Period]) -> list[Gap]:
-    """The periods of the faults that overlap ``gap``, except the first fault.
+    """The periods of the faults that overlap ``gap``, a time without commits, except the earliest fault.
 
-    The first one excuses no delay, since a majority must overcome a single fault in time.
+    These periods may excuse the gap. A single fault does not, since a cluster must overcome that in time.
     """
     durations = sorted(Gap(fault.begin_s, fault.undone_s) for fault in faults)
     return [one for one in durations if one.begin_s < gap.end_s and one.end_s > gap.begin_s][1:]

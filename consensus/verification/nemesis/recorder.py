@@ -101,7 +101,10 @@ class Recorder:
         )
 
     async def transfer_many(self, senders: list[int], receivers: list[int], amounts: list[int]) -> BulkResult:
-        """Resume the call until it is complete, and then record each bulk that it ran."""
+        """Make the transfers with the client's ``transfer_many``, and record each bulk that it ran.
+
+        If the call returns unfinished, it is resumed until it is complete.
+        """
         begin_ns, progress = time.monotonic_ns(), None
         runs: list[Run] = []
         while True:

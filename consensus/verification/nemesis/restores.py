@@ -1,7 +1,8 @@
-"""The fault ``restore``: the bank goes back under load, and its answers must still explain the balances.
+"""Restores a backup while clients are paying, and checks that the bank's answers still match its balances.
 
-A history cannot go back in time, so this is the last part of a run, after the history is complete. It first
-restores a backup that was taken among the other faults, and then one that is taken under its own load.
+The checker's history cannot express going back in time, so this is the last part of a run, after the history
+is complete. It first restores a backup that was taken during the other faults, and then one that is taken
+during these payments.
 """
 
 import asyncio
@@ -43,7 +44,10 @@ type Ask = Callable[[], Awaitable[list[str] | None]]
 
 
 class Entry(NamedTuple):
-    """A request whose final answer, ``told``, came at ``ended_s``."""
+    """A payment request, with its transfers' final statuses (``told``), which arrived at ``ended_s``.
+
+    Calling ``ask`` sends the same request again.
+    """
 
     transfers: Sequence[Transfer]
     ask: Ask
@@ -128,7 +132,11 @@ class Books:
         return statuses
 
     async def check(self, since_s: float) -> list[Anomaly]:
-        """Ask again for every answer that came after ``since_s``. Each backup holds the earlier ones."""
+        """After a restore, check that the outcomes which the bank now reports add up to its balances.
+
+        ``since_s`` is when the backup began. Requests that were answered later are sent again, since the
+        restore may have undone them. Earlier answers must still hold, because the backup includes them.
+        """
         turns = asyncio.Semaphore(ASKED_AT_ONCE)
 
         async def statuses_of(entry: Entry) -> list[str]:

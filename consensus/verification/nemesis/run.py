@@ -273,7 +273,10 @@ class _Run:
                 await admin.ask_one(node, "move", plan=plan, part=part, to=destination.id, accounts=chosen)
 
     async def _move_many(self, admin: AdminClient, movable: list[AccountId], random: Random) -> None:
-        """Start large batches between all pairs of clusters, as a mover does just before a load begins."""
+        """Periodically start large migrations between all pairs of clusters at once.
+
+        That imitates a redistribution that is still running when the load begins.
+        """
         clusters, plan, parts = self._bank.topology.clusters, random.randbytes(16).hex(), itertools.count()
         accounts = list(movable)
         for cluster in clusters:
