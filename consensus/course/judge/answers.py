@@ -33,9 +33,12 @@ _MAY_BE_LOCKED: Final = "any answer: a transfer that waits for a majority may ho
 
 
 class Wrong(NamedTuple):
-    """A wrong answer. ``possible`` describes the right ones, and ``came`` the wrong part of a long one.
+    """Why a program's answer is wrong.
 
-    ``again``: retry the request, as a correct bank may give this answer for a while, as in a leader change.
+    Attributes:
+        possible: a description of the right answers.
+        again: whether to retry, because a correct bank may answer so for a while, as during an election.
+        came: the wrong part of the answer, if the whole is too long to show.
     """
 
     possible: str
@@ -44,11 +47,11 @@ class Wrong(NamedTuple):
 
 
 class Allowed(NamedTuple):
-    """What a correct bank may answer to a request.
+    """What a correct bank may answer to a request. A set of balances that is None allows any balance.
 
     Attributes:
-        holds: the possible balances of the request's accounts before it.
-        prints: for PrintBalance, the possible balances by node. In both, None allows any balance.
+        holds: for each of the request's accounts, the balances that it may have before the request.
+        prints: for PrintBalance, the balances that each node may print.
     """
 
     text: str

@@ -48,7 +48,10 @@ class TooManyOrdersError(Exception):
 
 
 class Burst(TestSet, frozen=True):
-    """The ``clients`` each send their commands in turn. ``killed`` and ``paused`` are nodes, or 0."""
+    """A test set in which several clients run concurrently, each sending its commands one after the other.
+
+    ``killed`` and ``paused`` are the nodes whose processes are killed and paused meanwhile; 0 for none.
+    """
 
     clients: tuple[tuple[Command, ...], ...] = ()
     killed: int = 0
@@ -60,7 +63,10 @@ class Burst(TestSet, frozen=True):
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """A command with the program's reply, when it was sent and answered, and the latter on the wall clock."""
+    """A command with the program's reply, and the times at which it was sent and answered.
+
+    ``at_us`` is the time of the answer on the wall clock.
+    """
 
     command: Command
     sent_ns: int
@@ -89,9 +95,10 @@ class BurstLog:
         return [answer for answer in self._answers if answer.has_unknown_outcome]
 
     def judge(self) -> Lost | None:
-        """The mark that the first non-linearizable answer loses, if there is one.
+        """Find the first answer that makes the history non-linearizable, and return it as a lost mark.
 
-        A later answer cannot resolve an earlier contradiction, so a binary search works.
+        Returns None if the history is linearizable. A later answer cannot resolve an earlier contradiction,
+        so a binary search finds the first.
         """
         answers = sorted(self._answers, key=lambda answer: answer.answered_ns)
         is_linearizable = self._is_linearizable(answers, STATES_MAX)
@@ -174,7 +181,10 @@ class _Step(NamedTuple):
 
 
 def _take(step: _Step, balances: dict[int, int]) -> dict[int, int] | None:
-    """The balances after a read or a transfer that runs; None if it cannot happen now."""
+    """Apply a read or a committed transfer to ``balances``, and return the new balances.
+
+    Returns None if the read saw another balance, or the sender has too little money.
+    """
     command = step.answer.command
     if command.kind == "read":
         return balances if balances[command.accounts[0]] == step.answer.reply.value.balance else None
@@ -283,9 +293,10 @@ class BurstRun:
     # --- afterwards -------------------------------------------------------
 
     async def _check_lone_transfer(self) -> bool:
-        """Any concurrent transfer may abort for a lock, but this one must commit.
+        """After the concurrent phase, send one transfer on its own, and check that it commits.
 
-        It pays into the killed node's cluster if the burst has an account there.
+        Concurrent transfers may all abort because of locks, so they do not prove that the bank works. If
+        possible, this transfer pays into the cluster that has lost a node.
         """
         if not self._topology.initial_balance:
             return True

@@ -31,9 +31,10 @@ class SandboxError(Exception):
 
 @contextlib.contextmanager
 def sandbox(command: Sequence[str], program_path: Path, hidden: Sequence[Path] = ()) -> Iterator[list[str]]:
-    """Like :func:`isolated`, but makes sure that the sandbox can reach the program and its interpreter.
+    """Yield ``command`` wrapped in a sandbox, after checking that the sandbox can reach the needed files.
 
-    If root's program is private to root, the sandbox gets a copy, which lasts as long as the block.
+    The sandbox never runs as root. So if the judge does, and only root may read the program, the sandbox gets
+    a temporary copy. Raises :class:`SandboxError` if the program or its interpreter is out of reach.
     """
     with contextlib.ExitStack() as stack:
         source = program_path.resolve()
@@ -161,7 +162,10 @@ def _software() -> list[Path]:
 
 
 def _first_closed(path: Path) -> Path | None:
-    """The outermost folder above ``path`` that the sandbox cannot enter because it has given up root."""
+    """If the judge runs as root, the outermost folder above ``path`` that other users cannot enter.
+
+    The sandbox runs as another user, so such a folder blocks it. Returns None if there is none.
+    """
     if os.geteuid() != 0:
         return None
     parents = reversed(path.resolve().parents)
@@ -169,7 +173,7 @@ def _first_closed(path: Path) -> Path | None:
 
 
 def _is_public(path: Path) -> bool:
-    """Whether others may read and run all that the owner may."""
+    """Whether other users can reach ``path``, and may read and execute all in it that its owner may."""
     modes = (entry.lstat().st_mode for entry in _tree(path))
     return not _first_closed(path) and all(mode >> 6 & 0o5 & ~mode == 0 for mode in modes)
 

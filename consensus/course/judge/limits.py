@@ -64,7 +64,11 @@ def _rss_bytes(processes: Sequence[psutil.Process]) -> int:
 
 
 def _own_bytes(process: psutil.Process) -> int:
-    """The proportional set size, which only Linux has; else the unique set size, which may be denied."""
+    """The memory that a process uses, without counting shared pages in full.
+
+    That is its proportional set size on Linux, and its unique set size elsewhere. If the system denies access
+    to these, it is the RSS.
+    """
     try:
         memory = process.memory_full_info()
     except psutil.Error:

@@ -318,7 +318,10 @@ class LoadLedger:
 
 
 class Requests:
-    """Limits the requests in flight. ``ended`` fails once the program cannot answer any more."""
+    """Sends a benchmark's requests to a student's program, with a limit on how many are in flight.
+
+    The future ``ended`` gets an exception once the program cannot answer any more.
+    """
 
     outstanding_max = OUTSTANDING_MAX
 

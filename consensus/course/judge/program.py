@@ -54,12 +54,15 @@ type OnLine = Callable[[str, str], None]
 
 
 class Witness:
-    """Is told of each answer and each process fault. This base class ignores them."""
+    """An observer that is told of a program's answers, their verdicts, and the faults of its processes.
+
+    This base class ignores them all. A subclass records them as a trace.
+    """
 
     def on_answer(self, op: str, fields: dict[str, Any], sent_us: int, reply: Reply) -> None: ...
 
     def on_verdict(self, place: str, allowed: Allowed, is_right: bool) -> None:
-        """The latest answer was judged. A wrong one costs no mark if a retry goes right."""
+        """Called when the latest answer has been judged. A wrong answer may still be retried at no cost."""
 
     def on_process(self, kind: str, node: int) -> None:
         """A node's process was killed, paused or resumed: ``node.down``, ``node.pause`` or ``node.up``."""

@@ -66,7 +66,13 @@ type Attempt = Callable[[], Awaitable[tuple[Reply, Allowed, Wrong | None]]]
 
 
 class Rules(NamedTuple):
-    """What the teacher requires, and whether the program's ``pids`` are those of a sandbox."""
+    """The options for judging a test set.
+
+    Attributes:
+        needs_pids: whether the program must report the process ids of its nodes.
+        needs_prints: whether the teacher requires the course's print commands, such as PrintView.
+        is_isolated: whether the program runs in a sandbox, and so reports the process ids that it has there.
+    """
 
     needs_pids: bool = False
     needs_prints: bool = False
@@ -312,7 +318,10 @@ async def send_transfer(program: Program, transfer: Transfer) -> Reply:
 async def check(
     program: Program, marks: SetMarks, place: str, command: str, attempt: Attempt, timeout_s: float
 ) -> bool:
-    """Repeat a request while its answer is wrong and may still become right; else it costs a mark."""
+    """Make a request with ``attempt``, and return whether it got a right answer. If not, a mark is lost.
+
+    If a correct bank may give the wrong answer for a while, the request is retried for about ``timeout_s``.
+    """
     began_s, pause_s, attempt_count = time.monotonic(), PAUSE_S, 0
     while True:
         reply, allowed, wrong = await attempt()

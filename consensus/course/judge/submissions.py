@@ -9,9 +9,9 @@ PROGRAM: Final = "my-bank"
 
 
 class Submission(NamedTuple):
-    """One student's submission. If there is nothing to run, ``program`` is None and ``fault`` says why.
+    """One student's submission. ``program`` is None if there is nothing to run.
 
-    If that is not the student's fault, ``failure`` says why instead.
+    The reason is then in ``fault`` if the student is to blame, and in ``failure`` otherwise.
     """
 
     name: str

@@ -62,7 +62,10 @@ class Client:
 
 
 class Miss(NamedTuple):
-    """A request that did not succeed. The period, at least one timeout long, ends when that was clear."""
+    """A request that failed or timed out, with the period in which a slow machine would excuse that.
+
+    The period ends when the failure was clear, and is at least one timeout long.
+    """
 
     operation: Operation
     since_ns: int

@@ -36,7 +36,7 @@ class NodeError(Exception):
 
 
 class SlowNodeError(NodeError):
-    """A node fell too far behind, which may be the machine's doing."""
+    """A node is too slow to answer or to read. The cause may be an overloaded machine, and not the node."""
 
 
 class Cluster:

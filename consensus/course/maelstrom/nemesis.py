@@ -18,7 +18,7 @@ LONGEST: Final = 1.5
 
 
 class Nemesis:
-    """Keeps the faults coming. A killed node is in ``down`` until it has been initialized again."""
+    """Injects one fault after another. A killed node is in ``down`` until it has been initialized again."""
 
     def __init__(
         self,

@@ -94,9 +94,13 @@ class Evidence(Protocol):
 
 
 class Findings:
-    """Collects anomalies: ``counts`` has all, and ``anomalies`` the first few of each kind.
+    """Collects the anomalies that the checks of a run find.
 
-    ``times_ns`` has the latest event in the evidence of each, or 0. ``doubts`` is what could not be judged.
+    Attributes:
+        counts: the number of anomalies of each kind.
+        anomalies: the first few anomalies of each kind.
+        times_ns: for each of ``anomalies``, the time of the latest event in its evidence, or 0.
+        doubts: sentences on what could not be judged.
     """
 
     def __init__(self) -> None:

@@ -1,8 +1,8 @@
-"""Decides a finished Maelstrom run: ok, failed, or no verdict.
+"""Gives the verdict on a finished Maelstrom run: ok, failed, or none.
 
-A duplicate id or a cycle of transactions is wrong at any speed. A value that has not arrived, or a request
-that got no answer, is wrong only if the nodes had their time. Findings of the second sort are withheld if the
-machine was too slow while they were due.
+A safety violation, such as a duplicate id or a cycle of transactions, fails the run on any machine. But a
+missing value or an unanswered request may be due to an overloaded machine. If the machine was too slow at the
+time, such a finding is reported only as a *doubt*, and the run gets no verdict.
 """
 
 import asyncio
@@ -38,11 +38,12 @@ SAMPLE_COST_FACTOR: Final = 50
 
 
 class LostTime:
-    """The time that this process lost, plus the time that the worst-served node lost, over a run.
+    """Measures how long an overloaded machine has kept the run from making progress.
 
-    A node that sleeps, or waits for a message that never comes, loses no time in this sense. One that has
-    work to do and gets no processor does. Linux counts that wait for each thread. On every system, the timers
-    of this process show how long it was held up itself, and with it the network and the clients.
+    It adds up two delays: that of this process, which runs the network and the clients, and that of the node
+    which waited longest for a processor. A node that sleeps or waits for a message is not delayed in this
+    sense. Only Linux reports the nodes' waits. This process's own delay is seen on any system, from its late
+    timers.
     """
 
     def __init__(self, clock_ns: Callable[[], int]) -> None:
@@ -164,7 +165,11 @@ class Result(msgspec.Struct):
 
 
 class Progress:
-    """Judges whether the nodes made progress, and adds to ``findings`` either an anomaly or a doubt."""
+    """Judges whether the nodes made progress.
+
+    A lack of progress is added to ``findings`` as an anomaly or, if the machine was too slow, only as a
+    doubt.
+    """
 
     def __init__(self, findings: Findings, lost_time: LostTime) -> None:
         self._findings = findings
@@ -172,7 +177,11 @@ class Progress:
         self._was_load_too_slow = False
 
     def check_load(self, made: int, planned: float, begin_ns: int, end_ns: int) -> None:
-        """Call this first: if the machine could not carry the load, nothing that depends on time counts."""
+        """Check whether the clients ``made`` enough of the ``planned`` requests. Call this check first.
+
+        If a slow machine kept them from it, the later checks report their findings on progress only as
+        doubts.
+        """
         if made < REQUEST_SHARE_MIN * planned and self._lost_time.was_too_slow(begin_ns, end_ns):
             self._was_load_too_slow = True
             self.withhold(f"only {made:,} of about {planned:,.0f} requests were made", begin_ns, end_ns)
@@ -192,7 +201,7 @@ class Progress:
             self._findings.merge(final)
 
     def check_successes(self, load: Load, misses: Sequence[Miss], required_share: float | None) -> None:
-        """Each type of request must succeed once, and ``required_share`` of all requests.
+        """Check that each type of request has succeeded, and that ``required_share`` of all requests have.
 
         ``misses`` are the unsuccessful requests to nodes that were neither killed nor paused.
         """
@@ -233,7 +242,7 @@ class Progress:
             self.withhold(text, miss.since_ns, miss.until_ns)
 
     def withhold(self, text: str, begin_ns: int, end_ns: int) -> None:
-        """Report the finding ``text`` as a doubt only, because the machine was too slow in this period."""
+        """Report ``text`` as a doubt, which does not fail the run, because the machine was too slow then."""
         share = self._lost_time.share(begin_ns, end_ns)
         self._findings.doubts.append(
             f"the machine was too slow: from {max(0, begin_ns) / 1e9:.1f} s to {end_ns / 1e9:.1f} s, the run "

@@ -25,7 +25,10 @@ type _Links = dict[int, dict[int, list[Link]]]
 
 
 class Choices(msgspec.Struct, frozen=True):
-    """The columns that the teacher has named, by heading or by number. The others are looked for."""
+    """The columns of names, identifiers and links that the teacher has chosen, by heading or by number.
+
+    For a field that is empty, the column is detected automatically.
+    """
 
     names: tuple[str, ...] = ()
     identifier: str = ""
@@ -48,7 +51,10 @@ class Submission(NamedTuple):
 
 
 class Export(NamedTuple):
-    """The columns are given by their headings. The ``notices`` say what the teacher should look at."""
+    """The students' submissions in a course system's export, and the headings of the columns that were used.
+
+    ``notices`` are sentences on doubtful cases that the teacher should check.
+    """
 
     name_columns: list[str]
     id_columns: list[str]
@@ -136,7 +142,10 @@ def _answer_columns(table: Table, links: _Links, notices: list[str]) -> list[int
 
 
 def _by_stem(headings: list[str], columns: list[int]) -> dict[str, list[int]]:
-    """Group ``columns`` by stem. A column is left out if its heading says that it is the teacher's."""
+    """Group ``columns`` by their heading without numbers, so that "Answer 1" and "Answer 2" go together.
+
+    A column is left out if its heading shows that the teacher wrote it, such as "Feedback".
+    """
     stems = ["answer" if _CANVAS_QUESTION.match(each) else meaning.stem(each) for each in headings]
     numbers = [re.sub(r"\D", "", each) for each in headings]
     answered = {number for stem, number in zip(stems, numbers, strict=True) if meaning.ANSWER.fullmatch(stem)}
@@ -166,9 +175,10 @@ def _moves_by_exercise(groups: dict[str, list[int]], links: _Links) -> list[_Mov
 
 
 def _alike_in_every_row(moves: _Moves) -> set[str]:
-    """The stems that have the same moves in every row, unless their heading says "answer".
+    """Find the columns whose links have the same moves for every student, and return their headings' stems.
 
-    That is how a question or a model answer looks, under a heading in any language.
+    Such a column probably holds the question or a model answer, whatever the language of its heading. A
+    column whose heading says "answer" is never returned.
     """
     everybody = {row for rows in moves.values() for row in rows}
     return {
@@ -180,7 +190,11 @@ def _alike_in_every_row(moves: _Moves) -> set[str]:
 
 
 def _given_by_the_teacher(exercises: list[_Moves]) -> set[str]:
-    """The stems whose links never differ between students, and that stand beside other answers."""
+    """Find the columns whose links come from the teacher, and return their headings' stems.
+
+    Such a column has the same link for all students. Also, either another column has differing links to the
+    same exercise, or this column's links have no moves while another's have.
+    """
     varying = {stem for moves in exercises for stem in moves.keys() - _alike_in_every_row(moves)}
     with_moves = {stem for moves in exercises for stem, rows in moves.items() if any(map(any, rows.values()))}
     beside_answers = {stem for moves in exercises if moves.keys() & varying for stem in moves}
@@ -191,11 +205,11 @@ def _given_by_the_teacher(exercises: list[_Moves]) -> set[str]:
 def _may_hold_the_answers(
     stem: str, exercises: list[_Moves], table: Table, groups: dict[str, list[int]]
 ) -> bool:
-    """Whether the columns of ``stem`` may hold the students' answers, although all rows are alike.
+    """Whether the columns named ``stem`` may hold students' answers, although all rows have the same link.
 
-    A whole class may find the same moves, so the moves are the teacher's only if another column has the
-    answers. That takes two of three signs in the other column: its heading says so, its heading has the same
-    number as this one's (as in the export of a quiz), or most rows have moves in it.
+    A whole class may find the same moves. So the link is taken for the teacher's only if another column
+    clearly has the answers. That column must show two of three signs: its heading says "answer", its heading
+    has the same number as this one's (as in a quiz), or most of its rows have moves.
     """
 
     def numbers(each: str) -> set[str]:
@@ -217,9 +231,10 @@ def _may_hold_the_answers(
 
 
 def _may_hold_a_model(stem: str, moves: _Moves) -> bool:
-    """Whether the columns of ``stem`` may hold a model answer.
+    """Whether the columns named ``stem`` may hold the teacher's model answer instead of students' answers.
 
-    The sign is that one link recurs in all their rows with links, even where a student has another answer.
+    That is suspected if the same link is in all their filled rows, and some student also has a different
+    link.
     """
     rows = moves[stem]
     recurring = set.intersection(*rows.values()) - {""}

@@ -24,7 +24,7 @@ _NAME_PARTS_MAX: Final = 6
 
 
 class Gradebook(NamedTuple):
-    """``listed`` has a person for each row of the table. The points go into ``column``."""
+    """A gradebook file, with the student of each row (``listed``) and the ``column`` that gets the points."""
 
     data: bytes
     table: Table
@@ -53,7 +53,10 @@ def read(
 
 
 def fill(book: Gradebook, export: Export, marks: Marks) -> bytes:
-    """Returns the new file, and notes in ``marks`` who is not in it."""
+    """Write the students' points into the gradebook, and return the contents of the new file.
+
+    The students who were not found in the gradebook are recorded in ``marks``.
+    """
     data, table, listed, column = book
     people = [each.person for each in export.submissions]
     register = _Register(listed, people)
@@ -128,16 +131,20 @@ def _student_columns(table: Table, students: list[Person], chosen: str) -> Perso
 
 
 def _identifies(index: _Index, keys: set[str]) -> bool:
-    """Whether a column, given by its ``index``, has unique identifiers that include some of ``keys``.
+    """Whether a gradebook's column identifies students: its values are unique, and include some of ``keys``.
 
-    A column of small numbers does not count, since points and group numbers look the same.
+    ``index`` maps each value to its rows. A column of small numbers does not count, since it may hold points
+    or group numbers.
     """
     is_unique = all(len(rows) == 1 for rows in index.values())
     return is_unique and not keys.isdisjoint(index) and not all(map(_SMALL_NUMBER.fullmatch, index))
 
 
 def _name_columns(table: Table, columns: Sequence[int], students: list[Person]) -> list[int]:
-    """Up to three ``columns`` that spell the most names of ``students``; empty if that is unclear."""
+    """Find the gradebook's columns of names, such as first and last name, among ``columns``.
+
+    Returns up to three columns whose cells together match the most ``students``; none if that is ambiguous.
+    """
     wanted = {person.words for person in students if any(map(str.isalpha, person.name))}
     words = {word for name in wanted for word in name}
 
@@ -219,7 +226,10 @@ def _plain(identifier: str) -> str:
 
 
 def _counterparts(values: set[str], indexes: list[_Index]) -> list[_Index]:
-    """The columns that have the most of these values. The two files rarely use the same headings."""
+    """Find the gradebook's columns that contain the most of ``values``, a column of ids from the export.
+
+    The columns are matched by content, because the two files rarely use the same headings.
+    """
     most = max((len(values & index.keys()) for index in indexes), default=0)
     if not most:  # Other numbers may be of another kind, but another address is another person's.
         return [

@@ -1,6 +1,6 @@
-"""Finds a sandbox's links in what a student has handed in: text or HTML, after a way through mail and forms.
+"""Finds the sandbox links in a student's answer, which is text or HTML, and may be mangled by mail or forms.
 
-It mends what static/js/sandbox/mend.js mends, so a link that opens on the page is also marked.
+It repairs the same damage as static/js/sandbox/mend.js, so a link that opens on the page is also marked.
 """
 
 import html

@@ -1,4 +1,7 @@
-"""From a course system's export to the table of marks. Of a student's link, only the moves are played."""
+"""Marks the students' answers in a course system's export.
+
+Only the moves are taken from a student's link. They are played in the teacher's version of the exercise.
+"""
 
 import re
 from collections import Counter
@@ -103,7 +106,10 @@ def _attempts(
 
 
 def _points(exercise: Exercise, played: Attempt) -> float:
-    """The conditions share the points, apart from those that come true without any move."""
+    """The points for an attempt, with partial credit for each condition of the goal that it has met.
+
+    Conditions that come true without any move earn nothing. An attempt with a forbidden move gets 0.
+    """
     if played.is_solved:
         return rounded(exercise.points)
     free = _attempt(msgspec.structs.replace(exercise.request(exercise.start), ahead=BEATS_MAX)).reached
@@ -155,7 +161,10 @@ def _is_for(exercise: Exercise, link: Link) -> bool:
 
 
 def _difference(exercise: Exercise, link: Link) -> str:
-    """How the link's sandbox differs from the teacher's. An exercise or a puzzle's rule implies its nodes."""
+    """A sentence on how the setup in a student's link differs from the exercise; empty if it does not.
+
+    A link that names an exercise or a puzzle's rule may omit the size of the bank.
+    """
     fields = link.fields
     if "story" in fields:
         return "The link is that of a story."

@@ -1,4 +1,4 @@
-"""Marks for the playground's page, which sends and receives files in base64."""
+"""Marks answers for the playground's marking page. Requests and results are JSON, with files in base64."""
 
 import msgspec
 

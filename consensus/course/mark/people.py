@@ -24,7 +24,7 @@ def folded(text: str) -> str:
 
 
 class Person(NamedTuple):
-    """``ids`` has a text for each column of identifiers. Any of them may be empty, and so may the name."""
+    """A student's name, and the student's value in each column of identifiers. Any of them may be empty."""
 
     name: str
     ids: tuple[str, ...]
@@ -47,7 +47,7 @@ class Person(NamedTuple):
 
 
 class PersonColumns(NamedTuple):
-    """The columns that say whose a row is.
+    """The indexes of the table's columns that identify a row's student.
 
     The cells in ``names`` are joined into a name. If they are empty, one of the ``spare_names`` is used.
     """

@@ -6,7 +6,11 @@ from consensus.files.downloads import csv_text
 
 
 class Mark(msgspec.Struct):
-    """One answer's result: it has met ``reached`` out of ``of`` conditions, in ``moves`` moves by hand."""
+    """The result of one answer to an exercise.
+
+    It has met ``reached`` of the goal's conditions, of which there are ``of``. The student made ``moves``
+    moves.
+    """
 
     row: int
     name: str
@@ -20,7 +24,10 @@ class Mark(msgspec.Struct):
 
 
 class Student(msgspec.Struct):
-    """``ids`` belong to the export's ``id_columns``. ``answers`` has the best attempt at each exercise."""
+    """One student's result, with the best attempt at each exercise in ``answers``.
+
+    ``ids`` has the student's value in each of the export's columns of identifiers.
+    """
 
     name: str
     ids: tuple[str, ...]
@@ -44,9 +51,11 @@ class Entered(msgspec.Struct):
 
 
 class Marks(msgspec.Struct, omit_defaults=True):
-    """``sheet`` has the full points of each exercise, and ``attempts`` its mark for each row of the export.
+    """The marks of a whole class.
 
-    ``exercise``, ``link_column`` and ``answers`` are set if there is only one exercise.
+    ``sheet`` maps each exercise to its maximum points. ``attempts`` maps each exercise to its mark for every
+    row of the export. ``exercise``, ``link_column`` and ``answers`` are set only if there is a single
+    exercise.
     """
 
     sheet: dict[str, float]
@@ -94,7 +103,7 @@ class Marks(msgspec.Struct, omit_defaults=True):
 
 
 def rounded(points: float) -> float:
-    """To two decimals. A whole number is written without any."""
+    """Round ``points`` to two decimals. A whole number becomes an int, so that it prints as 3, not 3.0."""
     points = round(points, 2)
     return int(points) if points == int(points) else points
 

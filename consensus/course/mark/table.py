@@ -31,7 +31,7 @@ type Purpose = Literal["names", "identifiers", "links", "students", "points"]
 
 
 class ColumnError(RefusedError):
-    """A refusal that the teacher can settle by choosing the column for this ``purpose``."""
+    """It is unclear which column of a table to use, such as for the links. The teacher must choose one."""
 
     def __init__(self, cause: str, purpose: Purpose, listed: str) -> None:
         self.purpose, self._cause, self._listed = purpose, cause, listed

@@ -65,7 +65,7 @@ def _is_table(archive: zipfile.ZipFile, file: zipfile.ZipInfo) -> bool:
 
 
 def _is_text(file: zipfile.ZipInfo) -> bool:
-    """A file without an extension is tried as text."""
+    """Whether to read a file as text, judging by its extension. A file without one counts as text."""
     return PurePosixPath(file.filename).suffix.lower() in (*_TEXTS, "")
 
 
@@ -116,7 +116,11 @@ def _submissions(archive: zipfile.ZipFile, files: list[zipfile.ZipInfo]) -> tupl
 
 
 def _drop_title(rows: list[Row]) -> None:
-    """Both an assignment's title and a user name may have underscores. The title is what all files share."""
+    """Remove the assignment's title from the user names that were taken from Blackboard's file names.
+
+    These names read ``title_user``, and both parts may contain underscores. So the title is recognized as the
+    prefix that all of them share.
+    """
     columns = zip(*(row.cells[1] for row in rows), strict=False)
     shared = "".join(column[0] for column in takewhile(lambda column: len(set(column)) == 1, columns))
     start = shared.rfind("_") + 1

@@ -22,7 +22,10 @@ class Part(StrEnum):
 
 
 class Case(msgspec.Struct, frozen=True):
-    """One case of the form. Without a ``load``, it runs the test set of its own number."""
+    """One test case of the course's report form.
+
+    It runs the benchmark ``load`` if it has one, and otherwise the test set with the same ``number``.
+    """
 
     number: int
     title: str

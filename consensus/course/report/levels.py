@@ -28,7 +28,11 @@ class Round(msgspec.Struct, frozen=True):
 
 
 class Comparison(msgspec.Struct, frozen=True):
-    """``differs``: the same level was faster in every round. ``rounds`` and ``how`` are by level."""
+    """The result of benchmarking two consistency levels against each other.
+
+    ``differs`` is true if the same level was faster in every round. For each level, ``rounds`` has its
+    measurements, and ``how`` describes how it reads.
+    """
 
     differs: bool
     text: str

@@ -77,7 +77,10 @@ async def print_views(admin: AdminClient) -> list[dict[str, Any]]:
 async def print_reshard(
     admin: AdminClient, transactions: Sequence[Sequence[AccountId]]
 ) -> tuple[dict[str, Any], list[str]]:
-    """Reshard for ``transactions``, each a list of accounts. Returns the form's entry, and errors."""
+    """Redistribute the accounts to suit ``transactions``, as the course's PrintReshard does.
+
+    Each transaction is a list of accounts. Returns the entry for the report form, and any error messages.
+    """
     result = await reshard(admin, transactions=transactions)
     entry: dict[str, Any] = msgspec.to_builtins(result)
     entry |= {"moved": len(result.moves), "moves": entry["moves"][:MOVES_SHOWN_MAX], "balances": []}

@@ -20,7 +20,11 @@ DOWN_AT_START_CAUSE = "had failed before the set began and missed"
 
 
 class Reasons(msgspec.Struct, frozen=True):
-    """For each command why it failed, or ""; for each account how its balances came about."""
+    """The explanations for a test set's results.
+
+    ``commands`` says why each command failed, or is "" where it did not. ``balances`` explains each account's
+    final balances.
+    """
 
     commands: list[str]
     balances: dict[AccountId, str]
@@ -139,7 +143,10 @@ class _Replay:
 def with_causes(
     views: list[dict[str, Any]], test_set: TestSet, results: list[CommandResult], topology: Topology
 ) -> list[dict[str, Any]]:
-    """Add to each view the cause of its leader change, under the key ``why``. First terms have no view."""
+    """Copy ``views``, the records of leader changes, and add the cause of each under the key ``why``.
+
+    A cluster's first leader was not elected, so it has no such record.
+    """
     failed_nodes = {result.node or command.node for command, result in _successful_faults(test_set, results)}
     leader_by_cluster = {cluster.id: cluster.first_leader for cluster in topology.clusters}
     explained_views = []

@@ -91,7 +91,10 @@ def deviations(report: SetReport, test_set: TestSet, topology: Topology) -> list
 
 
 class Requirement(NamedTuple):
-    """``outcome`` is a key of ``ALLOWED_OUTCOMES``, and ``balance`` what a read must return."""
+    """What the course's rules require of one command, and whether the bank's result has met that.
+
+    ``outcome`` is a key of ``ALLOWED_OUTCOMES``. ``balance`` is the value that a read must return.
+    """
 
     outcome: str
     balance: int | None
@@ -99,7 +102,11 @@ class Requirement(NamedTuple):
 
 
 def requirements(report: SetReport, test_set: TestSet, topology: Topology) -> list[Requirement | None]:
-    """What the rules require of each command; None for faults, and those that :func:`deviations` skips."""
+    """What the course's rules require of each command of a test set, and whether the report meets that.
+
+    The item is None for a command that is not judged: a node's failure or recovery, or a read that may be
+    stale. All are None for a bank with uneven clusters.
+    """
     oracle = _oracle_of(topology)
     if oracle is None:
         return [None] * len(test_set.commands)
@@ -136,7 +143,7 @@ class Verdict(NamedTuple):
 
     @classmethod
     def of(cls, results: Iterable[tuple[int, list[str] | None]]) -> Verdict:
-        """``results`` has each set's number and its :func:`deviations`."""
+        """Sort test sets into the three groups, given pairs of a set's number and its :func:`deviations`."""
         verdict = cls([], [], [])
         for number, found in results:
             (verdict.unjudged if found is None else verdict.wrong if found else verdict.right).append(number)

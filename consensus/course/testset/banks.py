@@ -72,7 +72,11 @@ def on_their_banks(sets: list[TestSet], default_size: BankSize) -> list[TestSet]
 
 
 def live_at_start(test_set: TestSet, topology: Topology) -> tuple[NodeId, ...]:
-    """The set's live nodes, and all those of an added cluster of which it names none."""
+    """The nodes that are up when the test set starts.
+
+    These are the set's live nodes. A cluster that was added to the bank later is up too, unless the set
+    mentions one of its nodes.
+    """
     live = test_set.on(topology.nodes).live
     named = {*live, *(command.node for command in test_set.commands)}
     unnamed = [each for each in topology.clusters if each.begins_empty and named.isdisjoint(each.members)]
@@ -80,7 +84,10 @@ def live_at_start(test_set: TestSet, topology: Topology) -> tuple[NodeId, ...]:
 
 
 def remarks_on(test_set: TestSet, size: BankSize, accounts: int) -> list[str]:
-    """Lines that were left out, and signs that a set is written for another bank than it runs on."""
+    """Remarks for the user on a test set.
+
+    They name the file's lines that were skipped, and signs that the set was written for a different bank.
+    """
     remarks = list(test_set.remarks)
     # The course's banks have a power of ten of accounts in each cluster.
     highest = test_set.highest_account

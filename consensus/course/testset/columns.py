@@ -102,7 +102,7 @@ def is_header(row: Row) -> bool:
 
 
 def is_row_of_a_set(row: Row) -> bool:
-    """Whether it has a command beside a set number or a list of nodes."""
+    """Whether ``row`` looks like part of a test set: a command, with a set number or a list of nodes."""
     texts = [text for cell in row if (text := tidy(cell).text)]
     comment_index = next((index for index, text in enumerate(texts) if COMMENT.search(text)), len(texts))
     texts = texts[:comment_index]
@@ -117,7 +117,11 @@ def titles_above(table: list[Row], columns: Columns) -> list[Row]:
 
 
 def names_sets(header: Row, first_row: Row) -> bool:
-    """Whether a table of transfers is divided into sets. "ID" beside "Active" or "Site" does not say so."""
+    """Whether a table's header and first row show that it holds test sets, rather than plain transfers.
+
+    Vague headings, such as "ID" with "Active" or "Site", are not enough, since a table of transfers may have
+    them.
+    """
     if any(_PLAIN_HEADING.fullmatch(tidy(cell).text) for cell in header):
         return True
     named = _find_named_columns(header)
@@ -139,7 +143,10 @@ def is_node_list(text: str) -> bool:
 
 
 def is_whole_list(text: str) -> bool:
-    """Whether a cell of nodes is surely a whole list. ``n2`` may be part of one that lacks its quotes."""
+    """Whether a cell surely holds a complete list of nodes, because it has brackets or commas.
+
+    A bare ``n2`` may be only one item of an unquoted list that was split into several cells.
+    """
     return text[:1] in ("[", "{") or "," in text
 
 

@@ -53,11 +53,13 @@ _SET_NUMBER_PREFIX: Final = re.compile(r"(?:test)?\s*(?:set|case)?\s*#?\s*", re.
 class TestSet(msgspec.Struct, frozen=True):
     """Commands to run on a freshly reset bank. Only the ``live`` nodes are up at the start.
 
-    ``line`` and ``live_column`` locate the list of live nodes in the file. ``one_cluster`` is true if the
-    file is written for a bank of one cluster. ``leaders`` are those that the file names in an extra column,
-    and ``highest_account`` is that of the whole file; both serve only for remarks. ``all_live`` is true if
-    the file lists no live nodes; ``live`` is then empty until :meth:`on` has been given those of a bank.
-    ``remarks`` name what was left out above the file's first set.
+    Attributes:
+        line, live_column: where the list of live nodes is in the file.
+        one_cluster: whether the file is written for a bank of one cluster.
+        leaders: the nodes that the file names as leaders in an extra column. Used only for remarks.
+        highest_account: the highest account id in the whole file. Used only for remarks.
+        all_live: whether the file lists no live nodes. ``live`` is then empty until :meth:`on` fills it in.
+        remarks: notes on the lines above the file's first set that were skipped.
     """
 
     __test__ = False  # for pytest: not a class of tests
@@ -142,7 +144,10 @@ def _first_rows_and_others(text: str) -> tuple[list[Row], Table]:
 
 
 def _on_their_lines(cells: Iterable[Cell]) -> Iterator[str]:
-    """The texts of the cells, with the line breaks that keep the line numbers in errors right."""
+    """Yield the text of each cell, preceded by enough line breaks to put it on its original line.
+
+    Errors in the joined text then have the right line numbers.
+    """
     line = 1
     for cell in cells:
         yield "\n" * (cell.line - line) + cell.text
@@ -286,7 +291,11 @@ class _Reader:
         return tidy(row[number_index]), tidy(row[commands_index]), tidy(row[live_index])
 
     def _may_list_leaders(self, cell: Cell, row: Row) -> bool:
-        """Whether an extra cell is a list of its own, and not the rest of live nodes without quotes."""
+        """Whether an extra ``cell`` of a row is a separate list of nodes, which may name the leaders.
+
+        The alternative is that it continues an unquoted list of live nodes, which the commas have split into
+        cells.
+        """
         if not is_node_list(cell.text):
             return False
         if cell.text[0] in "[{":

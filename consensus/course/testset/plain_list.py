@@ -1,6 +1,7 @@
 """Reads a file that has neither set numbers nor live nodes: a table of transfers, or a list of commands.
 
-A line above the first transfer is left out as a title only if it cannot be meant to change what is paid.
+Lines above the first transfer are skipped as titles. But if such a line could affect the payments, such as a
+mistyped command, the file is refused.
 """
 
 import re
@@ -74,7 +75,10 @@ _SPACED_TRANSFER: Final = re.compile(rf"({_ACCOUNT})[^\S\n]+({_ACCOUNT})[^\S\n]+
 
 
 def table_of_transfers(data: bytes, rows_max: int, *, is_whole: bool = True) -> TransferTable:
-    """Raises ``TableError`` if the file is no such table, and ``FaultError`` if it is meant to have sets."""
+    """Parse ``data`` as a plain table with one transfer in each row.
+
+    Raises ``TableError`` if it is no such table, and ``FaultError`` if it seems meant to hold test sets.
+    """
     table = transfer_table.read(data, rows_max, allows_letters=True, is_whole=is_whole)
     for line, cells, *_ in table.titles:
         title = _as_one_cell([Cell(text, line, 1) for text in cells])
@@ -92,7 +96,10 @@ def table_of_transfers(data: bytes, rows_max: int, *, is_whole: bool = True) -> 
 
 
 def column_of(error: TableError, text: str) -> int:
-    """The character of its line at which the faulty cell of a table begins; 1 for a fault of the row."""
+    """The column in the file's ``text`` at which the cell that caused ``error`` begins, counted from 1.
+
+    It is 1 if the error concerns the whole row.
+    """
     if error.place is None:
         return 1
     with suppress(FaultError):  # these rows are stricter about quotes than those that were read
@@ -119,10 +126,10 @@ def commands_of(table: TransferTable) -> Iterator[Command]:
 
 
 def first_command_row(rows: list[Row]) -> int | None:
-    """Where a list of commands begins, below any titles. None if these rows are not such a list.
+    """The index of the row at which a list of commands begins, below any titles; None if there is no list.
 
     Raises:
-        FaultError: a line above it is no title.
+        FaultError: a line above the list cannot safely be skipped as a title.
     """
     lines = list(map(_as_one_cell, rows))
     rank, header = find_header(rows, lambda row: (transfer_table.is_header([cell.text for cell in row]),))
@@ -138,7 +145,10 @@ def first_command_row(rows: list[Row]) -> int | None:
 
 
 def _begins_list(line: Cell, *, is_above_header: bool) -> bool:
-    """Whether ``line`` has a command, perhaps mistyped. Three bare numbers count as a table's row instead."""
+    """Whether ``line`` can be the first line of a list of commands: it has a command, perhaps mistyped.
+
+    Three numbers without parentheses do not count, since they are read as a row of a table.
+    """
     try:
         return any("(" in each.text or each.kind != "transfer" for each in _first_commands(line))
     except FaultError:
@@ -181,9 +191,10 @@ def title_remarks(titles: list[Row], above: str) -> tuple[str, ...]:
 
 
 def listed_commands(rows: Iterable[Row]) -> Iterator[Command]:
-    """Yield the commands of a plain list.
+    """Yield the commands of a file that is a plain list.
 
-    A comment above a transfer without parentheses may be a legend for its numbers, so it is checked as one.
+    A transfer without parentheses is read as sender, receiver, amount. If a comment above it seems to name
+    another order, that raises :class:`FaultError`.
     """
     comments: deque[Cell] = deque(maxlen=HEADER_LINES)
     for line in map(_as_one_cell, rows):

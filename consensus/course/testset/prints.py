@@ -20,7 +20,10 @@ class Stored(NamedTuple):
 
 
 class Database(NamedTuple):
-    """The accounts that changed on a node up to the slot ``applied``. ``more``: some are left out."""
+    """One node's answer to PrintDB: the accounts that have changed, up to the slot ``applied``.
+
+    ``more`` is true if there were too many to list them all.
+    """
 
     applied: int
     accounts: dict[AccountId, Stored]
@@ -30,7 +33,10 @@ class Database(NamedTuple):
 async def stored_accounts(
     admin: AdminClient, nodes: Iterable[NodeId], accounts: Sequence[AccountId]
 ) -> dict[NodeId, dict[AccountId, Stored]]:
-    """PrintBalance. A node lacks an account that moved to its cluster after the node had failed."""
+    """Ask each of ``nodes`` for its copy of ``accounts``, as the course's PrintBalance does.
+
+    A node's result lacks an account that has moved to its cluster since the node failed.
+    """
     asked = list(nodes)
     stored: dict[NodeId, dict[AccountId, Stored]] = {}
     for ids in batched(accounts, ASKED_MAX):
@@ -41,7 +47,7 @@ async def stored_accounts(
 
 
 async def databases(admin: AdminClient) -> dict[NodeId, Database]:
-    """PrintDB, since the bank's reset."""
+    """Ask every node for the accounts that have changed since the bank's reset, as PrintDB does."""
     replies = await admin.ask(admin.topology.nodes, "accounts", after=0, limit=ACCOUNTS_MAX, changed=True)
     return {
         node: Database(reply["applied"], _accounts_in(reply), reply["next"] is not None)

@@ -88,7 +88,10 @@ class SetReport(msgspec.Struct, frozen=True):
 
 
 def performance(commands: list[CommandResult], busy_s: float) -> dict[str, Any]:
-    """The throughput counts successes in ``busy_s``. The latency covers all answered commands."""
+    """Compute a test set's throughput and latency.
+
+    The throughput is the number of successful commands divided by ``busy_s``. The latency also covers aborts.
+    """
     answered_commands = [command for command in commands if command.answered]
     success_count = sum(command.outcome in ("committed", "ok") for command in answered_commands)
     sorted_latencies_ms = sorted(

@@ -64,7 +64,11 @@ class Workload(ABC):
         """Send last requests to one node, after all faults are repaired."""
 
     async def read_finally(self, nodes: Sequence[Ask], patience_s: float) -> Findings:
-        """Read each node once. The first answer counts: only an error or a timeout is tried again."""
+        """After the load, read from each node, and return the anomalies in these final reads.
+
+        A read that fails or times out is retried for up to ``patience_s``. A successful read is never
+        repeated.
+        """
         give_up_s = time.monotonic() + patience_s
 
         async def first_answer(ask: Ask) -> Operation:
@@ -121,10 +125,10 @@ class Workload(ABC):
 
 
 class KeyPool:
-    """A few keys at a time, each half as likely as the one before, so that requests meet.
+    """Picks the keys for requests from a small, skewed pool, so that requests often conflict.
 
-    The values of a key are 1, 2, 3 and so on, so each value names its writer. After ``writes_max`` of them, a
-    new key takes its place.
+    Each key in the pool is half as likely as the one before. The values written to a key are 1, 2, 3 and so
+    on, so a value identifies its write. After ``writes_max`` writes, a key is replaced by a new one.
     """
 
     def __init__(self, rng: random.Random, size: int, writes_max: int) -> None:

@@ -115,9 +115,10 @@ def _order_writers(
 def _order_stale_reads(
     graph: Dependencies, key: int, register: Register, writers: Sequence[Operation]
 ) -> None:
-    """A reader precedes the writes that began after the value's writer was answered.
+    """Add the edges that expose stale reads of ``key`` under strict serializability.
 
-    One edge is enough to expose a stale read: to the write among them that was answered first.
+    A transaction that read a value must precede every write that began after that value's write was answered.
+    One edge is enough: to the one of those later writes that was answered first.
     """
     by_begin = sorted(writers, key=lambda writer: writer.begin_ns)
     first_answered = list(by_begin)  # among the writers from each index on
