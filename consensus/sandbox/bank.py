@@ -273,7 +273,9 @@ class Bank(ManualCluster):
     def step(self, node: NodeId, input: Input) -> None:
         self._steps += 1
         if self._steps > STEPS_MAX:
-            raise RefusedError("This is more time than a sandbox holds. Go back, or start again.")
+            raise RefusedError(
+                "The sandbox has reached its limit of simulated time. Go back, or start again."
+            )
         first_note = len(self.notes)
         replica = self.replica(node)
         for slot, proposal in replica.leader.in_flight.items() if replica.leader is not None else ():

@@ -176,7 +176,7 @@ def _announce(bank: Bank, node: NodeId) -> list[Fact]:
 
 def _wait(bank: Bank, node: NodeId) -> list[Fact]:
     if _running(bank, node).ctx.others:
-        raise RefusedError("Time can pass at one node only if that is its whole cluster.")
+        raise RefusedError("You can let time pass at a node only if its cluster has no other node.")
     bank.hurry(node, lambda: False, WAIT_US)
     return [fact("waits", node)]
 

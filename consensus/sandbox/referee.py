@@ -116,5 +116,5 @@ class Referee:
         if state is None or not self.has_begun or self.is_solved:
             return ""
         if isinstance(state, BankAtBeat) and state.end == "broken":
-            return "the run has ended with the damage"
+            return "the run has ended with a safety violation"
         return next(filter(None, (each.obstacle(state) for each in self._goal[len(self.ticks) :])), "")

@@ -260,9 +260,9 @@ class ListSearch(BreadthFirstSearch[State]):
             raise ViolationError("a node begins an incarnation again, without its votes")
         if reset and state.has_begun:
             if merged(reset.listed, state.acted) != reset.listed:
-                raise ViolationError("the reset drops a change that has counted")
+                raise ViolationError("the reset's list lacks a change on which a command has acted")
             if any(each.own.incarnation > 1 and each.own.listed != reset.listed for each in state.nodes):
-                raise ViolationError("a change has crossed the reset")
+                raise ViolationError("after the reset, a node has a different list of clusters")
 
 
 def _decider(change: Cluster) -> int:

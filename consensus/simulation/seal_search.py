@@ -398,7 +398,7 @@ class SealSearch(BreadthFirstSearch[State]):
                 raise ViolationError(f"two commands begin incarnation {first.seal.number}")
         late = [(each.cluster, each.own.incarnation) for each in state.nodes if each.is_latecomer]
         if any(late.count(each) >= majority(len(self._members[each[0]])) for each in late):
-            raise ViolationError("a majority lacks the first state")
+            raise ViolationError("a majority of a cluster lacks the incarnation's initial state")
         must_recover = not self._without and all(first for _, first in self._scope.clusters)
         if must_recover and not self._is_recoverable(
             tuple((each.own, each.begun_by) for each in state.nodes)

@@ -5,8 +5,8 @@ import pytest
 from consensus.simulation.list_search import SAFEGUARDS, SCOPES, ListSearch
 
 DROPPED, CROSSED, AGAIN = (
-    "drops a change that has counted",
-    "has crossed the reset",
+    "list lacks a change",
+    "has a different list",
     "begins an incarnation again",
 )
 FINDINGS = {

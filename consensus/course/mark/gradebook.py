@@ -48,7 +48,7 @@ def read(
         raise table.refusal("has no column with the students' names or identifiers", "students")
     column = table.column(points_column, "points") if points_column else _points_column(table)
     if column in columns.names + columns.ids:
-        raise table.refusal("tells the students apart by the column that is to get the points", "points")
+        raise table.refusal("identifies the students by the same column that would get the points", "points")
     return Gradebook(data, table, [columns.person_in(row) for row in table.rows], column)
 
 

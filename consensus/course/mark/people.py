@@ -149,9 +149,9 @@ def doubts_about(students: list[tuple[Person, list[Row]]]) -> list[str]:
             sharing.setdefault(person.words, (what, []))[1].append(rows[0].number)
     shared = {tuple(numbers): what for what, numbers in sharing.values() if len(numbers) > 1}
     return [
-        *(f"Row {rows[0].number} does not say whose it is." for person, rows in students if not person.label),
+        *(f"Row {rows[0].number} names no student." for person, rows in students if not person.label),
         *(
-            f"Rows {', '.join(map(str, rows))} {what}. They are marked apart."
+            f"Rows {', '.join(map(str, rows))} {what}. They are marked separately."
             for rows, what in shared.items()
         ),
     ]

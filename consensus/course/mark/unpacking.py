@@ -103,7 +103,7 @@ def _submissions(archive: zipfile.ZipFile, files: list[zipfile.ZipInfo]) -> tupl
         path = one_line(file.filename)
         owner = _owner_of(path)
         if owner is None:
-            notices.append(f"It is unclear whose the file “{path}” is. It is marked under its own name.")
+            notices.append(f"It is unclear who submitted “{path}”. It is marked under its file name.")
         answer = _text_of(_unpacked(archive, file)) if file in texts else None
         if answer is None:
             notices.append(f"The file “{path}” is neither HTML nor text, so look at it yourself.")

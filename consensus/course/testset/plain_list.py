@@ -88,8 +88,9 @@ def table_of_transfers(data: bytes, rows_max: int, *, is_whole: bool = True) -> 
     header, first_row = ([Cell(text, 1, 1) for text in cells] for cells in (table.header, table.rows[0]))
     if columns.names_sets(header, first_row):
         cause = (
-            "the headings name test sets or live nodes, so this is no list to pay. Test sets have each "
-            f"transfer in one cell, such as (1, 2, 5), below the header {columns.STANDARD_HEADER}"
+            "the headings name test sets or live nodes, so this is not a plain list of transfers. "
+            "Test sets have each transfer in one cell, such as (1, 2, 5), below the header "
+            f"{columns.STANDARD_HEADER}"
         )
         raise FaultError(table.header_line, 1, cause)
     return table

@@ -155,7 +155,9 @@ def _check_kind(exercise: Exercise) -> None:
         raise RefusedError("It needs either `one`, such as 5, or `bank`, such as 2x3, or `nets` or `map`.")
     foreign = ("rule", "variant", "allowed") if exercise.nets else GRAPH
     if key := next((key for key in foreign if getattr(exercise, key)), ""):
-        raise RefusedError(f"{key}: An exercise {'with' if exercise.nets else 'without'} `nets` has none.")
+        raise RefusedError(
+            f"{key}: An exercise {'with' if exercise.nets else 'without'} `nets` cannot have this key."
+        )
 
 
 def _check_words(exercise: Exercise) -> None:

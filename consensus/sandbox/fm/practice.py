@@ -107,7 +107,7 @@ def steps(nets: str, sides: str, limit: str, moves: Sequence[str], is_blind: boo
     yield Step("", task, _scene_of(state, is_blind), state)
     for move in moves:
         if state.kept is not None:
-            raise RefusedError("The pass has ended with its prefix.")
+            raise RefusedError("The pass has ended, because you have picked its prefix.")
         found = re.fullmatch("move ([A-Za-z])|keep ([0-9]{1,2})", " ".join(move.split()))
         if not found:
             raise RefusedError(f"“{move[:40]}” is no move of a pass. They look like “move A” and “keep 3”.")

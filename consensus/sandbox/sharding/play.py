@@ -56,7 +56,7 @@ def figures_of(state: SmallMap) -> dict[str, int]:
 def caption_of(state: SmallMap) -> str:
     if state.lookup:
         account, cluster, hint = state.lookup
-        answer = f"That refuses, and names cluster {hint}, to which it has gone." if hint else "It is there."
+        answer = f"It refuses, because the account has moved to cluster {hint}." if hint else "It is there."
         return f"The client looks up account {account}, and asks cluster {cluster}. {answer}"
     if state.late:
         account, cluster, epoch, is_taken = state.late

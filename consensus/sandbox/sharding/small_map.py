@@ -125,7 +125,7 @@ class SmallMap:
                     _number(account, len(ACCOUNTS), "account"), _number(cluster, CLUSTERS_MAX, "cluster")
                 )
             case "move" | "learn", _ if self.placement in RULES:
-                raise RefusedError("A rule places each account. To choose, you need a directory or hints.")
+                raise RefusedError("To move accounts freely, you need a directory or hints as the placement.")
             case "move", [accounts, cluster]:
                 moving = [_number(account, len(ACCOUNTS), "account") for account in accounts.split(".")]
                 self._move(dict.fromkeys(moving, _number(cluster, self.clusters, "cluster")))
@@ -224,7 +224,7 @@ class SmallMap:
 
     def _hear_late(self, account: int, word: str) -> None:
         if not self.hints or not self.hints.epoch(account):
-            raise RefusedError(f"There is no hint about account {account}. It must first move, under hints.")
+            raise RefusedError(f"There is no hint about account {account}. Switch to hints, and move it.")
         epoch = _number(word, self.hints.epoch(account), "epoch")
         cluster = self.hints.homes[account][epoch]
         self.late = LateHint(account, cluster, epoch, self.hints.hear(account, epoch))

@@ -141,7 +141,7 @@ TABLES = {
         [("a x", 1), ("b y", 0.5)],
         "",
     ),
-    "nobody's": ("Name,Link", [("a", RIGHT), ("", OTHER)], [("", 10), ("a", 1)], "whose"),
+    "nobody's": ("Name,Link", [("a", RIGHT), ("", OTHER)], [("", 10), ("a", 1)], "no student"),
 }
 
 
