@@ -6,13 +6,14 @@ and adds these to the backup's states.
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Collection
 
 from consensus.client.admin_client import AdminClient
 from consensus.client.sealing import Sealing
 from consensus.core.bank import openings
 from consensus.core.bank.state import BankState
-from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId, Slot
+from consensus.protocol.types import ACCOUNTS_MAX, AccountId, ClusterId, Slot, majority
 from consensus.supervisor.backup_file import BackupError, ChangedMeanwhileError, Contents
 
 
@@ -60,16 +61,17 @@ async def _last_given(fleet: AdminClient, command: Sealing) -> AccountId:
 
 
 async def _has_seen_all(fleet: AdminClient, command: Sealing, contents: Contents) -> bool:
-    """Whether each cluster has a voter that has run in the backup's incarnation ever since."""
+    """Whether every majority includes a voter that answers, and still has the backup's incarnation."""
     if (cut := contents.cut) is None:
         return False
-    witnesses = {
+    witnesses = Counter(
         status["cluster"]
         for status in (await fleet.statuses(command.nodes)).values()
         if (status["bank"], status["incarnation"]) == (cut.bank, cut.incarnation)
         and status["role"] != "learner"
-    }
-    return witnesses >= fleet.topology.cluster_by_id.keys()
+    )
+    sizes = {cluster.id: len(cluster.members) for cluster in fleet.topology.clusters}
+    return all(witnesses[id] + majority(size) > size for id, size in sizes.items())
 
 
 def _add(states: dict[ClusterId, BankState], last: AccountId) -> None:

@@ -188,3 +188,18 @@ async def test_accounts_outlive_their_birthplace_also_in_a_backup_from_before(ba
                 await client.transfer(account, 12, 1)
                 assert [line.amount for line in (await client.statement(account)).results] == [-1, 2]
         await restore(bank)
+
+
+@pytest.mark.long
+@on_virtual_bank(Setup(clusters=1, nodes=3, accounts=N))
+async def test_a_restore_warns_if_only_a_minority_has_kept_its_disks(bank):
+    await save(bank)
+    bank.kill(3)
+    assert await opened(bank) == range(31, 32)
+    for node in (1, 2):
+        bank.kill(node)
+        bank.wipe(node)
+    for node in (1, 2, 3):
+        bank.start(node)
+    await asyncio.sleep(2)
+    assert "The ids from 31 on will be given anew" in await restore(bank)
