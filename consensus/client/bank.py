@@ -338,7 +338,11 @@ class BankClient:
             raise ValueError("legs: none were given")
         submit_nowait = self.submit_nowait if reference is None else self._submitter_with(reference)
         if self._raises:
-            await self._require_accounts(flat_legs[::2], deadline_s)
+            half_s = self._timeout_s(deadline_s) / 2
+            try:
+                await self._require_accounts(flat_legs[::2], half_s)
+            except ReadError:  # only the transaction's own result can tell whether money has moved
+                deadline_s = half_s
         if tx_id is not None:
             tx_id = check_tx_id(tx_id)
         elif keep:

@@ -245,8 +245,8 @@ class SiteClient(BankClient):
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def count_accounts(self, at_least: int = ACCOUNTS_MAX, *, deadline_s: float | None = None) -> int:
-        if check_integer(at_least, "at_least") <= self.last_account:
-            return self.last_account
+        if check_integer(at_least, "at_least") <= self.topology.accounts:  # no site announces a reset
+            return self.topology.accounts
         self.require_running()
         answer = await self._get(self._absolute_deadline(deadline_s), f"accounts/count/?at_least={at_least}")
         if not isinstance(answer, Answer) or answer.status != 200:
@@ -263,6 +263,12 @@ class SiteClient(BankClient):
         if account > self.last_account:
             initial = Birth(self.topology.accounts, 0)
             self.directory.learn_births((initial, Birth(account, self.topology.clusters[0].id)))
+
+    def _failure_of(self, reply: Reply) -> tuple[str, str]:
+        """Like :func:`_failure`. If a reset may have taken the account away, the next call counts again."""
+        if isinstance(reply, Answer) and reply.status in (400, 404):
+            self.directory.clear()
+        return _failure(reply)
 
     # --- transactions -----------------------------------------------------
 
@@ -459,7 +465,7 @@ class SiteClient(BankClient):
             result = from_json(answer.body, legs)
             self._learn_of(result.opened.stop - 1)
             return result
-        (reason, detail), outcome = _failure(answer), UNKNOWN
+        (reason, detail), outcome = self._failure_of(answer), UNKNOWN
         if isinstance(answer, Answer):
             self._scope = answer.body.get("scope", self._scope)
         if reason == KEY_REUSED or not (was_sent_before or may_have_paid(replies)):
@@ -520,7 +526,7 @@ class SiteClient(BankClient):
     ) -> ReadValues:
         answer = await self._get(until_s, path, headers)
         if not isinstance(answer, Answer) or answer.status != 200:
-            return _refused_read(*_failure(answer))
+            return _refused_read(*self._failure_of(answer))
         body = answer.body
         values = {account: (body["version"], body["balance"])}
         slot = body["position"]["slot"]
@@ -547,7 +553,7 @@ class SiteClient(BankClient):
         query = f"consistency={level.name.lower()}&ids={','.join(map(str, ids))}"
         answer = await self._get(until_s, f"accounts/balances/?{query}")
         if not isinstance(answer, Answer) or answer.status != 200:
-            return _refused_read(*_failure(answer))
+            return _refused_read(*self._failure_of(answer))
         values = {
             account: (0, balance) for account, balance in zip(ids, answer.body["balances"], strict=True)
         }
@@ -591,7 +597,7 @@ class SiteClient(BankClient):
         *_, answer = await self._api.repeat(lambda _: True, until_s, "GET", path)
         if isinstance(answer, Answer) and answer.status == 200:
             return msgspec.convert(answer.body, Statement)
-        reason, detail = _failure(answer)
+        reason, detail = self._failure_of(answer)
         if isinstance(answer, Answer) and answer.status == 400:
             raise ValueError(detail)
         if reason in ("busy", "reset", "unbalanced"):

@@ -548,3 +548,33 @@ async def test_the_error_for_a_malformed_id_shows_a_valid_one(site: FakeSite) ->
         with pytest.raises(ValueError, match="not a transaction id") as raised:
             await bank.transfer(1, 2, amount=2, tx_id="order-17")
         await bank.transfer(1, 2, amount=2, tx_id=str(raised.value).split()[-1])
+
+
+@pytest.mark.parametrize("call", ["transfer", "balance", "statement"])
+async def test_the_accounts_are_counted_again_once_the_site_denies_one(site: FakeSite, call: str) -> None:
+    count = "/api/accounts/count/?at_least=61"
+    site.answers[count] = (200, {"count": 61})
+    site.answers["/api/transactions/"] = (400, {"detail": "no account 61", "retry": "no"})
+    arguments = (61, 1, 5) if call == "transfer" else (61,)
+    async with connect(site.url) as bank:
+        assert await bank.count_accounts(61) == 61
+        site.answers[count] = (200, {"count": 60})  # the bank was reset
+        with pytest.raises(ClientError):
+            await getattr(bank, call)(*arguments, deadline_s=2)
+        with pytest.raises(UnknownAccountError):
+            await getattr(bank, call)(*arguments, deadline_s=2)
+
+
+async def test_a_count_notices_a_reset(site: FakeSite) -> None:
+    async with connect(site.url) as bank:
+        for count in (61, 60):
+            site.answers["/api/accounts/count/?at_least=61"] = (200, {"count": count})
+            assert await bank.count_accounts(61) == count
+
+
+async def test_a_repeat_that_cannot_count_the_accounts_may_have_paid(site: FakeSite) -> None:
+    for path in ("/api/accounts/count/?at_least=61", "/api/transactions/"):
+        site.answers[path] = (503, REFUSAL)
+    async with connect(site.url) as bank:
+        with pytest.raises(OutcomeUnknownError):
+            await bank.transfer(1, 61, 5, tx_id=TX_ID, deadline_s=0.4)

@@ -138,3 +138,14 @@ async def test_pages_and_the_live_state_follow_the_reports_of_the_present_incarn
     monkeypatch.setattr(type(workers[4]), "status", status | {"incarnation": 2, "births": []})
     await workers[5].report()
     await until(lambda: births.last_account() == 60 and "births" not in live_feed().state)
+
+
+async def test_a_payment_to_an_id_that_is_not_opened_yet_leaves_its_key_unused(site, bank):
+    async def pay():
+        return await site.post("/api/transactions/", {"sender": 1, "receiver": 61, "amount": 2}, headers=KEY)
+
+    refusal = await pay()
+    assert (refusal.status, refusal.json["retry"]) == (400, "no") and "outcome" not in refusal.json
+    await site.post(URL)
+    assert (await pay()).json["id"] == (await pay()).json["id"]
+    assert (await site.get(f"{URL}61/")).json["balance"] == 2
