@@ -5,9 +5,10 @@ from itertools import count
 
 import pytest
 
-from consensus.client.errors import ReadError, UnknownAccountError
+from consensus.client.errors import AbortedError, ReadError, RefusedError, UnknownAccountError
 from consensus.core.replica.replica import Replica
 from consensus.core.step_io import Move, Persisted, Recovered, Requests, Wake
+from consensus.node import runtime
 from consensus.protocol.births import Birth
 from consensus.protocol.messages.client import Read, ReadItem, Refusal, Submit
 from consensus.protocol.messages.entries import Item
@@ -16,6 +17,7 @@ from consensus.protocol.types import ACCOUNTS_MAX
 from consensus.redistribution import retiring
 from tests.mutations import openings as mutations
 from tests.virtual.bank import Setup, on_virtual_bank, until
+from tests.virtual.test_cluster_list import add
 
 N = 30
 SINGLES = Setup(clusters=3, nodes=1, accounts=N)
@@ -241,3 +243,45 @@ async def test_a_cluster_that_retired_before_the_first_opening_calls_no_id_unkno
     read = Requests(0, [Read([ReadItem(1, (N + 1,))])])
     outputs = [node.step(node.ctx.now_us, each) for each in (read, Wake())]
     assert [reply.message.reason for out in outputs for reply in out.replies] == [Refusal.WRONG_OWNER]
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_payment_whose_accounts_cannot_be_counted_fails_as_a_payment(bank):
+    await opened(bank)
+    bank.kill(3)
+    async with bank.client(raises=True) as client:
+        with pytest.raises(AbortedError) as aborted:
+            await client.transfer(1, 32, 1, deadline_s=10)
+        assert aborted.value.result.reason == "participant_unavailable"
+        began_s = bank.loop.now
+        with pytest.raises(RefusedError):
+            await client.transfer(32, 1, 1, deadline_s=4)
+        assert bank.loop.now - began_s < 4.1
+
+
+@pytest.mark.long
+@on_virtual_bank(TRIPLES)
+async def test_the_first_opening_waits_for_an_added_cluster_that_only_a_log_knows(bank, monkeypatch):
+    for node in (4, 5, 6):
+        bank.kill(node)
+    async with bank.client() as client:
+        assert (await client.open_accounts()).outcome == "refused"  # only cluster 1 has confirmed
+    for node in (4, 5, 6):
+        bank.start(node)
+    await bank.healthy()
+    mover, follow = bank.leader(2).me, runtime.Node.follow
+    with monkeypatch.context() as patch:  # the news of cluster 4 is late at all other nodes
+        informed = (1, 2, 3, mover, 10)
+        patch.setattr(runtime.Node, "follow", lambda node, news: node.me in informed and follow(node, news))
+        await add(bank, 1)
+        await until(lambda: bank.leader(4))
+        await move(bank, [11], 2, 4)
+        bank.kill(mover)
+        bank.network.cut([1, 2, 3], [7, 8, 9], 15)
+        async with bank.client() as client:
+            assert (await client.open_accounts(deadline_s=10)).outcome == "refused"
+    bank.network.reset(bank.leader(3).me)
+    async with bank.client(raises=True) as client:
+        assert (await client.open_accounts(deadline_s=30)).opened == range(31, 32)
+    async with bank.client() as client:
+        assert (await client.transfer(11, 31, 1, deadline_s=10)).outcome == "committed"

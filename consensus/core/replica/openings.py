@@ -67,9 +67,20 @@ class Openings:
         Each confirmation lists the clusters that its sender knows, and these must confirm too. The sender may
         already have moved accounts to a new cluster that this node has not heard of.
         """
-        topology = self._ctx.topology
-        clusters = set(topology.cluster_by_id).union(*self._confirmed.values())
-        return clusters - {self._ctx.cluster.id, *self._confirmed, *(each.id for each in topology.retired)}
+        retired = (each.id for each in self._ctx.topology.retired)
+        clusters = self._known_clusters().union(*self._confirmed.values())
+        return clusters - {self._ctx.cluster.id, *self._confirmed, *retired}
+
+    def _known_clusters(self) -> set[ClusterId]:
+        """Those of this node's list and, until the first opening, those that the log has moves with.
+
+        An earlier leader may have moved accounts to a cluster that is not yet on this node's list.
+        """
+        state, clusters = self._state(), set(self._ctx.topology.cluster_by_id)
+        if state.accounts_total == state.last_initial:
+            clusters.update(state.moves.moves_below, (each.cluster for each in state.moves.forwards.values()))
+            clusters.update(batch.destination for batch in state.moves.batches.values())
+        return clusters
 
     def ask(self) -> None:
         """Ask all other clusters for their births, unless that was done a moment ago."""
@@ -84,8 +95,8 @@ class Openings:
     def on_query(self, message: BirthsQuery) -> None:
         state, ctx = self._state(), self._ctx
         if state.births:
-            reply = BirthsReply(ctx.cluster.id, state.births, tuple(ctx.topology.cluster_by_id), state.audit)
-            self._groups.send(message.cluster, reply)
+            known = tuple(sorted(self._known_clusters()))
+            self._groups.send(message.cluster, BirthsReply(ctx.cluster.id, state.births, known, state.audit))
         else:
             self._propose(BeginOpenings())
 
