@@ -167,7 +167,8 @@ def redistribute(bank: SweptBank, path: str, **body: Any) -> None:
     state = json.loads(bank.ask(f"/api/{path}", body))
     while not state["ended"]:
         time.sleep(0.2)
-        state = json.loads(bank.ask(f"/api/redistributions/{state['id']}/"))
+        newest = json.loads(bank.ask("/api/redistributions/?limit=3"))["results"]  # without all the moves
+        [state] = [each for each in newest if each["id"] == state["id"]]
     if state["status"] != "done":
         raise UsageError(f"{path} is {state['status']}: {state['reason']}")
 
