@@ -34,8 +34,8 @@ class Accounts(Mapping[AccountId, "Account"]):
         self.place_table: Any = None
         """``places`` as ``bulk_arrays.py`` has cached it; None after an account has come or gone."""
         self._places_by_id: array[int] | None = None
-        self._vacant: list[int] = []
-        self._removed: list[AccountId] = []
+        self._vacant = array("q")
+        self._removed = array("q")
 
     def __getitem__(self, id: AccountId) -> Account:
         return Account(self, id)
@@ -93,7 +93,7 @@ class Accounts(Mapping[AccountId, "Account"]):
     def take_touched(self) -> array[AccountId]:
         """The accounts that have changed, come or gone since the last call."""
         flags, self.is_touched = self.is_touched + b"\0", bytearray(len(self.ids))
-        touched, self._removed = array("q", self._removed), []
+        touched, self._removed = self._removed, array("q")
         stop = 0
         while (start := flags.find(True, stop)) >= 0:
             stop = flags.find(False, start)

@@ -1,6 +1,7 @@
 """The replicated state of migrations: outgoing and incoming batches, and new owners of moved accounts."""
 
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import Final
 
 import msgspec
@@ -71,6 +72,10 @@ class Forward(msgspec.Struct, frozen=True, array_like=True, gc=False):
     epoch: int
 
 
+_shared_forward = lru_cache(maxsize=1_024)(Forward)
+"""Many accounts have equal forwards, and one object serves them all."""
+
+
 class MigrationState:
     def __init__(self) -> None:
         self.batches: dict[int, Leaving] = {}
@@ -93,7 +98,9 @@ class MigrationState:
         self.last_batch: Leaving | None = None
         """The batch by which this cluster retires, unless it is rolled back. Derived from ``batches``."""
         self.touched: set[tuple[str, int | bytes]] = set()
-        """(table, key) of the rows that have changed since the state hash was last computed."""
+        """(table, key) of the rows, other than forwards, that have changed since the last state hash."""
+        self.hashed_forwards: dict[AccountId, Forward | None] = {}
+        """The changed forwards as they were at the last hash, which keeps no digest of each."""
 
     # --- at the source -----------------------------------------------------------------
 
@@ -170,12 +177,13 @@ class MigrationState:
 
     def forward(self, account: AccountId, forward: Forward | None) -> None:
         """Store the new owner of an account. Pass None to delete the record when the account comes back."""
+        if (former := self.forwards.get(account)) == forward:
+            return
+        self.hashed_forwards.setdefault(account, former)
         if forward is None:
-            if self.forwards.pop(account, None) is None:
-                return
+            del self.forwards[account]
         else:
-            self.forwards[account] = forward
-        self.touched.add(("forwards", account))
+            self.forwards[account] = _shared_forward(forward.cluster, forward.epoch)
 
     # --- restoring ----------------------------------------------------------------------------
 
@@ -217,12 +225,11 @@ def _parse_batch_key(key: bytes) -> BatchId:
 
 
 def migration_row_keys(moves: MigrationState) -> Iterator[tuple[str, int | bytes]]:
-    """(table, key) of every row. Parts are listed oldest first, and the other tables by ascending key."""
+    """(table, key) of all rows but the forwards. Parts are listed oldest first, and the others by key."""
     yield from (("batches", number) for number in sorted(moves.batches))
     yield from (("parts", part_key(part)) for part in moves.parts)
     yield from (("incoming", batch_key(batch)) for batch in sorted(moves.incoming))
     yield from (("moves_below", source) for source in sorted(moves.moves_below))
-    yield from (("forwards", account) for account in sorted(moves.forwards))
 
 
 def migration_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
@@ -243,9 +250,13 @@ def migration_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
     elif table == "moves_below":
         if key in moves.moves_below:
             values = (moves.moves_below[key],)
-    elif (forward := moves.forwards.get(key)) is not None:  # the table is "forwards"
-        values = (forward.cluster, forward.epoch)
+    else:
+        return forward_row(key, moves.forwards.get(key))
     return Row(table, key, values)
+
+
+def forward_row(account: AccountId, forward: Forward | None) -> Row:
+    return Row("forwards", account, None if forward is None else (forward.cluster, forward.epoch))
 
 
 def restore_migration_row(moves: MigrationState, row: Row) -> None:
@@ -279,6 +290,7 @@ def restore_migration_row(moves: MigrationState, row: Row) -> None:
     elif row.table == "moves_below":
         moves.moves_below[row.key] = values[0]
     else:  # the table is "forwards"
-        moves.forwards[row.key] = Forward(*values)
+        moves.forwards[row.key] = _shared_forward(*values)
+        return
     if migration_row(moves, row.table, row.key) != row:
         raise ValueError("its columns contradict each other")

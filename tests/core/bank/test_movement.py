@@ -31,7 +31,7 @@ from consensus.core.bank.migration_rules import (
     session_chunks,
 )
 from consensus.core.bank.migration_state import PARTS_KEPT, PartAnswer, Phase
-from consensus.core.bank.state import BankState
+from consensus.core.bank.state import BankState, all_rows
 from consensus.core.bank.twophase import (
     Applied,
     CrossPrepared,
@@ -190,6 +190,19 @@ def test_migrated_accounts_keep_balance_and_version_and_get_a_new_epoch() -> Non
     assert (source.state.epoch, destination.state.epoch) == (1, 1)
     assert apply_single_entry(source, transact(2, pay(1, 3, 1))).refused == [(2, Refusal.WRONG_OWNER)]
     assert run_transaction(destination, 2, pay(1, 2, 1)).states == (3, 64, 3, 136)  # (version, balance) pairs
+
+
+@pytest.mark.parametrize("moves_per_checkpoint", [1, 2, 3])
+def test_checkpoints_and_the_hash_follow_a_forward_that_comes_and_goes(moves_per_checkpoint: int) -> None:
+    machines = source_and_destination()
+    state = machines[0].state
+    stored = {(row.table, row.key): row for row in all_rows(state.capture(everything=True))}
+    for number in range(6):
+        migrate(machines[number % 2], machines[1 - number % 2], [1], part=number)
+        if (number + 1) % moves_per_checkpoint == 0:
+            stored |= {(row.table, row.key): row for row in all_rows(state.capture(everything=False))}
+            restored = BankState.restore(row for row in stored.values() if row.values is not None)
+            assert (restored.digest(), restored.moves.forwards) == (state.digest(), state.moves.forwards)
 
 
 def test_an_account_goes_and_comes_back() -> None:
