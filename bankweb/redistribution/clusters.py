@@ -59,7 +59,7 @@ def _reports_with_data() -> list[dict[str, Any]]:
 
 
 def _move_count() -> int:
-    return sum(gatherer().placement.epochs.values()) if _needs_placement() else 0
+    return gatherer().placement.move_count if _needs_placement() else 0
 
 
 async def rows() -> dict[ClusterId, schemas.ClusterStanding]:

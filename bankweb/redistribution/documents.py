@@ -125,8 +125,8 @@ async def shard_map(cells: int) -> schemas.ShardMap:
     moves_in_progress = redistributions().moving()
     account_counts = np.bincount(blocks, minlength=len(placement.clusters))
     return schemas.ShardMap(
-        epoch=max(placement.epochs.values(), default=0),
-        moved=len(placement.epochs),
+        epoch=placement.highest_epoch,
+        moved=len(placement),
         accounts=placement.accounts,
         clusters=[
             {"id": cluster, "accounts": int(account_counts[block])}

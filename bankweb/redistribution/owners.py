@@ -8,13 +8,12 @@ It emits ``map.opened`` whenever a node reports more accounts.
 import asyncio
 import time
 from functools import cache
-from itertools import batched
+from itertools import batched, islice
 from typing import Any, Final
 
 from bankweb.observatory.live import live_feed
 from bankweb.orchestration.node_connections import Listener, connections
 from bankweb.redistribution.traffic import gatherer
-from bankweb.rest.fields import INT64_MAX
 from bankweb.runs.jobs import Jobs
 from consensus.protocol.types import NodeId
 from consensus.trace.fold_moves import OWNERS_MAX
@@ -25,13 +24,6 @@ TRIES_MAX: Final = 5
 """Maximum number of attempts to read the shard map from all clusters. The next move starts new attempts."""
 ROWS_MAX: Final = 1_000
 """Maximum number of moves in one ``map.moved`` event."""
-_NOT_MOVED: Final = (0, 0)
-"""The (cluster, epoch) assumed for an account that has no move in the live state."""
-_UP_TO_DATE: Final = (0, INT64_MAX)
-"""Used instead of ``_NOT_MOVED`` once the state's table of owners is full.
-
-No epoch is higher, so moves that do not fit in the table are not emitted again and again.
-"""
 
 
 class OwnersWatch(Listener):
@@ -89,12 +81,10 @@ def add_missing_moves() -> None:
         return
     # Maps each moved account to (cluster, epoch).
     live_owners = state["owners"] if traffic.incarnation == live_incarnation else {}
-    default_entry = _NOT_MOVED if len(live_owners) < OWNERS_MAX else _UP_TO_DATE
-    missing_moves = [
-        (account, traffic.placement.owner(account), epoch)
-        for account, epoch in sorted(traffic.placement.epochs.items())
-        if epoch > live_owners.get(str(account), default_entry)[1]  # newer than the live epoch
-    ]
+    placement, room = traffic.placement, max(0, OWNERS_MAX - len(live_owners))
+    outdated = [int(key) for key, (_, epoch) in live_owners.items() if placement.epoch(int(key)) > epoch]
+    absent = islice((account for account, *_ in placement.rows() if str(account) not in live_owners), room)
+    missing_moves = [(id, placement.owner(id), placement.epoch(id)) for id in sorted([*outdated, *absent])]
     for rows in batched(missing_moves, ROWS_MAX):
         flat_rows = [value for row in rows for value in row]
         connections().on_event({"k": "map.moved", "n": 0, "inc": traffic.incarnation, "rows": flat_rows})

@@ -135,7 +135,7 @@ class Gatherer(Listener):
     @property
     def move_count(self) -> int:
         """The moves of accounts since the last reset."""
-        return sum(self.placement.epochs.values())
+        return self.placement.move_count
 
     async def _read_placement(self, *, force: bool) -> None:
         """Read the moved accounts from a node of every cluster.

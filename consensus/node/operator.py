@@ -254,6 +254,7 @@ class _HeldArgs(_Args):
 class _MapArgs(_Args):
     after: Count = 0
     limit: Annotated[int, msgspec.Meta(ge=1, le=inspect.MAP_MAX)] = inspect.MAP_MAX
+    since: tuple[int, int] = (0, 0)
 
 
 class _KeyedSessionsArgs(_Args):
@@ -352,7 +353,7 @@ class CommandHandler:
             "batches": (_Args, lambda args, wire: inspect.batches(node.replica)),
             "map": (
                 _MapArgs,
-                lambda args, wire: inspect.shard_map(node.replica, args.after, args.limit),
+                lambda args, wire: inspect.shard_map(node.replica, args.after, args.limit, args.since),
             ),
             "access": (
                 _AccessArgs,

@@ -98,6 +98,8 @@ class Placement(ShardMap):
         import numpy as np
 
         super().clear()
+        self._marks: dict[NodeId, list[int]] = {}
+        """How far the map of each node has been read."""
         self.blocks = np.zeros(0, dtype=np.int32)
         self._add_new_accounts()
 
@@ -122,6 +124,7 @@ class Placement(ShardMap):
         import numpy as np
 
         super().follow(topology)
+        self._marks = {}  # moves to a cluster that was not listed have been ignored
         former, self.clusters, self._topology = self.clusters, list(topology.cluster_by_id), topology
         self.block_of = {cluster: block for block, cluster in enumerate(self.clusters)}
         self.blocks = np.array(list(map(self._block, former)), dtype=np.int32)[self.blocks]
@@ -171,15 +174,23 @@ class Placement(ShardMap):
 
     async def read(self, node: NodeId, ask: Ask) -> bool:
         """Learn from ``node`` which accounts were opened or have moved. Returns False if it is silent."""
+        marks = self._marks  # if they are replaced meanwhile, this read does not count
+        since = {"since": marks[node]} if node in marks else {}
         cursor: int | None = 0
+        mark = None
         while cursor is not None:
-            page = await ask(node, "map", after=cursor)
+            page = await ask(node, "map", after=cursor, **since)
             if page is None:
+                marks.pop(node, None)  # it may now run an earlier release, which refuses ``since``
                 return False
             self.learn_births(births_in(page))
+            mark = mark if cursor else page.get("mark")
             for account, owner, epoch in page["rows"]:
-                self.update(account, owner, epoch)
+                if not self.update(account, owner, epoch) and account > self.accounts:
+                    mark = None  # the row is needed again once the birth is known
             cursor = page["next"]
+        if mark:
+            marks[node] = mark
         return True
 
 

@@ -44,11 +44,7 @@ async def test_shard_map_is_read_again_only_after_a_move_or_when_forced(
     map_rows.append([7, 2, 1])  # account 7 now belongs to cluster 2, in epoch 1
     connections().nodes[1].status["epoch"] = 1
     await gatherer.gather(fresh_s=ALWAYS_STALE_S)
-    assert (len(nodes_asked_for_map), gatherer.placement.owner(7), gatherer.placement.epochs) == (
-        4,
-        2,
-        {7: 1},
-    )
+    assert (len(nodes_asked_for_map), gatherer.placement.owner(7), gatherer.placement.epoch(7)) == (4, 2, 1)
     await gatherer.gather(fresh_s=0.0)
     assert len(nodes_asked_for_map) == 6, "fresh_s=0 reads the map even if no status shows a change"
 

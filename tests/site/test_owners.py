@@ -123,3 +123,18 @@ async def test_shard_map_from_before_a_reset_is_not_emitted(
     await until(lambda: not watch.jobs)
     assert owners.gatherer().placement.owner(7) == 2
     assert live_feed().state["owners"] == {}
+
+
+async def test_no_more_moves_are_emitted_than_the_live_state_can_hold(
+    watch: owners.OwnersWatch, shard_map_rows: list[list[int]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    from bankweb.observatory.live import live_feed
+
+    monkeypatch.setattr(owners, "OWNERS_MAX", 2)
+    shard_map_rows.extend([[7, 2, 1], [8, 2, 1], [9, 2, 1]])
+    _update_all_statuses(**STATUS_AFTER_MOVES)
+    watch.on_report(1, STATUS_AFTER_MOVES, events=[], dropped=0)
+    await until(lambda: not watch.jobs)
+    owners.gatherer().placement.update(8, 1, 2)
+    owners.add_missing_moves()
+    assert live_feed().state["owners"] == {"7": [2, 1], "8": [1, 2]}

@@ -285,3 +285,13 @@ async def test_the_first_opening_waits_for_an_added_cluster_that_only_a_log_know
         assert (await client.open_accounts(deadline_s=30)).opened == range(31, 32)
     async with bank.client() as client:
         assert (await client.transfer(11, 31, 1, deadline_s=10)).outcome == "committed"
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_node_sends_only_the_news_of_its_map(bank):
+    await opened(bank, 100)
+    await move(bank, [31], 3, 1)
+    async with bank.admin() as admin:
+        mark = (await admin.call(3, "map"))["mark"]
+        await move(bank, [130], 3, 2)
+        assert (await admin.call(3, "map", since=mark))["rows"] == [[130, 2, 1]]

@@ -62,7 +62,7 @@ class OnBank:
         """
         placement, admin = self._placement, self._admin
         await asyncio.gather(*(placement.read(node, admin.ask_one) for node in admin.topology.nodes))
-        for account, epoch in placement.epochs.items():
+        for account, _, epoch in placement.rows():
             self._client.directory.update(account, placement.owner(account), epoch)
         return np.where(self.accounts > 0, placement.blocks[self.accounts - 1], UNPLACED).astype(np.int32)
 

@@ -367,15 +367,17 @@ def batches(replica: Replica) -> dict[str, Any]:
     return {"leaving": leaving, "arriving": arriving, "epoch": state.epoch, **_births(state)}
 
 
-def shard_map(replica: Replica, after: int, limit: int) -> dict[str, Any]:
+def shard_map(replica: Replica, after: int, limit: int, since: tuple[int, int] = (0, 0)) -> dict[str, Any]:
     """One page of the accounts that this node knows to have moved, as (account, cluster, epoch) rows.
 
     ``moved`` is the number of rows on all pages. To get the next page, pass ``next`` as ``after``.
+    With an earlier ``mark`` as ``since``, most unchanged rows are left out, unless the node has restarted.
     """
-    rows = replica.shards.rows(after, limit)
+    shards, nonce = replica.shards, replica.ctx.first_nonce
+    rows = list(islice(shards.rows(after, since[1] if since[0] == nonce else 0), limit))
     next_after = rows[-1][0] if len(rows) == limit else None  # the last account on a full page
-    page = {"moved": len(replica.shards), "rows": [list(row) for row in rows], "next": next_after}
-    return page | _births(replica.machine.state)
+    page = {"moved": len(shards), "rows": [list(row) for row in rows], "next": next_after}
+    return page | {"mark": [nonce, shards.move_count]} | _births(replica.machine.state)
 
 
 # --- log entries, as the REST API and the shell show them -----------------------------------

@@ -6,6 +6,7 @@ read out again. The parts' fields are found by looking, so a new field needs no 
 
 import io
 import pickle
+from array import array
 from collections import deque
 from collections.abc import Hashable, Iterable, Iterator
 from copy import copy
@@ -46,7 +47,9 @@ CLOCK_START_US: Final = 10**15
 """Any number from here on is a time. States that differ only in times count as equal."""
 WAIT_US: Final = 10_000_000
 """The clock stands still, but for this jump before a Wake. It outlasts every timeout."""
-IGNORED_FIELDS: Final = frozenset({"freezes", "_next_hint_index", "_answered_us", "_formed"})
+IGNORED_FIELDS: Final = frozenset(
+    {"freezes", "_next_hint_index", "_page_changed_at", "_answered_us", "_formed"}
+)
 """Statistics, counters and times. States that differ only in these are equal."""
 _EMPTY: Final[tuple[object, ...]] = (set(), {})
 
@@ -291,7 +294,7 @@ def _essence(value: Any) -> Any:
         return min(value, CLOCK_START_US)
     if value is None or isinstance(value, bytes | int | str):
         return value
-    if isinstance(value, tuple | list | deque):
+    if isinstance(value, tuple | list | deque | array):
         return tuple(map(_essence, value))
     if kind is dict:
         return frozenset([(key, _essence(item)) for key, item in value.items() if item not in _EMPTY])
