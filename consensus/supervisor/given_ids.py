@@ -1,8 +1,8 @@
-"""Keeps a restore from giving an id twice: accounts that were opened after the backup stay, without money.
+"""Keeps a restored bank from reusing the ids of accounts that were opened after the backup.
 
-A program may have stored such an id for a customer. If the restored bank gave it to another, the first would
-pay from that one's account. So the restore stops all openings, asks the nodes which ids they have given out,
-and adds these to the backup's states.
+A program may have stored such an id for a customer. If the bank gave the id to a second customer, the first
+would pay from the second's account. So the restore stops all openings, asks the nodes which ids they have
+given out, and adds these to the backup's states as empty accounts.
 """
 
 import asyncio
@@ -20,7 +20,10 @@ from consensus.supervisor.backup_file import BackupError, ChangedMeanwhileError,
 async def keep(
     fleet: AdminClient, command: Sealing, contents: Contents, report: Callable[[str], None]
 ) -> None:
-    """Add the ids to ``contents``, and make ``command`` give up if the bank opens further ones."""
+    """Add the accounts that were opened after the backup to its ``contents``, without money.
+
+    The restore, ``command``, is also set to give up if the bank opens further accounts meanwhile.
+    """
     saved = contents.last_account
     await _last_given(fleet, command)  # what a leader had accepted by then is in its log at the next round
     last = max(saved, await _last_given(fleet, command))
@@ -61,7 +64,10 @@ async def _last_given(fleet: AdminClient, command: Sealing) -> AccountId:
 
 
 async def _has_seen_all(fleet: AdminClient, command: Sealing, contents: Contents) -> bool:
-    """Whether every majority includes a voter that answers, and still has the backup's incarnation."""
+    """Whether the nodes are sure to know of every account that was opened since the backup.
+
+    They are if every majority of each cluster has a voter that answers, and has the backup's incarnation.
+    """
     if (cut := contents.cut) is None:
         return False
     witnesses = Counter(
@@ -77,7 +83,8 @@ async def _has_seen_all(fleet: AdminClient, command: Sealing, contents: Contents
 def _add(states: dict[ClusterId, BankState], last: AccountId) -> None:
     """Add empty accounts up to the id ``last`` to ``states``.
 
-    They go to the opener, or to the cluster with the most accounts if the opener was changing.
+    They go to the cluster that opens new accounts. If that role was just being handed over when the backup
+    was taken, they go to the cluster with the most accounts.
     """
     own = max(states, key=lambda each: (states[each].is_opener, len(states[each].accounts)))
     home = states[own]
