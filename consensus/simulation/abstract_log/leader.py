@@ -1,7 +1,8 @@
 """The leader of one cluster: a real replica whose Paxos is replaced by a list of proposals.
 
-One replica plays every state of its cluster. Before each step it is put into a state, and afterwards that is
-read out again. The parts' fields are found by looking, so a new field needs no change here.
+The search uses one replica object for all states of a cluster. It loads a state into the object before each
+step, and reads the new state out afterwards. The fields of the replica's components are found by
+introspection, so a new field needs no change here.
 """
 
 import io
@@ -61,7 +62,7 @@ class Proposal(NamedTuple):
 
 @dataclass(eq=False)
 class Applied:
-    """A replicated state. Nothing changes ``machine``; the next slot is applied to a copy."""
+    """A cluster's state machine after some slot. It is immutable: the next slot is applied to a copy."""
 
     machine: Machine
     pickled: bytes
@@ -71,7 +72,7 @@ class Applied:
 
     @cached_property
     def report(self) -> AuditReport:
-        """What the cluster would report if its next entry were an audit's cut."""
+        """The report that this cluster would give for an audit that began right now."""
         machine = self.copy()
         machine.apply(machine.state.slot + 1, Batch(BALLOT_NONE, 0, [Audit(1)]))
         return machine.audits[1]
@@ -92,16 +93,18 @@ class LeaderState:
 
 
 def takes_a_number(entries: list[Entry]) -> bool:
-    """Whether rules compare this slot's number with others: an attempt, a copy of sessions, or a no-op.
+    """Whether a batch with these ``entries`` needs a slot number of its own in the search.
 
-    Any other batch shares the number of the slot before it, or each order of events would be a new state.
+    If every batch had one, each order of events would give a different state. So a batch reuses the previous
+    number, unless the protocol compares its number with others. That applies to a batch that prepares a
+    transaction, a bulk or a migration, and to a no-op.
     """
     is_no_op = entries in ([], [Finish([])])
     return is_no_op or any(isinstance(entry, CrossPrepare | AnyBulk | MovePrepare) for entry in entries)
 
 
 class _Log:
-    """What the replica uses of :class:`Paxos`, of its ``leader`` and of its ``log``."""
+    """A stand-in for :class:`Paxos` and its ``leader`` and ``log``, which only collects the proposals."""
 
     view_slot = watermark = 0
 
@@ -128,7 +131,10 @@ class _StoppedAges(Ages):
 
 
 class _ClientsAges(WoundWait):
-    """Takes the ages from the requests. With a clock, each order of arrivals would be a new state."""
+    """A wound-wait scheduler that takes each transaction's age from its request, and not from a clock.
+
+    With a clock, each order in which the requests arrive would be a different state of the search.
+    """
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -203,7 +209,10 @@ class AbstractLeader(Replica):
         self._propose_queued()
 
     def take_over(self, recovered: Iterable[Proposal]) -> None:
-        """A new leader applies ``recovered``, and resumes what is open. It keeps the shard map."""
+        """Simulate a change of leader: apply the ``recovered`` proposals, and resume the unfinished work.
+
+        The new leader keeps the old one's shard map.
+        """
         self.on_step_down()
         self._log.in_flight = []
         for proposal in recovered:
@@ -288,7 +297,7 @@ def _is_ignored(name: str, value: object) -> bool:
 
 
 def _essence(value: Any) -> Any:
-    """What tells ``value`` from others, without times, and without the order of a dictionary's keys."""
+    """A hashable form of ``value`` for comparing states. It ignores times and the order of dict keys."""
     kind = type(value)
     if kind is int:
         return min(value, CLOCK_START_US)
