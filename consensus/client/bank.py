@@ -494,11 +494,11 @@ class BankClient:
         session.settle(number)
 
     def guard_outcomes(self) -> None:
-        """Internal: make the nodes keep outcomes until the program says that it has stored them.
+        """Internal: let the program decide when the nodes may delete the outcomes of its transactions.
 
-        The program reserves an id below the ids that it submits, and drops that id once it has stored their
-        outcomes. An outcome that was ``unknown`` stays open even after :meth:`resolve`, until
-        :meth:`release_resolved`.
+        Nodes keep all outcomes above the lowest reserved id. So the program reserves an id before it submits
+        transactions, and drops that id once it has stored their outcomes. The nodes also keep the outcome of
+        a transaction that was ``unknown``, even after :meth:`resolve`, until :meth:`release_resolved`.
         """
         self._sessions.are_guarded = True
 
@@ -673,9 +673,10 @@ class BankClient:
         return await read_statement(self, request, read)
 
     async def keyed_sessions(self, cluster: ClusterId) -> KeyedSessions | None:
-        """Internal: ask a cluster's leader how far it has seen the site's sessions for idempotency keys.
+        """Internal: ask a cluster's leader for the highest transaction number in each of the site's sessions.
 
-        Returns None if the leader does not answer. The client need not be started.
+        These are the sessions in which the site pays under idempotency keys. Returns None if the leader does
+        not answer. The client need not be started.
         """
         if (channel := self._channels.get(cluster)) is None:
             return None

@@ -114,11 +114,11 @@ def _condition_of(account: AccountId, kind: int, value: int) -> dict[str, int]:
 
 
 class _BulkProgress(NamedTuple):
-    """The progress of a ``transfer_many`` through a site, which only refers to the call's requests.
+    """The progress of a ``transfer_many`` through a site. It only names the call's REST requests.
 
-    The site stores the real progress, under the keys ``<key>-0`` to ``<key>-<requests - 1>``. ``ids`` are the
-    site's ids of the requests that it has answered. Releases up to 0.6 wrote four fields, and only those up
-    to 0.10 wrote a time.
+    The site stores the statuses, under the idempotency keys ``<key>-0`` to ``<key>-<requests - 1>``. ``ids``
+    are the site's ids of the requests that it has answered. Releases up to 0.6 wrote only the first four
+    fields, and only releases up to 0.10 set ``began_s``.
     """
 
     key: str
@@ -201,13 +201,15 @@ async def open_site(url: str, token: str, name: str, timeout_s: float) -> SiteCl
 
 
 class SiteClient(BankClient):
-    """A :class:`BankClient` without connections to nodes.
+    """A :class:`BankClient` that makes all its calls through a site's REST API.
 
-    A transaction's id is its Idempotency-Key, under which it is repeated for as long as the site's ``retry``
-    says so. If no try was answered, :meth:`resolve` repeats it once more, which runs it if it has not run
-    yet. The site also finds a transaction by that key, so another process can resolve it, or send it again.
+    A transaction's id is sent as its Idempotency-Key, and the request is repeated while the site's answer
+    says ``retry``. If no try was answered, :meth:`resolve` repeats it once more, which runs it if it has not
+    run yet. The site also finds a transaction by that key, so another process can resolve it, or send it
+    again.
 
-    New ids and progresses begin with ``scope``, so they pay nothing for another user or in another database.
+    New ids and progresses begin with ``scope``, which identifies the user and the site's database. If they
+    are sent again by another user or to another database, they pay nothing.
     """
 
     def __init__(self, api: RestApi, topology: Topology, scope: str, *, name: str = "client") -> None:
@@ -413,7 +415,7 @@ class SiteClient(BankClient):
         return None if is_result(answer) else _failure(answer)
 
     async def _look_up_elsewhere(self, progress: _BulkProgress, size: int, cause: str) -> list[_Part]:
-        """A foreign progress must not run, so the site is only asked whether it knows the requests."""
+        """Look up the statuses of a call that began with another bank, site or user, without running it."""
         parts, detail = [], f"the call began {_ELSEWHERE[cause]}, so nothing ran now"
         for number, start in enumerate(range(0, size, BULK_REQUEST_MAX)):
             count = min(BULK_REQUEST_MAX, size - start)
@@ -488,7 +490,7 @@ class SiteClient(BankClient):
             return _non_final_result(tx_id, UNKNOWN, *_failure(answer))
         legs = tuple(number for leg in answer.body["legs"] for number in leg)
         if answer.body["undone"] is None:
-            detail = "the bank was reset, restored or replaced, and has not said what is left of it"
+            detail = "the bank was reset, restored or replaced, and the transaction may have been undone"
             return _non_final_result(tx_id, UNKNOWN, "restored", detail, legs)
         undone = {"outcome": "aborted", "reason": "undone", "accounts": {}} if answer.body["undone"] else {}
         return from_json(answer.body | undone, legs)

@@ -269,7 +269,7 @@ class _AccessArgs(_Args):
 
 
 class _HistoryArgs(_Args):
-    """See ``client.history.Source``."""
+    """The bank, incarnation and cluster whose history a query asks for. A ``bank`` of None matches any."""
 
     bank: str | None
     incarnation: int
@@ -467,7 +467,11 @@ class CommandHandler:
     # --- formation, reset, backup and restore ------------------------------------------
 
     def _formation(self, args: _Args, wire: Wire) -> dict[str, Any]:
-        """Report the node's incarnation and seals, with a new ticket (see ``client.sealing.Answer``)."""
+        """Report the node's incarnation and seals to an operator that is about to reset or restore the bank.
+
+        The reply has a new random *ticket*. The operator's next commands must quote it, so that the node can
+        refuse commands that rest on an outdated reply.
+        """
         node = self._node
         node.ticket = secrets.token_hex(8)
         return {
@@ -498,12 +502,12 @@ class CommandHandler:
 
     def _require_ticket(self, ticket: str) -> None:
         if not ticket or ticket != self._node.ticket:
-            raise CommandError("this node has restarted since it was asked, or another command came between")
+            raise CommandError("this node has restarted since it was asked, or another command interfered")
 
     def _revoke(self, args: _TicketArgs, wire: Wire) -> None:
-        """Keep messages that are still on their way from beginning the incarnation of one of the seals.
+        """Make sure that no message which is already in flight starts the incarnation of one of the seals.
 
-        From now on, the node uses a seal only after a new Welcome from a peer that has begun its incarnation.
+        From now on, the node starts such an incarnation only after a new Welcome from a peer that is in it.
         """
         self._require_ticket(args.ticket)
         self._may_begin.clear()
@@ -528,7 +532,7 @@ class CommandHandler:
     def _enrol(self, args: _EnrolArgs, wire: Wire) -> None:
         """Propose to add a cluster to the bank. Only the registrar's leader acts on this command.
 
-        It is ignored in any other incarnation than ``args.incarnation``, for which the cluster was sealed.
+        The new cluster's nodes were set up for ``args.incarnation``, so in any other the command is ignored.
         """
         if args.incarnation == self._node.incarnation:
             self._node.engine.step(Enrol(args.cluster))
@@ -642,7 +646,7 @@ class CommandHandler:
         }
 
     def _retire(self, args: _RetireArgs, wire: Wire) -> dict[str, Any]:
-        """Start the cluster's last batch, unless it is under way or something is in its way."""
+        """Start the last batch, which retires this cluster, and report its progress or what prevents it."""
         replica = self._node.replica
         if args.heir not in replica.topology.listed_by_id or args.heir == replica.ctx.cluster.id:
             return {"leads": False}  # the node may be about to hear of an added cluster
@@ -655,9 +659,9 @@ class CommandHandler:
         return {"leads": leads, "accounts": len(state.accounts), "obstacle": obstacle, "chunks": chunks}
 
     def _held(self, args: _HeldArgs, wire: Wire) -> dict[str, Any]:
-        """One page of the held events of a migration's batch (``held_trace.py``).
+        """One page of trace events about a migration's batch, made from the notes in ``held_trace.py``.
 
-        If a watcher asks, its buffered events are sent first, so that it has them before the answer.
+        If the connection also receives telemetry, its buffered events are sent first, ahead of the answer.
         """
         self._node.telemetry.report_now(wire)
         return self._node.telemetry.held_page(args.move, args.span_ms, args.after)
