@@ -6,6 +6,7 @@ Clients, site and bank share one machine.
 import argparse
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial
+from itertools import batched
 from typing import Any, Final
 
 import msgspec
@@ -15,6 +16,7 @@ from consensus.benchmark.http import Site
 from consensus.cli.bench.bulk_rows import rest_group
 from consensus.cli.bench.harness import Figure, Group, Report, run_program
 from consensus.cli.bench.rest_load import (
+    BATCH_PATH,
     CROSS_SHARE,
     SINGLE_PATH,
     LoadResult,
@@ -29,23 +31,37 @@ from consensus.supervisor.audit import audit
 from consensus.supervisor.served_bank import served_bank
 from consensus.supervisor.temporary_bank import to_stderr, topology_of
 
-BODIES: Final = 50_000
+TRANSFERS: Final = 50_000
 CONNECTIONS: Final = 64
+BATCH: Final = 1_000
+BATCHES_AT_ONCE: Final = 2
 WARMUP_S: Final = 2.0
 
+type Load = Callable[[Site, list[dict[str, int]], float], Awaitable[LoadResult]]
+"""Sends the transfers to the site again and again, for a number of seconds."""
 
-async def measure_singles(
-    report: Report, topology: Topology, rounds: int, duration_s: float, seed: int
+
+async def send_singly(site: Site, transfers: list[dict[str, int]], duration_s: float) -> LoadResult:
+    bodies = [*map(msgspec.json.encode, transfers)]
+    return await closed_loop(site, SINGLE_PATH, bodies, CONNECTIONS, duration_s, is_keyed=False)
+
+
+async def send_batches(site: Site, transfers: list[dict[str, int]], duration_s: float) -> LoadResult:
+    bodies = [*map(msgspec.json.encode, batched(transfers, BATCH, strict=True))]
+    return await closed_loop(site, BATCH_PATH, bodies, BATCHES_AT_ONCE, duration_s)
+
+
+async def measure_rates(
+    report: Report, title: str, load: Load, topology: Topology, rounds: int, duration_s: float, seed: int
 ) -> None:
-    """Single transfers on every connection, within clusters and with the usual share across."""
+    """Measure ``load`` on a new bank, within clusters and with the usual share across."""
     async with served_bank(topology) as bank, AdminClient(topology, bank.secret) as admin:
 
         async def run(cross_share: float, round_number: int) -> LoadResult:
-            transfers = TransferGenerator(topology, seed + round_number, cross_share)
-            bodies = [msgspec.json.encode(transfers.next()) for _ in range(BODIES)]
-            send = partial(closed_loop, Site.from_url(bank.url), SINGLE_PATH, bodies, CONNECTIONS)
-            await send(min(WARMUP_S, duration_s), is_keyed=False)
-            return await send(duration_s, is_keyed=False)
+            generator = TransferGenerator(topology, seed + round_number, cross_share)
+            send = partial(load, Site.from_url(bank.url), [generator.next() for _ in range(TRANSFERS)])
+            await send(min(WARMUP_S, duration_s))
+            return await send(duration_s)
 
         loads = {f"{100 * share:g} % across": partial(run, share) for share in (0.0, CROSS_SHARE)}
 
@@ -57,7 +73,7 @@ async def measure_singles(
             **loads,
             "audit": lambda round_number: audit(admin),
         }
-        await report.measure(Group(f"single transfers, {CONNECTIONS} at once", measurements, figures), rounds)
+        await report.measure(Group(title, measurements, figures), rounds)
 
 
 def _details(result: LoadResult) -> dict[str, float]:
@@ -70,8 +86,15 @@ async def _benchmark(report: Report, options: argparse.Namespace) -> None:
     await compile_first(to_stderr)
     topology = partial(topology_of, options.clusters, options.nodes, options.accounts, options.balance)
     if not options.only_cost:
-        await measure_singles(report, topology(), options.rounds, options.duration, options.seed)
+        title = f"single transfers, {CONNECTIONS} at once"
+        await measure_rates(
+            report, title, send_singly, topology(), options.rounds, options.duration, options.seed
+        )
     if not (options.only_cost or options.just_singles):
+        title = f"batches of {BATCH:,} with keys, {BATCHES_AT_ONCE} at once"
+        await measure_rates(
+            report, title, send_batches, topology(), options.rounds, options.duration, options.seed
+        )
         await report.measure(rest_group(topology, options.duration), options.rounds)
     if not options.just_singles:
         await wide.measure(report, ["pay"], options.rounds)

@@ -241,10 +241,11 @@ async def check_memory_bench(topology: Topology) -> None:
 
 async def check_rest_bench(topology: Topology, site: Site) -> None:
     report = Report()
-    await rest_bench.measure_singles(report, topology, rounds=1, duration_s=1.0, seed=1)
+    for load in (rest_bench.send_singly, rest_bench.send_batches):
+        await rest_bench.measure_rates(report, "rates", load, topology, rounds=1, duration_s=1.0, seed=1)
     await report.measure(rest_load.bulk_group(site, topology, duration_s=1.0), rounds=1)
-    *singles_rows, bulk_row, batch_row = report.rows
-    assert [(row.value > 0, row.details["failed"]) for row in (*singles_rows, bulk_row)] == [(True, 0)] * 3
+    *rate_rows, bulk_row, batch_row = report.rows
+    assert [(row.value > 0, row.details["failed"]) for row in (*rate_rows, bulk_row)] == [(True, 0)] * 5
     assert (batch_row.value, batch_row.target) == (bulk_row.details["batches per second"], 5_000)
     assert bulk_row.value == bulk_row.details["bulks per second"] / bulk_row.details["batches per second"]
     at_a_rate = await laptop_bench.open_loop(site, rest_load.TransferGenerator(topology, 1), 40.0, 1.0)
