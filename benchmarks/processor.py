@@ -34,8 +34,10 @@ class Processes:
     def from_process_tree(cls, pid: int) -> Self:
         parent = psutil.Process(pid)
         tree = (parent, *parent.children(recursive=True))
-        nodes = {process.pid for process in tree if NODE_MODULE in " ".join(process.cmdline())}
-        return cls(nodes, {process.pid for process in tree} - nodes)
+        # A child that has ended, but that its parent has not waited for, has times but no command line.
+        commands = {each.pid: each.as_dict(["cmdline"], ad_value=[])["cmdline"] for each in tree}
+        nodes = {pid for pid, command in commands.items() if NODE_MODULE in " ".join(command)}
+        return cls(nodes, commands.keys() - nodes)
 
     def nodes(self) -> ResourceUsage:
         return _total_usage(self._nodes)

@@ -1,10 +1,13 @@
 """``make bench-wide`` judges a feature by its job, and all its rows still run."""
 
 import asyncio
+import os
+import subprocess
 
 import pytest
 
 from benchmarks import features, wide
+from benchmarks.processor import Processes
 from benchmarks.swept_bank import Cost
 from consensus.cli.bench.harness import Row
 
@@ -22,6 +25,12 @@ def test_a_personal_token_and_old_keys_are_judged_against_a_plain_transfer() -> 
     costs = {name: (Cost(9, ms, 0), False) for name, ms in site_ms.items()}
     rows = [Row("", [figure]) for figure in wide.figures({"usual": costs, "ten times": costs})]
     assert [(row.target, row.met) for row in rows if row.value == 1.25] == [(1.3, True), (1.2, False)]
+
+
+def test_a_child_that_nobody_has_waited_for_can_be_measured() -> None:
+    with subprocess.Popen(["true"]) as child:
+        os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
+        assert Processes.from_process_tree(os.getpid()).others().seconds > 0
 
 
 @pytest.mark.process
