@@ -15,8 +15,9 @@ from consensus.client.site_client import TOKEN_REFUSED
 from consensus.protocol.types import AccountId, ClusterId
 
 TIMEOUT_S: Final = 600.0
-"""Adding a cluster restarts every node in turn."""
 POLL_S: Final = 0.2
+POLL_S_PER_MOVE: Final = 2e-5
+"""Each answer about a redistribution lists all its moves, so a large one is asked for less often."""
 MAYBE_DONE: Final = (500, 504)
 """These statuses are no refusals: the site has failed, or cannot confirm what it has begun."""
 
@@ -132,7 +133,7 @@ class Clusters:
         There is no time limit, so the call also waits for a cluster that is down.
         """
         while redistribution.is_under_way:
-            time.sleep(POLL_S)
+            time.sleep(POLL_S + POLL_S_PER_MOVE * len(redistribution.moves))
             redistribution = self.now(redistribution)
         return redistribution
 

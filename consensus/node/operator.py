@@ -1,7 +1,7 @@
 """The commands that operators send to a node: their arguments, and what each does.
 
 A node executes commands even while it simulates a failure, except queries of its history.
-docs/protocol/operator-commands.md describes every command and its reply.
+docs/protocol/operator-commands.md describes every command.
 """
 
 import asyncio
@@ -95,7 +95,7 @@ class Operated(Protocol):
     def relabel(self, label: Label) -> None: ...
     def set_seals(self, seals: tuple[Seal, ...]) -> None: ...
     def hear_of(self, incarnation: int, id: str) -> None: ...
-    def redial_peers(self) -> None: ...
+    def revoke_seals(self) -> None: ...
     def is_sure_of_origin(self) -> bool: ...
 
 
@@ -511,7 +511,7 @@ class CommandHandler:
         """
         self._require_ticket(args.ticket)
         self._may_begin.clear()
-        self._node.redial_peers()
+        self._node.revoke_seals()
 
     def _unseal(self, args: _UnsealArgs, wire: Wire) -> None:
         node = self._node

@@ -452,8 +452,11 @@ class Node:
             if self.incarnation and (self.incarnation == welcome.incarnation or is_later):
                 self._store_list(welcome.clusters)
 
-    def redial_peers(self) -> None:
-        """Leave behind what a lost disk may have sent in the incarnation of a seal that is being revoked."""
+    def revoke_seals(self) -> None:
+        """Make harmless the delayed messages of a peer that began a sealed incarnation, and lost its disk.
+
+        No later incarnation gets the seal's number, and new connections discard delayed Welcomes.
+        """
         self.relabel(replace(self.label, revoked=max(self.label.revoked, self.standing.highest)))
         self._peers.redial()
 
