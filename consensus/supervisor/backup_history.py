@@ -197,10 +197,9 @@ async def upload(
     The nodes must already have received ``state`` under the ``id`` of the restore.
     """
     send = partial(_upload_log, fleet, archive, id, nodes, report)
-    if own in inventories:
-        await send(own, Parcel(inventories[own], []))
-    elif state.slot:  # ``folding.EMPTY_LOG_SLOT``
-        await send(own, Parcel(Inventory([], {}, Times()), [Sealed.of(Block.empty(Span(1, state.slot)))]))
+    # A state without a log is at ``folding.EMPTY_LOG_SLOT``, and that slot must not pass for a gap.
+    blocks = [] if state.origin.last_inherited_slot() else [Sealed.of(Block.empty(Span(1, state.slot)))]
+    await send(own, Parcel(inventories.get(own, Inventory([], {}, Times())), blocks))
     for retired in state.retired.values():
         if inventory := inventories.get(retired.cluster):
             filled = replace(inventory, excuses=inventory.excuses | {"lost": retired.last_slot})

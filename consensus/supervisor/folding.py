@@ -14,23 +14,23 @@ from msgspec.structs import replace
 
 from consensus.client.results import cluster_of_ballot
 from consensus.core.bank.machine import Machine
-from consensus.core.bank.migration_rules import NO_OUTCOMES, MigrationRules
+from consensus.core.bank.migration_rules import MigrationRules, forgetful_mark
 from consensus.core.bank.migration_state import Forward
 from consensus.core.bank.origin import Ancestor, Origin
-from consensus.core.bank.sessions import FORGETFUL, Session, may_have_forgotten
+from consensus.core.bank.sessions import Session
 from consensus.core.bank.state import BankState
 from consensus.core.replica.recovery import genesis
 from consensus.protocol.messages.entries import LIST_LEVEL
 from consensus.protocol.messages.migration import MovedSession, Retired
 from consensus.protocol.shard_map import ShardMap
 from consensus.protocol.topology import Cluster, Topology
-from consensus.protocol.types import SESSIONS_MAX, AccountId, ClusterId, NodeId, Slot
+from consensus.protocol.types import AccountId, ClusterId, NodeId, Slot
 from consensus.supervisor.backup_file import BackupError, Contents
 
 type States = dict[ClusterId, BankState]
 
 EMPTY_LOG_SLOT: Final = 1
-"""The slot of a folded state without a log. At slot 0, a learner would take the initial state instead."""
+"""The slot of a restored state without a log. At slot 0, a learner would take the initial state instead."""
 
 
 def adopted(contents: Contents, topology: Topology) -> tuple[Cluster, ...]:
@@ -81,13 +81,12 @@ def first_states(contents: Contents, topology: Topology) -> States:
         state.clusters = ()  # the seal carries the list
         Machine(state, own).abort_prepared()
         _replace_foreign_ballots(state, contents.cut.nodes if contents.cut else {}, topology)
-    if not needs_folding(contents, topology):
-        return {
-            each.id: contents.states.get(each.id) or genesis(topology, each) for each in topology.clusters
-        }
-    states = _folded(contents, topology)
-    if sorted(Contents(contents.metadata, None, states).accounts()) != sorted(contents.accounts()):
-        raise BackupError("the backup's accounts could not be fitted to this bank; nothing was changed")
+    is_folded = needs_folding(contents, topology)
+    states = _without_accounts(contents.states, topology) if is_folded else _as_saved(contents, topology)
+    for state in states.values():
+        state.slot = max(EMPTY_LOG_SLOT, state.slot)
+    if is_folded:
+        _fold_into(states, contents, topology)
     return states
 
 
@@ -107,21 +106,30 @@ def _inherited(contents: Contents, origin: Origin, slot: Slot) -> Origin:
     return origin.restored_from(Ancestor(cut.incarnation, slot, bank=cut.bank))
 
 
-def _folded(contents: Contents, topology: Topology) -> States:
-    old = contents.states
+def _as_saved(contents: Contents, topology: Topology) -> States:
+    """The backup's own states. A cluster that was added since begins empty, as it did then."""
+    return {each.id: contents.states.get(each.id) or genesis(topology, each) for each in topology.clusters}
+
+
+def _without_accounts(old: States, topology: Topology) -> States:
+    """The states of a fold, with their logs and births, but still without accounts and sessions."""
     states = {id: BankState(topology.accounts) for id in topology.cluster_by_id}
     for state in states.values():
-        state.slot, state.origin = EMPTY_LOG_SLOT, Origin(complete=True)
+        state.origin = Origin(complete=True)
+        state.epoch = 1  # at 0, a sole cluster would believe that it has always owned every account
         state.level = max(LIST_LEVEL, *(each.level for each in old.values()))
         for each in old.values():
             state.learn_births(each.births)
     for id, log in logs_in(old).items():
         if (heir := topology.heir_of(id)) == id:  # its log goes on, even if it had retired
-            states[id].slot = max(EMPTY_LOG_SLOT, log.last_slot)
-            states[id].origin = Origin.decode(log.origin)
+            states[id].slot, states[id].origin = log.last_slot, Origin.decode(log.origin)
         else:
             states[heir].retired[id] = replace(log, heir=topology.listed_by_id[id].retired_into)
-    owners = _place_accounts(contents, topology, states)
+    return states
+
+
+def _fold_into(states: States, contents: Contents, topology: Topology) -> None:
+    old, owners = contents.states, _place_accounts(contents, topology, states)
     for own, state in states.items():
         # Whoever has sent a bulk to a cluster will ask for it here, so that cluster's memory must come along.
         ids = (id for id in map(int, contents.metadata.clusters) if topology.heir_of(id) == own)
@@ -130,7 +138,8 @@ def _folded(contents: Contents, topology: Topology) -> States:
         for account in {account for id in sources for account in old[id].moves.forwards}:
             if owners[account].cluster != own:
                 state.moves.forward(account, owners[account])
-    return states
+    if sorted(Contents(contents.metadata, None, states).accounts()) != sorted(contents.accounts()):
+        raise BackupError("the backup's accounts could not be fitted to this bank; nothing was changed")
 
 
 def logs_in(states: States) -> dict[ClusterId, Retired]:
@@ -184,9 +193,9 @@ def _take_sessions(state: BankState, own: ClusterId, sources: Mapping[ClusterId,
         }
         state.touched_sessions.update(state.sessions)
     rules = MigrationRules(state, own)
-    for sessions in (source.sessions for id, source in sources.items() if id != own):
-        if may_have_forgotten(sessions, SESSIONS_MAX):
-            rules.merge(state.slot, MovedSession(FORGETFUL, 1, NO_OUTCOMES))
-        for each in sessions.values():
+    for source in (source for id, source in sources.items() if id != own):
+        if (mark := forgetful_mark(source)) is not None:
+            rules.merge(state.slot, mark)
+        for each in source.sessions.values():
             if each.outcomes or each.settled_below:
                 rules.merge(state.slot, MovedSession(each.id, each.settled_below, each.pack()))
