@@ -126,7 +126,8 @@ class Inheritance:
     def review(self, lacks_history: bool = False) -> None:
         """Start a copy for each inherited cluster that has none yet.
 
-        ``lacks_history`` says that the node's state comes from a backup without a history.
+        ``lacks_history`` says that the node's state comes from a backup without this cluster's history. A
+        copy that the restore has brought all the same is filled, and stays as it is.
         """
         for cluster, last_slot in self._last_slots().items():
             if cluster not in self._copies:
@@ -137,7 +138,7 @@ class Inheritance:
                 copy = self._copies[cluster] = Copy(files, last_slot)
                 if last_slot:
                     self._copyings.append(_Copying(copy, cluster, self._replica, self._connect))
-                    if lacks_history:
+                    if lacks_history and not copy.is_filled:
                         files.write([], {"restore": last_slot})
 
     def _last_slots(self) -> dict[ClusterId, Slot]:
