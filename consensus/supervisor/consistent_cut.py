@@ -120,11 +120,16 @@ async def take_cut(
     for _ in range(ATTEMPTS_MAX):
         try:
             async with asyncio.timeout(timeout_s) as limit:
+                last_cuts = await _last_cuts(clusters, ask, nodes, pending_clusters)
+                _require_all_that_serve(topology, last_cuts)
+                opened = max(last.opened for last in last_cuts)
+                limit.reschedule((limit.when() or 0) + opened // ACCOUNTS_PER_SECOND)
                 node_reports = await _attempt_cut(
-                    clusters, ask, nodes, before, pending_clusters, ahead, limit
+                    clusters, ask, nodes, before, pending_clusters, ahead, last_cuts
                 )
                 afterwards = await _last_cuts(clusters, ask, nodes, pending_clusters)
-            _require_same_clusters(topology, node_reports, afterwards)
+            _require_all_that_serve(topology, afterwards)
+            _require_unchanged(node_reports, afterwards)
             pages = _read_accounts(node_reports, ask, timeout_s)
             rows = [row async for page in pages for row in page] if accounts else None
             if receive is not None:
@@ -151,15 +156,13 @@ async def _attempt_cut(
     before_cut: Callable[[int], Awaitable[None]] | None,
     pending_clusters: list[ClusterId],
     ahead: int,
-    limit: asyncio.Timeout,
+    last_cuts: list[_LastCut],
 ) -> list[_NodeReport]:
     """Try once to take a cut.
 
     ``pending_clusters`` is updated in place, so that it always lists the clusters that have not answered yet.
     After a timeout, the caller names these clusters in its error message.
     """
-    last_cuts = await _last_cuts(clusters, ask, nodes_of, pending_clusters)
-    limit.reschedule((limit.when() or 0) + max(last.opened for last in last_cuts) // ACCOUNTS_PER_SECOND)
     cut_number = 1 + ahead + max(last.number for last in last_cuts)
     if before_cut is not None:
         await before_cut(cut_number)
@@ -180,16 +183,21 @@ async def _attempt_cut(
     return node_reports
 
 
-def _require_same_clusters(
-    topology: Topology, reports: list[_NodeReport], afterwards: list[_LastCut]
-) -> None:
-    """Raise an error if a cluster was added or retired, or the bank was reset, while the cut was taken.
+def _require_all_that_serve(topology: Topology, leaders: list[_LastCut]) -> None:
+    """Raise CutError if a cluster serves in the bank, but not in ``topology``.
 
-    ``afterwards`` has what each cluster's leader said after the cut. All are checked, since only the leader
-    of the cluster that decided such a change is sure to know of it.
+    Only the leader of the cluster that decided a change is sure to know of it. So a cluster serves if any
+    leader says so, unless ``topology`` has it as retired and some leader agrees. A reset can undo a
+    retirement, and then none does.
     """
-    if added := {id for each in afterwards for id in each.serving} - topology.listed_by_id.keys():
-        raise CutError(f"the bank has just gained {numbered('cluster', added)}; try again")
+    views = [set(leader.serving) for leader in leaders]
+    retired = {each.id for each in topology.retired if any(each.id not in view for view in views)}
+    if missed := set[ClusterId]().union(*views) - retired - topology.cluster_by_id.keys():
+        raise CutError(f"the bank has just gained {numbered('cluster', missed)}; try again")
+
+
+def _require_unchanged(reports: list[_NodeReport], afterwards: list[_LastCut]) -> None:
+    """Fail the attempt if a cluster has retired or was reset since its cut, as its leader says afterwards."""
     for (incarnation, report, _), now in zip(reports, afterwards, strict=True):
         # What others answer in a retired cluster's place carries no cut number. It fits only a cut that this
         # cluster has taken after it flipped its last batch, which is the one without accounts.
