@@ -94,7 +94,7 @@ class _TokenHandler(ASGIHandler):
 
 
 _resolve = lru_cache(maxsize=64)(resolve)
-"""Programs ask for few paths, and for these again and again."""
+"""Django's URL resolver with a cache, since programs request the same few paths again and again."""
 
 
 def _is_api_call_with_token(scope: Scope) -> bool:

@@ -20,7 +20,10 @@ from consensus.supervisor.process_lifetime import die_with_parent
 NAME: Final = "paxos-bank"
 """The name of the entry point, and so the last part of the prefix."""
 START_TIMEOUT_S: Final = 180.0
-"""A whole class may click at once."""
+"""How long JupyterLab waits for the bank to start.
+
+It is long because a whole class may start banks at once.
+"""
 
 
 def server() -> dict[str, Any]:

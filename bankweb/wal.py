@@ -14,12 +14,21 @@ from typing import Final
 
 COMMITS_MAX: Final = 40
 ROWS_MAX: Final = 500
-"""Either is a few hundred pages, since the rows of one commit share pages. SQLite's default of 1,000 pages
-has delayed a request by 200 ms."""
+"""A checkpoint is made after this many changed rows, or after ``COMMITS_MAX`` commits.
+
+Either amounts to a few hundred pages, since the rows of one commit share pages. SQLite's default of 1,000
+pages can delay a request by 200 ms.
+"""
 PAUSE_MAX_S: Final = 10.0
-"""For large rows, and for what other connections write."""
+"""A commit makes a checkpoint if the last one is this old.
+
+That covers large rows, and what other connections write, which the counts of rows and commits miss.
+"""
 PAGES_MAX: Final = 1_000
-"""A longer WAL is checkpointed after each commit, since it can begin anew only in a pause between reads."""
+"""While the WAL has more pages than this, every commit makes a checkpoint.
+
+SQLite can restart the WAL only in a pause between reads, so several tries may be needed.
+"""
 
 
 class Checkpoints:

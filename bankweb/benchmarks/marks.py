@@ -68,7 +68,7 @@ class Marker(Listener):
         self.faults: deque[Fault] = deque(maxlen=FAULTS_MAX)
         self._last_signs: dict[NodeId, float] = {}
         self._timeouts: dict[NodeId, _Timeout] = {}
-        """For each node, the first timeout on it since its last sign."""
+        """For each silent node, the first election timeout that it has caused since its last sign of life."""
         if not marks_present:
             return
         for node in connections().nodes:

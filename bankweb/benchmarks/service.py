@@ -40,7 +40,7 @@ placing_accounts: Final = Signal()
 redistributing: Final = Signal()
 """Sent with the ``row`` of a run that has ``redistribute``. Its one receiver returns a :class:`Conductor`."""
 CONDUCTED_S_MAX: Final = 600.0
-"""The load of such a run ends then, whatever its phase."""
+"""A benchmark with ``redistribute`` stops its load after this long, whatever phase it is in."""
 
 
 class Conductor(Protocol):

@@ -23,7 +23,10 @@ WAIT_S: Final = 1.0
 """How long an HTTP response waits for a write to the log. A slower write continues in the background."""
 _PRUNE_EVERY_ROWS = 1_000
 _ROUTINE: Final = Q(command__in=("batch", "bulk")) | Q(actor="automatic")
-"""What programs and the automatic trigger log all day. It has its own bound, so that it displaces nothing."""
+"""Selects the frequent actions: batches, bulks, and automatic redistributions.
+
+They have their own limit on rows, so that they do not push other actions out of the log.
+"""
 _RESULT_CHARS_MAX = Action._meta.get_field("result").max_length
 
 _lost_count = 0

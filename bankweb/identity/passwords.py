@@ -20,7 +20,10 @@ NAME_LENGTH_MAX: Final = 150
 WINDOW_S: Final = 60
 ATTEMPTS_PER_NAME_MAX: Final = 5
 ATTEMPTS_MAX: Final = 100
-"""For all names together; it also bounds the queue. Addresses do not count, since a proxy hides them."""
+"""The most failed or unfinished sign-in attempts in ``WINDOW_S``, for all names together.
+
+This also bounds the queue of checks. There is no limit per IP address, since a proxy hides the addresses.
+"""
 
 _hasher: Final = ThreadPoolExecutor(max_workers=1, thread_name_prefix="site-passwords")
 _attempts: list[tuple[float, str]] = []

@@ -32,7 +32,10 @@ REPEATED: Final = "This had been sent already, and was not done again."
 class Answer(NamedTuple):
     response: HttpResponse
     nonce: str
-    """That of the page's inline script, which the policy of a repeat would not allow."""
+    """The Content-Security-Policy nonce of the page's inline script.
+
+    A repeated request has another nonce, so this one must be replaced in the copy of the page.
+    """
     said: list[Any]
     """The messages for the page to which it redirects."""
 

@@ -29,7 +29,10 @@ FAULT_SKETCHES: tuple[tuple[str, str, tuple[int, ...], dict[int, str]], ...] = (
     ("link", "Messages are lost or late", (), {}),
     ("other", "Disks, clocks or the website fail", (), {3: "bad disk"}),
 )
-"""Its faults, by family: their look, words, nodes that are down, and notes on nodes."""
+"""Small pictures of the families of faults that a verification injects.
+
+Each has the family's key, a caption, the nodes that are drawn as down, and a note for some nodes.
+"""
 
 
 def findings(run: VerdictDetail) -> list[Finding]:

@@ -47,7 +47,7 @@ FORM_PARTS: Final = {
     Part.LEVELS: "speed at both levels",
 }
 EXAMPLES: Final = (1, 2, 3)
-"""The sets that stand for the course's file on the list of files."""
+"""The numbers of the test sets that are shown as examples of the course's file, in the list of files."""
 _UPLOAD_ID: Final = re.compile(r"[0-9a-f]{16}")
 
 

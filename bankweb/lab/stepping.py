@@ -21,12 +21,15 @@ BOARD_COMMAND: Final = (sys.executable, "-m", "consensus.sandbox.boards.process"
 SANDBOX_COMMAND: Final = (sys.executable, "-m", "consensus.sandbox.process")
 AT_ONCE: Final = 16
 TIMEOUT_S: Final = 300.0
-"""Only for a process that hangs. One that computes limits its own processor time."""
+"""The longest wait for a subprocess's answer.
+
+It matters only if the subprocess hangs, since one that is computing limits its own CPU time.
+"""
 UNPLAYED_MESSAGE: Final = "These moves could not be played. Go back, or start again."
 WAITING_MAX: Final = 500
 REMEMBERED_MAX: Final = 128
 REMEMBERED_BYTES_MAX: Final = 128 * 1024
-"""Of one answer. The longest story has less than half of that."""
+"""A larger answer is not cached. The answer for the longest story is less than half this size."""
 
 
 class Player:
@@ -48,7 +51,10 @@ class Player:
         self._threads = ThreadPoolExecutor(at_once, "player")
         self._waiting: set[Future[bytes]] = set()
         self._answers: LRUCache[bytes, Future[bytes]] = LRUCache(REMEMBERED_MAX)
-        """By the request's JSON, with those that are still to come."""
+        """A cache of the answers, by the request's JSON.
+
+        It includes answers that are still being computed.
+        """
 
     async def answer(self, request: msgspec.Struct) -> bytes:
         """The subprocess's answer, as JSON."""
@@ -148,7 +154,10 @@ class Player:
 
 
 move_player: Final = Player(SANDBOX_COMMAND)
-"""Plays only up to a visitor's move, so that a move has its turn while branches fill the other player."""
+"""Plays requests that end at the visitor's move, without looking ahead.
+
+It has its own processes, so that a move does not queue behind the branches that ``branch_player`` computes.
+"""
 branch_player: Final = Player(SANDBOX_COMMAND)
 player: Final = Player(BOARD_COMMAND, at_once=1)
 """A board's search keeps a core busy, so boards take turns."""

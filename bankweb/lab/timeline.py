@@ -13,7 +13,7 @@ VERIFIED_CLUSTERS: Final = ((1, 2, 3), (4, 5, 6), (7, 8, 9))
 BAR_WIDTH_MIN: Final = 0.5
 LETTER_WIDTH: Final = 0.9
 LABEL_GAP: Final = 3
-"""Between a label and the next bar, so that it is plain which bar is meant."""
+"""The least distance between a label and the next bar, so that it is clear which bar the label belongs to."""
 STALL_WIDTH_MIN: Final = 30
 TICKS_MAX: Final = 10
 NAMED_MAX: Final = 60

@@ -90,7 +90,10 @@ class FilterForm(forms.Form):
         required=False,
     )
     account = forms.IntegerField(min_value=1, max_value=10**9, required=False)
-    """Only for links. The page shows it in the field ``q``."""
+    """Lets a link filter by account.
+
+    The form has no input for it, and shows the value in the search field ``q``.
+    """
     q = forms.CharField(
         label="Search",
         max_length=KEY_BYTES_MAX,

@@ -115,7 +115,10 @@ class Gateway:
     def __init__(self) -> None:
         self._client: BankClient | None = None
         self.origins: dict[ClusterId, tuple[int, str, Origin]] = {}
-        """For ``undone``: each cluster's origin, after the incarnation and the bank that told it."""
+        """A cache for :mod:`.lookup.undone`.
+
+        For each cluster: the incarnation and the bank's identity when it was asked, and its origin.
+        """
         self.list_read_in = (0, "")
         """The incarnation and the bank in which ``undone`` has last asked for the list of clusters."""
         self._batch_slots = asyncio.Semaphore(BATCH_OUTSTANDING_MAX)

@@ -12,7 +12,10 @@ UNFINISHED: Final = Q(is_draft=False, is_dropped=False) & (Q(ended__isnull=True)
 UNCOMMITTED: Final = ~Q(outcome="committed")
 ID_TAIL: Final = 8
 SESSION_TAIL: Final = 2
-"""So many last characters of an id, and of a batch's session, are indexed."""
+"""For searches by suffix, this many last characters of a batch's session are indexed.
+
+``ID_TAIL`` is the same for a transaction id.
+"""
 
 
 def _bank_field() -> models.TextField:
@@ -103,7 +106,10 @@ class KeptLeg(models.Model):
     outcome = models.CharField(max_length=16, default="")
     bank = models.TextField(default="")
     place = models.BinaryField(default=b"")
-    """A :func:`bankweb.ledger.search_keys.place_key`. Without a version, the highest one at its arrival."""
+    """The transaction's sort key within the account (:func:`bankweb.ledger.search_keys.place_key`).
+
+    A transaction without a version gets the highest key that the account had when it was stored.
+    """
 
     class Meta:
         constraints = (models.UniqueConstraint(fields=("kept", "account"), name="leg_kept_account"),)
@@ -224,11 +230,17 @@ class FormerOwner(models.Model):
     """
 
     database = models.CharField(max_length=64)
-    """Its ``random_id``. After a slash follows what tells it from a copy with other users."""
+    """The other database's ``random_id``.
+
+    If that database is a copy of this one with different users, a slash and a hash of the differences follow.
+    """
     former = models.CharField(max_length=150)
     owner = models.CharField(max_length=150, db_index=True)
     merged = models.JSONField(default=dict)
-    """In the row with empty owners: the highest id that was merged from each bounded table, by its name."""
+    """For each table of limited size, by name, the highest id that was merged from the other database.
+
+    It is set only in that database's row whose ``former`` and ``owner`` are empty.
+    """
 
     class Meta:
         constraints = (models.UniqueConstraint(fields=("database", "former"), name="former_owner"),)

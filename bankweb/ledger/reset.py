@@ -24,7 +24,7 @@ from bankweb.rest.views import BankView
 from bankweb.store import StoreError, writer
 
 KEYS_PER_WRITE: Final = 500
-"""Payments wait for each write, and the keys can be millions."""
+"""The most keys that one write deletes. There can be millions, and payments wait for each write."""
 
 
 class Reset(BankView):

@@ -51,7 +51,7 @@ ABANDONED_S: Final = 3_600.0
 UPLOAD_MEDIA_TYPES: Final = ("application/gzip", "application/x-ndjson")
 _ID_PATTERN: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}", re.ASCII)
 _TEMPORARY_NAME: Final = r".+-[0-9a-f]{6}(\.ndjson|\.ndjson\.gz\.\d+-\d+)?\.part"
-"""Of a saved recording, its index or its label."""
+"""Matches the name of a temporary file that is written for a saved recording, its index or its label."""
 _encode: Final = msgspec.json.Encoder().encode
 
 

@@ -28,7 +28,10 @@ PAGE: Final = "page"
 _DESCRIPTION: Final = "a web page: one HTML file that plays in any browser, without a site"
 EXPORTS: Final = {PAGE: _DESCRIPTION, **{name: form.use for name, form in EXPORT_FORMATS.items()}}
 saving: Final = Signal()
-"""Asks the apps above this one for what else the page fetches. Each receiver returns a name and its JSON."""
+"""Sent when a page is saved, so that other Django apps can add the data that the page would fetch from them.
+
+Each receiver returns a name and its JSON.
+"""
 EVENTS_MAX: Final = 200_000
 ENTRIES: Final = (
     "feed/saved.js",

@@ -47,7 +47,10 @@ _POLL_S: Final = 0.05
 SCENARIO_TITLE_MAX: Final = 100
 
 type ForgetKeys = Callable[[int], Awaitable[None]]
-"""Takes the incarnation that a reset has begun."""
+"""Makes the site forget its Idempotency-Keys after a reset.
+
+It gets the incarnation that the reset has begun.
+"""
 
 
 def scenario_of(request: HttpRequest) -> str:

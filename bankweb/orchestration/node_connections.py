@@ -101,7 +101,11 @@ class NodeConnections:
         self.nodes: dict[NodeId, NodeView] = {node: NodeView(node) for node in topology().nodes}
         self.listeners: list[Listener] = []
         self.identity = BankIdentity()
-        """The site's clients learn it from the nodes that they dial. Any node could dial in."""
+        """The identity of the site's bank.
+
+        The site learns it from the nodes that its own clients connect to. It does not trust incoming
+        connections, since a node of any bank could open one.
+        """
         self.is_first_site: bool | None = None
         """Whether the nodes dial this site as their first; None until one has."""
         self.bad_frames = 0

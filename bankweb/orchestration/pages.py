@@ -27,7 +27,10 @@ from bankweb.store import StoreError
 from consensus.wording import numbered
 
 RETURN_AFTER_S: Final = 20
-"""Without scripts, a page cannot tell when the site is back."""
+"""After starting over, the browser returns to the site after this long.
+
+Without JavaScript, the page cannot tell when the site is back.
+"""
 
 
 @require_POST

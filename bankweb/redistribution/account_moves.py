@@ -24,7 +24,7 @@ from consensus.protocol.types import AccountId
 from consensus.redistribution.mover import MoveBatch
 
 PLANS_MAX: Final = 50
-"""How many of the newest plans are searched for an account: so many of people, and so many of the trigger."""
+"""An account's moves are looked up in this many of the newest manual plans, and as many automatic ones."""
 UNNAMED_ACTORS: Final = ("", "local")
 CAUSES: Final = {
     records.MOVE: "It was moved by hand. A later plan may move it again.",

@@ -35,17 +35,23 @@ from consensus.trace.events import FAULT_STATES, RETURN_KINDS, TraceEvent
 _log = logging.getLogger(__name__)
 
 AFTERMATH_S: Final = 0.15
-"""By then the followers have learned of a batch's last slot, and the leaders have closed their counts."""
+"""The wait before a batch's events are fetched.
+
+By then the followers have learned of its last slot, and the leaders have finished their counts.
+"""
 LEAD_S: Final = 0.3
-"""The nodes are asked for the events of a span, since their clocks differ. This covers the way there."""
+"""Events are fetched from this long before the batch began, to allow for the request's way to the node.
+
+The request gives a duration and not a time, because the nodes' clocks differ.
+"""
 OUTAGE_S: Final = 1.0
 """A fault that began this long before a batch, and lasts, can still hold it up."""
 FEED_EVENTS_MAX: Final = 50_000
 NEAR_US: Final = 500_000
-"""Of a long wait, a clip has only what is this near to a round of its batch, a fault or an election."""
+"""If a batch waited long, its clip keeps only events this close to its rounds, a fault or an election."""
 BYTES_MAX: Final = 256 << 10
 RETRIES_MAX: Final = 10
-"""So many times, another batch takes the role of one whose clip lacks a round."""
+"""If a batch's clip lacks a Paxos round, another batch is recorded instead, at most this many times."""
 _ROUNDS: Final = {
     "flipped": {"frozen", "copied", "flipped", "active"},
     "rolled_back": {"frozen", "rolled back", "dropped"},
@@ -57,7 +63,10 @@ _OF_SLOTS: Final = ("paxos.accepted", "paxos.chosen", "paxos.applied")
 _UNPLAYED_STATE: Final = ("tx", "series", "heat", "owners", "moves")
 
 type Claim = tuple[float, ...]
-"""Of the batches that may have a role, the one with the highest claim gets it."""
+"""A batch's score for a kind of clip, such as "first" or "slowest".
+
+The batch with the highest score is kept.
+"""
 
 
 class BatchClips:

@@ -26,12 +26,18 @@ from bankweb.rest.problems import Problem
 from consensus.benchmark.gain import STAY_MOVED, Gain, Phase
 
 TRANSFERS_PER_ACCOUNT: Final = 4.5
-"""Enough for a good plan. Accounts that hold 10 seldom run dry in a run of this length."""
+"""The number of transfers per account in a phase of the run.
+
+That is enough for a good plan, and accounts with a balance of 10 seldom run out of money.
+"""
 TRANSFERS_USUAL: Final = 40_000
 """A small bank gets this many for steady rates, if its balances allow it."""
 TRANSFERS_RANGE: Final = (1_000, 450_000)
 SPEEDUP_MIN: Final = 1.1
-"""A smaller gain would vanish in the range, so such a plan is not worth its moves."""
+"""A plan that predicts a smaller speed-up is not applied.
+
+Its gain would vanish in the measurement's error.
+"""
 UNSERVED_SHARE_MAX: Final = 0.05
 
 

@@ -35,12 +35,17 @@ EXAMPLE: Final = {
     "nets": "1-4-8x3,1-4x4,7-11x3,7-12x3,11-12,3-5-9x3,3-5,6-10x2,2-10x2,8-11,4-7x2,5-6x2,9-10,5-11,4-6",
     "sides": "000000111111",
 }
-"""Four groups of three. FM climbs out of one dip and is caught in the next, however it breaks ties;
-coarsening finds the groups."""
+"""The example hypergraph, which has four groups of three vertices.
+
+FM escapes one local minimum and gets stuck in the next, however it breaks ties. Coarsening finds the groups.
+"""
 EXAMPLES: Final = {"1": EXAMPLE | {"nets": EXAMPLE["nets"].replace("1-4x4", "1-4x2")}, "2": EXAMPLE}
-"""By a link's ``example``. A link with a step or moves but no graph was made on the first."""
+"""The example hypergraphs, by the value of ``example`` in a link.
+
+A link that has a step or moves, but names no graph, refers to example 1.
+"""
 _stepping: Final = asyncio.Lock()
-"""Viewers may step any graph, and each takes a process."""
+"""Lets only one graph be computed at a time. Any viewer may submit a graph, and each takes a process."""
 
 
 class GraphForm(forms.Form):

@@ -30,7 +30,10 @@ class Standing(NamedTuple):
     accounts: int
     state: schemas.ClusterState
     is_known: bool
-    """If not, the site has just started, and the other two assume that no account has moved."""
+    """False just after the site has started.
+
+    ``accounts`` and ``state`` then assume that no account has moved.
+    """
 
 
 async def standings() -> dict[ClusterId, Standing]:

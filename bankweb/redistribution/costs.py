@@ -24,9 +24,9 @@ from consensus.redistribution.mover import MoveBatch
 from consensus.trace.events import TraceEvent
 
 BEFORE_US: Final = 5_000_000
-"""The latency "before" is that of so long before the first batch."""
+"""The latency before the moves is measured over this long before the first batch."""
 SPANS_MAX: Final = 600
-"""When the curve of latency has more points, each comes to stand for twice the time."""
+"""The most points in the latency curve. Beyond that, neighbours are merged, so each covers twice the time."""
 MARKS_MAX: Final = 200
 REMEMBERED_MAX: Final = 100_000
 """A transfer that is turned away again counts once, unless so many others were turned away in between."""
@@ -40,7 +40,7 @@ class _Stored(msgspec.Struct):
     format: int = 1
     span_us: int = 1_000_000
     spans: dict[int, Histogram] = {}
-    """By the time at which each begins."""
+    """A histogram of latencies for each interval of ``span_us``, by the interval's start time."""
     periods: dict[str, Histogram] = {}
     """``before``, ``during`` and ``after`` the moves."""
     marks: list[schemas.TimelineMark] = []

@@ -13,7 +13,10 @@ from consensus.redistribution.partitioner.groups import newer_groups
 from consensus.redistribution.partitioner.traffic import Ids
 
 PLANS_MAX: Final = 10
-"""One plan is not enough, since it knows only the accounts that traded in its window."""
+"""The groups of this many recent plans are merged.
+
+One plan knows only the accounts that traded in its window.
+"""
 
 
 async def earlier_groups(incarnation: int | None, accounts: int) -> Ids:

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from consensus.redistribution.partitioner.traffic import Ids, Sample
 
 TEXT_BYTES_MAX: Final = 64 << 20
-"""After decompression."""
+"""The size limit of an uploaded partition, after decompression."""
 
 
 async def _shown_traffic() -> Sample:

@@ -39,7 +39,8 @@ VERIFY_S: Final = 5.0
 FLOWING_S: Final = 2.0
 """A drain or a fill is measured only if there was traffic this shortly before its end."""
 LEAD_IN_S: Final = 2.0
-"""The own load runs this long before the first move, so that the mover knows the usual latency."""
+"""The site's demonstration traffic runs this long before the first move, so that the usual latency is known.
+"""
 LOOKBACK_S: Final = 10
 """The series of measurements starts this long before the first move."""
 OUTLIVED: Final = "the bank was reset or restored after this redistribution began"

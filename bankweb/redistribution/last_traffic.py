@@ -30,9 +30,15 @@ if TYPE_CHECKING:
     from consensus.redistribution.picture import Grouping, Picture
 
 SAMPLED_MAX: Final = 10_000
-"""The share across of so many transactions is good to half a point."""
+"""The most transactions in the sample.
+
+That gives the cross-cluster share to within half a percentage point.
+"""
 REGROUP_SHARE: Final = 0.1
-"""A search for groups is costly and reseats every dot, so it waits until this much of a window is new."""
+"""Groups are searched again only once this share of the window is new traffic.
+
+The search is costly, and rearranges every dot on the map.
+"""
 
 
 @dataclass(frozen=True, eq=False)
@@ -44,7 +50,7 @@ class LastTraffic:
     """The time of its newest transaction, on the clock of :func:`now_ms`."""
     sample: Sample
     grouping: Grouping
-    """That of the whole window, since the sample is too thin to show groups."""
+    """The groups of accounts that were found in the whole window. The sample is too small to show groups."""
 
     @property
     def age_s(self) -> float:

@@ -26,7 +26,10 @@ class Redistribution(models.Model):
     purpose = models.CharField(max_length=8, default="plan", db_default="plan")
     """``plan`` (the planner's, or an upload), ``move``, ``drain`` or ``fill``."""
     cluster = models.IntegerField(null=True)
-    """The one that is drained or filled, or that a move goes to. A rollback copies these two."""
+    """The cluster that is drained or filled, or that a move goes to.
+
+    A rollback copies this field and ``purpose`` from the redistribution that it undoes.
+    """
     actor = models.CharField(max_length=150)
     created = models.DateTimeField()
     started = models.DateTimeField(null=True)
@@ -58,7 +61,10 @@ class Redistribution(models.Model):
     cause = models.CharField(max_length=16, default="")
     own_traffic = models.BooleanField(default=False)
     ours = models.JSONField(null=True)
-    """:class:`.schemas.Redistribution` describes these four."""
+    """What our own planner predicts, for comparison with an uploaded partition.
+
+    :class:`.schemas.Redistribution` describes this field, and also ``method``, ``cause`` and ``own_traffic``.
+    """
     last_traffic = models.JSONField(null=True)
     """A :class:`.schemas.EffectOnLastTraffic`."""
     series = models.JSONField(default=list)

@@ -26,12 +26,15 @@ if TYPE_CHECKING:
 RATE_SPAN_S: Final = 3.0
 """The transaction rate is measured over this many seconds."""
 OWN_RATE_SPAN_S: Final = 1.5
-"""The own load runs for at least this long before a plan, to measure its throughput."""
+"""The site's demonstration traffic runs for at least this long before a plan, to measure its throughput."""
 POLL_S: Final = 0.5
 POLL_MIN_S: Final = 0.1
 """The next poll comes sooner than ``POLL_S`` if the window is about to be full, but not sooner than this."""
 PATIENCE_S: Final = 20.0
-"""So long a plan waits for a window that does not grow, or for more traffic than the least that will do."""
+"""How long a plan waits for traffic when none arrives.
+
+It is also the longest wait for additional traffic once there is just enough for a plan.
+"""
 _MEAN_LIFETIME_S: Final = HALF_LIVES_S[-1] / math.log(2)
 """The mean time for which a transaction stays in the window, under the longest half-life."""
 

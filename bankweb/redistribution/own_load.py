@@ -27,17 +27,26 @@ from consensus.protocol.types import AccountId
 
 NAME: Final = "the redistribution's own transfers"
 CLIENTS: Final = 100
-"""Each sends its next transfer when it has an answer, so throughput rises as fewer cross clusters."""
+"""The number of concurrent clients.
+
+Each sends its next transfer when it has an answer, so the throughput rises as fewer transfers cross clusters.
+"""
 CLIENTS_MIN: Final = 4
 CLIENTS_STEP: Final = 10
 PACE_S: Final = 0.25
-"""The number of clients is revised this often. It is halved if the site has come that much too late."""
+"""The number of clients is adjusted at this interval.
+
+It is halved if the site is so busy that the adjustment runs more than one interval late.
+"""
 TRADERS_MAX: Final = 12_000
 """In a larger bank only so many accounts trade, or a plan would have to wait for millions of transfers."""
 TRANSFERS_PER_TRADER: Final = GOOD_TRANSFERS_PER_ACCOUNT
 TRANSFERS_MIN: Final = 3_000
 COMMUNITY_SEED: Final = 1
-"""That of a benchmark by default, so that its preset ``communities`` has the same ones."""
+"""The seed that groups the accounts.
+
+It is the benchmarks' default, so their preset ``communities`` has the same groups.
+"""
 DURATION_MAX_S: Final = 600.0
 BACKOFF_S: Final = 0.2
 UNLOCK_SHARE: Final = 1 / 3
@@ -81,7 +90,10 @@ class OwnLoad:
         self._committed = 0
         self._clients = self._clients_wanted = 0
         self._accounts = births.last_account()
-        """It stays the same while the bank grows, because the communities depend on it."""
+        """The number of accounts when the load was created.
+
+        It does not follow later openings, because that would change the groups of accounts that trade.
+        """
 
     @property
     def is_running(self) -> bool:

@@ -37,7 +37,10 @@ TRAFFIC_TIMEOUT_S: Final = 0.3
 """How long the Shards page waits for the nodes' statistics."""
 _ACCOUNT_DIGITS_MAX: Final = 12
 LOAD: Final = {"preset": "communities", "duration": 600.0, "clients": 24, "amount": 1, "warmup": 0.0}
-"""Traffic for a partitioner of one's own. Few clients, so that the site keeps some processor time."""
+"""The benchmark load that makes traffic for a user's own partitioner.
+
+It has few clients, so that the site keeps some CPU time.
+"""
 LOAD_NAME: Final = "communities, from the redistribution page"
 OBSERVE_S: Final = 900.0
 """How long a plan waits for traffic that it does not bring itself. The user can stop the wait."""

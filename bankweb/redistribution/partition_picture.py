@@ -18,7 +18,7 @@ SIZE: Final = 1_000
 LABEL_ROOM: Final = 40
 DOT_MAX: Final = 40
 NUMBERED_MAX: Final = 8
-"""If there are at most four parts and none has more vertices, these stand on a ring with their numbers."""
+"""Vertices are drawn on rings, with their numbers, if there are at most four parts of at most this size."""
 TWISTS: Final = tuple(step / 50 for step in range(3, 50))
 """The turns of the rings that are tried, in the order of preference."""
 HUES: Final = 12

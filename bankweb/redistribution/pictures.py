@@ -22,9 +22,15 @@ if TYPE_CHECKING:
 
 REUSE_MIN_S: Final = 2.0
 REUSE_FACTOR: Final = 5
-"""The live picture is reused this many times as long as it took, to spare the site of a large bank."""
+"""The live map's picture is cached for this many times as long as it took to compute.
+
+That limits the site's work for a large bank.
+"""
 REUSE_PER_TRANSACTION_S: Final = 30e-6
-"""A picture of many transactions is slow to change, and making it slows the load that it shows."""
+"""The live map's picture is also cached for at least this long per transaction in it.
+
+A picture of many transactions changes slowly, and computing it slows the load that it shows.
+"""
 PARTNERS_MAX: Final = 30
 BATCHES_MAX: Final = 2_000
 

@@ -71,7 +71,7 @@ class Planning:
         self.row = row
         self.load = OwnLoad()
         self.observing: Observing | None = None
-        """Set while it waits for traffic."""
+        """The wait for enough traffic, while it is in progress; otherwise None."""
         self.picture: PictureMembers | None = None
         """Set as soon as the groups are found."""
         self._locked, self._given = locked or set(), given

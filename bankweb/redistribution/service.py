@@ -61,7 +61,7 @@ class Redistributions:
         """A finished plan that is about to be applied. It keeps its load and its hold on the bank."""
         self.execution: Execution | None = None
         self._starting: Redistribution | None = None
-        """Set while the database stores that it is running."""
+        """The redistribution that is about to run, while its new status is being written to the database."""
         self.jobs = Jobs("redistribution")
         self._compiler = Jobs("compiling the partitioner")
         self._may_compile = False

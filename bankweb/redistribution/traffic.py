@@ -38,7 +38,11 @@ HALF_LIVES_S: Final = (60.0, 600.0, 6_000.0)
 If none does, nothing fades.
 """
 GOOD_TRANSFERS_PER_ACCOUNT: Final = 3.25
-"""With two, the least that the partitioner accepts, 13 % still cross clusters, in place of 7 %."""
+"""The number of transactions per active account that gives a good plan.
+
+With two, the least that the partitioner accepts, 13 % of the transactions still cross clusters, instead of 7
+%.
+"""
 STRAGGLERS_S: Final = 0.5
 """The nodes may answer a load's last transfers so long after its end."""
 FRESH_S: Final = 0.5
@@ -54,7 +58,7 @@ HISTORY_BINS: Final = 90
 RECENT_S: Final = 10.0
 """The period of the access counts per account (:meth:`Gatherer.recent_access_counts`)."""
 FEW_MAX: Final = plans.INTERPRETED_TRANSACTIONS_MAX
-"""So many transfers are few: a plan can bring exactly their accounts together."""
+"""Up to this many transfers count as *few*. A plan for them brings exactly their accounts together."""
 PARTNERS_SPAN_S: Final = 600.0
 """The period over which an account's trading partners are counted (:meth:`Gatherer.recent_transactions`)."""
 _CLOCK_OFFSET_MS: Final = time.time() * 1_000 - read_us() / 1_000
@@ -355,9 +359,15 @@ class Loads(Listener):
         A reset makes the nodes forget their traffic, so a site that starts later gets none of it.
         """
         self.reset_at = NEVER
-        """The same on the wall clock, and also from before the site started."""
+        """The wall-clock time of the last reset.
+
+        Unlike ``reset_ms``, it is stored, and so survives a restart.
+        """
         self.flowing_ms = 0.0
-        """When a load last started to send. The own load may stop and go on with the same window."""
+        """When a load last started to send.
+
+        The site's demonstration traffic may pause and restart within one window.
+        """
         self.ended_ms = 0.0
         self.is_own = False
         """Whether the newest load is that of a redistribution."""

@@ -29,12 +29,15 @@ from bankweb.runs.jobs import Jobs
 _log = logging.getLogger(__name__)
 
 REST_MAX: Final = 8
-"""The rest after a refused plan doubles, up to so many windows."""
+"""After a refused plan, the trigger skips some windows.
+
+Their number doubles with each refusal, up to this.
+"""
 JUMP_POINTS: Final = 10.0
 IDLE_S: Final = 5.0
 """The interval at which the settings are read while the trigger is off."""
 TRANSACTIONS_MIN: Final = 1_000
-"""A window with fewer transactions goes on, so that thin traffic has longer ones."""
+"""A window is extended until it has this many transactions, so light traffic gets longer windows."""
 
 
 class AutomaticTrigger:

@@ -25,7 +25,10 @@ type Ballot = Annotated[list[int], Meta(min_length=2, max_length=2, extra_json_s
 """A Paxos ballot: ``[round, node]``."""
 
 OPTIONAL_BODY: Final = "x-optional-body"
-"""Marks an operation whose body may be left out, until ``ledger.schemas.finish`` has said so."""
+"""A temporary mark on an OpenAPI operation whose body is optional.
+
+``ledger.schemas.finish`` replaces it with ``required: false``.
+"""
 BY_NAME: Final[dict[str, type[Body]]] = {}
 """All structs by name; the OpenAPI document uses the same names."""
 

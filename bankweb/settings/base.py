@@ -161,7 +161,7 @@ TOKEN_MIDDLEWARE = [
     "bankweb.middleware.Common",
     "bankweb.identity.gate.Gate",
 ]
-"""Those of them that a REST request with a token passes."""
+"""The part of ``MIDDLEWARE`` that a REST request with a token passes through."""
 
 SECURE_CSP = {
     "default-src": [CSP.SELF],

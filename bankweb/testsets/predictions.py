@@ -16,7 +16,10 @@ from consensus.protocol.types import AccountId, NodeId
 
 COMMANDS_MAX: Final = 30
 ACCOUNTS_MAX: Final = 24
-"""A set that exceeds either limit gets no form, because the form would have hundreds of cells."""
+"""A set with more accounts than this, or more than ``COMMANDS_MAX`` commands, gets no form for predictions.
+
+The form would have hundreds of cells.
+"""
 ANSWER_LENGTH_MAX: Final = 9
 """The maximum length of a typed balance. The form's fields have the same limit."""
 YES_OR_NO: Final = {"yes": True, "no": False}

@@ -25,7 +25,10 @@ SUBJECTS: Final = {
     14: "A long load",
     15: "Five clusters of five",
 }
-"""What each case of the course tests. For test sets, that holds only of the built-in file."""
+"""What each of the course's test cases tests, by its number.
+
+This holds only for the sets of the built-in file.
+"""
 POINTS: Final = {
     1: (1, "One round of Paxos commits a transfer."),
     2: (3, "One node of three must not commit alone."),

@@ -31,9 +31,12 @@ DELAYS_PER_TRANSFER: Final = 10
 DURATION_MIN_S: Final = 1.0
 OPERATIONS_MIN: Final = 100
 OVERDUE_MS: Final = 100.0
-"""Every run ends with operations under way. They matter if one has waited this long, and beyond the p99."""
+"""Every run ends with some operations unanswered.
+
+They are reported only if one has waited longer than this, and longer than the run's p99 latency.
+"""
 CALLS_FOR_PERCENTILE: Final = {"p99": 100, "p999": 1_000}
-"""Of fewer calls, the percentile would only be the slowest of them."""
+"""The fewest calls for which each percentile is reported. With fewer, it would just be the slowest call."""
 
 INTERRUPTED: Final = "Interrupted: these are the figures so far. Money and replicas were not checked."
 COMMUNITIES: Final = "communities"
@@ -71,7 +74,7 @@ class Figures:
         self.replayed = bool(self.parameters.get("replay"))
         self.requested_rate = 0.0 if self.replayed else float(self.parameters.get("rate") or 0)
         self.achieved_rate = self.answered / self.duration_s if self.duration_s else 0.0
-        """With aborts, which the bank has also answered. It is not the run's rate."""
+        """Answered operations per second. Unlike the reported throughput, this includes the aborted ones."""
         succeeded_rate = (self.committed + self.reads) / self.duration_s if self.duration_s else 0.0
         self.throughput = float(result.get("throughput_tps") or succeeded_rate)
 

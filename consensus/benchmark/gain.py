@@ -15,7 +15,11 @@ import msgspec
 
 SLICES: Final = 8
 STUDENTS_T: Final = 1.76
-"""For a range of 90 %, with the 14 degrees of freedom of two phases."""
+"""Student's t for a 90 % confidence interval.
+
+It has 14 degrees of freedom, since the phases before and after the redistribution have ``SLICES`` samples
+each.
+"""
 DRIFT: Final = 0.05
 """The assumed standard deviation of a machine's speed between phases, as a share of that speed."""
 PHASES: Final = {

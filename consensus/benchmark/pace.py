@@ -10,7 +10,10 @@ POISSON: Final = "poisson"
 CONSTANT: Final = "constant"
 ARRIVALS: Final = (POISSON, CONSTANT)
 DRAWN_MAX: Final = 1_000
-"""Of a longer backlog, only the last so many arrivals are drawn. The others are counted by their rate."""
+"""When the load is far behind schedule, at most about this many overdue operations are generated one by one.
+
+The number of the older ones is computed from the rate.
+"""
 
 
 def arrivals(rate: float, kind: str, seed: str) -> Iterator[Due]:

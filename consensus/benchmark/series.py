@@ -21,7 +21,7 @@ EPOCH_FIGURES: Final = {
     "throughput_tps": "per second",
     "throughput_with_moves_tps": "with the moves' time",
 }
-"""Of replays in epochs. All are from the second epoch on."""
+"""The figures of a replay in epochs, with their column headings. They all leave out the first epoch."""
 CURVES: Final = {
     "cross_shard_pct": "Transfers across clusters, %",
     "load_imbalance_pct": "Busiest cluster above the mean, %",

@@ -17,7 +17,7 @@ from consensus.verification.checker.judge import judge
 
 NAME = "check-history"
 LINE_CHARS_MAX = 64 << 20
-"""The first line lists every account."""
+"""The longest line of a history file. The limit is high because the first line lists every account."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -35,9 +35,15 @@ NICENESS: Final = 10
 SYNC_BYTES: Final = 1 << 20
 """Syncing a large file at once would stall the journals of nodes on the same disk."""
 WORK_S: Final = 0.001
-"""A node may have to wait for one such stretch of work, so it is shorter than a transfer."""
+"""The export sleeps each time it has used this much CPU time.
+
+A node may have to wait that long for a core, so the value is less than the duration of a transfer.
+"""
 REST_FACTOR: Final = 3
-"""Whatever its priority, a busy process delays the nodes on a machine with few cores. So the export rests."""
+"""The export sleeps this many times as long as it has worked.
+
+On a machine with few cores, a busy process would delay the nodes, however low its priority.
+"""
 STATUS_TIMEOUT_S: Final = 5.0
 COMPRESSORS: Final[dict[str, Callable[[Any], Any]]] = {
     ".gz": lambda file: gzip.GzipFile("", "wb", compresslevel=1, fileobj=file),

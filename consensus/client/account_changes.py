@@ -21,7 +21,7 @@ ELECTION_S: Final = 1.0
 """How long one statement waits in all for a cluster to have a leader."""
 PAUSE_S: Final = 0.05
 TIMES_HEDGE_S: Final = 0.2
-"""Like ``HEDGE_S``, for the times that a statement can do without."""
+"""Replaces ``HEDGE_S`` when asking for timestamps. It is shorter, since a statement is valid without them."""
 
 
 class AccountChanges:
@@ -34,7 +34,10 @@ class AccountChanges:
         self._account, self._clusters = account, clusters
         self._found: dict[int, Change] = {}
         self._low, self._high = 1, 0
-        """Each version from ``_low`` to ``_high`` is either in ``_found``, or with no node that answers."""
+        """The range of versions that has been looked up.
+
+        If one of them is missing from ``_found``, no reachable node has it.
+        """
         self._election_wait_left_s = ELECTION_S
 
     async def newest(self, high: int, above: int, lines_ahead: int = 1) -> Change | None:

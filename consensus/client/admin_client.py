@@ -53,13 +53,16 @@ class AdminClient:
     def __init__(self, topology: Topology, secret: str) -> None:
         self.topology = topology
         self.bank = ""
-        """The identity that most nodes have named. Only the lists of that bank count."""
+        """The bank identity that most nodes have reported.
+
+        Lists of clusters from any other bank are ignored.
+        """
         self._secret = secret
         self._heard = HeardList(topology)
         self._welcomes: dict[NodeId, Welcome] = {}
         self._operators: dict[NodeId, Operator] = {}
         self._nodes: dict[NodeId, Node] = {}
-        """Those of the file and of the list, without the retired ones."""
+        """The nodes of the topology file and of the bank's own list of clusters, except retired ones."""
         self._follow(topology)
         self._claim = Claim(self._ask_about_claim)
 

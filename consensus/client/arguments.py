@@ -25,7 +25,10 @@ from consensus.protocol.types import (
 INT_MAX: Final = 2**62
 """The largest absolute value that a message can carry as an account id or as the change of a balance."""
 UNSIZED_ROWS_MAX: Final = 10_000_000
-"""If no column of ``transfer_many`` has a length, they count as endless beyond this many rows."""
+"""The most rows that ``transfer_many`` reads if all its columns are iterators without a length.
+
+The limit catches iterators that never end.
+"""
 REFERENCE_MAX: Final = 140
 _NOT_IN_A_REFERENCE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
 """Control characters, and the surrogates that no encoding can hold."""

@@ -25,7 +25,7 @@ RENEW_S: Final = 60.0
 _OPEN_TIMEOUT_S: Final = 10.0
 _SUFFIX: Final = b"::canary"
 _STEM_BYTES: Final = SESSION_BYTES - len(_SUFFIX)
-"""The id of a session of bids shares this many bytes with that of its canary."""
+"""Resumes of a call compete in a special session, whose id begins with this many bytes of its canary's id."""
 
 
 class Host(Protocol):

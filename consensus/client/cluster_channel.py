@@ -31,7 +31,10 @@ PROBE_AFTER_SILENCE_S: Final = 0.15
 costly: every client would connect to every node, which would slow down a leader that is merely busy.
 """
 HEARD_LATELY_S: Final = 0.4
-"""Less than ``twopc_ms`` by default, so a cluster that has missed a vote has not been heard from lately."""
+"""A cluster counts as responsive for this long after its leader's last message.
+
+This is less than the default ``twopc_ms``, so a cluster that was too silent to vote does not count.
+"""
 PROBE_IDLE_S: Final = 2.0
 """If the client has not probed for this long, it discards the nodes' earlier reports of a lost majority."""
 PROBE_WAIT_MAX_S: Final = 0.4

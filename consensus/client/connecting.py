@@ -122,7 +122,8 @@ class _FolderClient(BankClient):
         self._folder = folder
         self._is_local = (folder / bank_folder.PID_FILE).exists()
         self._topology_in_folder = (0, topology)
-        """With the time at which the file was modified."""
+        """The modification time of the folder's topology file, in nanoseconds, and the topology read from it.
+        """
 
     def _is_stopped(self) -> bool:
         return bank_folder.is_stopped(self._folder) or (self._is_local and not self._folder.exists())

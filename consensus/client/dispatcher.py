@@ -82,7 +82,7 @@ class Dispatcher:
         self._heard = HeardList(topology)
         self.incarnation = 0
         self._incarnation_by_node: dict[NodeId, int] = {}
-        """What each node has said last."""
+        """The incarnation that each node has reported last."""
         self.directory = Directory(topology)
         self.owner_of = self.directory.owner
         self.clusters_of = self.directory.clusters_of

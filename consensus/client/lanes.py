@@ -19,7 +19,10 @@ from consensus.protocol.types import ClusterId
 ANYWHERE: Final = -1
 """The ``to`` of a lane whose receivers may be in any cluster."""
 _SORT_FACTOR: Final = 500
-"""Sorting an id costs as much as this many places in a table of all ids."""
+"""The distinct accounts of some transfers are found by sorting, or with a table that is indexed by id.
+
+Sorting one id costs as much as this many entries of that table.
+"""
 
 
 class Lane(NamedTuple):

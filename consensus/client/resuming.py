@@ -16,7 +16,10 @@ from consensus.protocol.messages.client import Open
 from consensus.protocol.types import ClusterId, TxId
 
 BID_MIN: Final = 2**52
-"""Above every account, so that no cluster takes a bid for a payer that it does not own."""
+"""Competing resumes each send a random number, a *bid*, in place of a resolve's payer.
+
+Bids start here, above every account id, so that no cluster mistakes one for another cluster's account.
+"""
 _FORGOTTEN: Final = (
     FORGOTTEN,
     "the bank cannot tell whether this progress was resumed before, so nothing ran now",

@@ -17,13 +17,19 @@ from consensus.protocol.messages.client import Settled
 from consensus.protocol.types import ClusterId, SessionId
 
 ROUND_S: Final = 0.25
-"""A request gets this long to carry the number, before the client sends it by itself."""
+"""How long the client waits for a request to carry a new ``settled_below``, before sending it alone."""
 FEW: Final = 100
-"""Fewer outcomes of single transactions are not worth a slot of the log, unless their session is replaced."""
+"""Sending ``settled_below`` alone costs a log slot, so the client waits until it frees this many outcomes.
+
+It does not wait if the outcomes are those of bulks, or if the session has been replaced.
+"""
 SESSIONS_MAX: Final = 1_000
 """While a cluster is down, the client remembers what to tell it about this many sessions."""
 _ROUNDS_TO_CONFIRM: Final = 2
-"""In the first, the leader logs the number. In the second, it finds the number in its state."""
+"""A cluster needs this many messages to confirm a ``settled_below``.
+
+The first makes the leader log the number, and the second finds it in the leader's state.
+"""
 
 
 class _Notice(msgspec.Struct):

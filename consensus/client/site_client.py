@@ -79,13 +79,22 @@ RESENDABLE_MAX: Final = 10_000
 BULK_REQUEST_MAX: Final = 50_000
 """This many transfers fit into a request's body, whatever their numbers."""
 UNSCOPED_RESUMABLE_S: Final = 23 * 3_600.0
-"""For a progress of release 0.10 or earlier, whose site forgot a key after 24 hours without a trace."""
+"""A progress that release 0.10 or earlier saved can be resumed for this long.
+
+The site of those releases forgot a key entirely after 24 hours, so a later resume could pay twice.
+"""
 QUERY_BYTES_MAX: Final = 8_000
-"""For the accounts of one read. Proxies such as nginx refuse a request line of more than 8 KiB."""
+"""The most bytes of account ids in the URL of one read.
+
+Proxies such as nginx refuse a request line of more than 8 KiB.
+"""
 STATEMENT_LINES_MAX: Final = 10_000
 """A site sends at most so many lines in one answer."""
 STATEMENT_TIMEOUT_S: Final = 30.0
-"""For one answer. The site may first wait several seconds for each node that hangs."""
+"""The timeout for one page of a statement.
+
+The site may first wait several seconds for each node that hangs.
+"""
 _LAST_MS: Final = 253_402_300_799_999
 """The end of the year 9999, the latest time that a query can name."""
 _CODES: Final = {name: code for code, name in STATUS_NAMES.items()} | {"undone": NOT_RUN}

@@ -19,7 +19,7 @@ from consensus.protocol.types import AccountId
 type Read = Callable[[], Awaitable[ReadValues]]
 
 WHOLE_BULKS_LINES: Final = 10_000
-"""A page of whole bulks takes no further one once it has so many lines."""
+"""If the caller wants bulks listed whole, a page of the statement ends once it has this many lines."""
 
 
 async def read_statement(client: Client, request: Request, read: Read) -> Statement:

@@ -14,7 +14,10 @@ FAR_US: Final = 1 << 62
 LEASE_SHARE: Final = 0.6
 """Lease duration as a fraction of the minimum election timeout; the rest is a margin for clock drift."""
 HELD_BACK_MAX: Final = 32
-"""For how many slots, or batches of moves, one cluster may keep the others from forgetting what is over."""
+"""An unfinished transaction or migration at one cluster keeps all clusters from deleting newer records.
+
+After this many further slots or batches, each cluster is told separately what it may delete.
+"""
 _MASK_64 = (1 << 64) - 1
 
 
@@ -38,18 +41,24 @@ class Context:
         self.silence_us = 2 * self.vote_timeout_us
         """After so long a silence, another cluster counts as down."""
         self.deaf_since_us: dict[ClusterId, int] = {}
-        """The clusters that have missed a vote and acknowledged nothing since, by :attr:`awake_us`."""
+        """The clusters that have missed a vote and acknowledged nothing since.
+
+        Each comes with the time of the missed vote, on the clock :attr:`awake_us`.
+        """
         self.limits = topology.limits
         self.lease_us = int(timings.election_min_ms * 1000 * LEASE_SHARE) if topology.lease else 0
         """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
         self.held_back_max = HELD_BACK_MAX
         self.slow_sync_us = self.heartbeat_us
-        """A leader's sync that takes longer extends its timeouts, as a late heartbeat does."""
+        """If a leader's disk sync takes longer, its timeouts are extended, as after a late heartbeat."""
         self.now_us = 0
         self.stalled_us = 0
         """For how long this process has stood still while it led, for example in a paused machine."""
         self.unchosen_since_us = FAR_US
-        """Since when this leader has had proposals in flight and applied none, by :attr:`awake_us`."""
+        """The time since which this leader has had proposals in flight without applying any.
+
+        It is on the clock :attr:`awake_us`.
+        """
         self.buffered_us = 0
         """How long the current message was buffered before this step. Timeouts count from its arrival."""
         self.out = Outputs()

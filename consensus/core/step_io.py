@@ -132,7 +132,10 @@ class Move(msgspec.Struct, frozen=True, gc=False):
     destination: ClusterId
     accounts: tuple[AccountId, ...]
     may_wait: bool = True
-    """Whether the batch may take a turn at an account that is in demand. In the sandbox it starts at once."""
+    """Whether the batch may queue for an account that is often locked.
+
+    In the sandbox, a batch starts at once.
+    """
 
 
 class Retire(msgspec.Struct, frozen=True, gc=False):

@@ -139,11 +139,11 @@ class Tracer:
         """Counted since the process started. The node adapts ``sample_every`` to it."""
         self.holder: Holder | None = None
         self._last_held: Slot = 0
-        """0 once it is applied."""
+        """The highest slot whose events are held back in ``holder``; 0 once that slot is applied."""
         self._slots: set[Slot] = set()
         """The traced slots that are accepted and not yet applied."""
         self._highest_unchosen: Slot = 0
-        """The highest of them that is not chosen yet; 0 if there is none."""
+        """The highest traced slot that is not chosen yet; 0 if there is none."""
         self._convoys: list[tuple[Prepared, entries.DecideRow]] = []
         """The convoys that the slot which is being applied decides."""
 

@@ -11,7 +11,10 @@ _DASH: Final = re.compile(r" ?(?:\.\.|[-\u2010-\u2014\u2212]) ?")
 _SEPARATOR: Final = re.compile(r" ?, ?| ")
 _RANGE: Final = re.compile(r"([0-9]{1,18})(?:-([0-9]{1,18}))?")
 _THOUSANDS: Final = re.compile(r"(?<![0-9])[1-9][0-9]{0,17}[, ]0[0-9]{2}(?![0-9])")
-"""3,001 is hardly meant as accounts 3 and 1. But 4,500 may be two accounts, and so may 003,001."""
+"""Matches a number that seems to have a thousands separator, such as 3,001, which is then refused.
+
+4,500 and 003,001 do not match, since each may well mean two accounts.
+"""
 
 
 def parse(text: str) -> list[tuple[int, int]]:

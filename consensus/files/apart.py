@@ -16,7 +16,8 @@ from typing import IO, Final
 from consensus.files import NoTextError
 
 SMALL_BYTES: Final = 1 << 20
-"""So much XML is parsed in about the time that a process needs to start."""
+"""A workbook with at most this much XML is read in this process, since starting another would take as long.
+"""
 
 
 def is_due(workbook: IO[bytes]) -> bool:

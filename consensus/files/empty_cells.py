@@ -17,7 +17,10 @@ _RUNS: Final = {
     b"<row": re.compile(rb"%s(?:\s*+%s){1,999}" % (_EMPTY_ROW, _EMPTY_ROW)),
     b"<c": re.compile(rb"%s(?:\s*+%s){7,999}" % (_EMPTY_CELL, _EMPTY_CELL)),
 }
-"""The upper bounds limit the memory of a match."""
+"""Patterns for a run of empty rows, and for a run of empty cells.
+
+A match covers at most 1,000 of them, which limits its memory.
+"""
 _UP_TO_LAST_NUMBER: Final = {
     tag: re.compile(rb""".*%s[^<>]*?\s(r\s*=\s*["'][^"']*["'])""" % tag, re.DOTALL) for tag in _RUNS
 }

@@ -16,7 +16,10 @@ _REFERENCE_TITLE: Final = re.compile(
     r"(?:(?<!pa|vo)(?<!val)id|identifier|(?<!yes )no|n[r°º]|n[uú]m(?:ber|mer|[eé]ro)?|r[eé]f(?:[eé]ren\w+)?"
     r"|invoice|hash|uetr|key)(?:code|\d)?(?!\w| date| amount)"
 )
-"""It may end a word, as in "Rechnungsnummer" and "orderid", but "paid" and "yes/no" are no references."""
+"""Matches the heading of a column of references, such as "Invoice" or "ID".
+
+The keyword may end a longer word, as in "Rechnungsnummer" and "orderid". "paid" and "yes/no" do not match.
+"""
 _MONEY_TITLE: Final = re.compile(
     r"\b(?:amount|amt|sum|total|value|net|gross|pay|payable|payout|payment|due|salary|wages?|\w*betrag|netto"
     r"|brutto|montant|importe)\b"

@@ -30,9 +30,15 @@ GUESSED_NAMES: Final = frozenset((
     "accountid", "account", "account1", "account2", "customer", "ccnum", "counterparty",
     "counterpartyaccountnum", "rater", "ratee", "fromnodeid", "tonodeid", "amountpaid", "weight", "rating",
 ))  # fmt: skip
-"""Those that do not say who is to pay, or how much. A replay may go by them, but a payment may not."""
+"""The names in ``COMMON_NAMES`` that do not clearly say who pays, or how much.
+
+They are good enough to replay a file in a benchmark, but not to pay it.
+"""
 CURRENCY: Final = r"[$€£¥₹₩₺₽₪]|USD|EUR|GBP|CHF|JPY|CNY|INR|CAD|AUD|SEK|NOK|DKK|PLN|CZK"
-"""Other letters beside an amount may scale it, or give it a sign: 12 MIO, 12 DR."""
+"""The currency signs and codes that may stand beside an amount.
+
+Other letters are not accepted, since they may scale the amount or give it a sign, as in 12 MIO or 12 DR.
+"""
 _CLEAR_NAMES: Final = {
     field: "|".join(sorted({*names} - GUESSED_NAMES)) for field, names in COMMON_NAMES.items()
 }
@@ -43,7 +49,10 @@ USUAL_HEADINGS: Final = {
     "to": re.compile(f"(?:{_CLEAR_NAMES['to']}){_NUMBERED}"),
     "amount": re.compile(f"(?:{_CLEAR_NAMES['amount']}){_IN_CURRENCY}"),
 }
-"""The whole headings, normalised, that a payment goes by."""
+"""For each field of a transfer, the column headings that are clear enough to pay by.
+
+A pattern must match the whole normalised heading.
+"""
 _ACCOUNT: Final = "(?:bank)?(?:account|acct|acc|iban)"
 _ANY_NUMBER: Final = "(?:id|no|nr|num|number)?"
 
@@ -70,7 +79,10 @@ RARER_HEADINGS: Final = {
     ),
     "amount": re.compile(f"(?:instructed|payment|transfer|transaction)amount{_IN_CURRENCY}|instdamt"),
 }
-"""They count only for a field that no other name gives a column, so they never change which one is read."""
+"""Less common column headings for each field of a transfer.
+
+They are tried only if no other heading names the field, so they never override one that does.
+"""
 
 
 def normalise(name: str) -> str:

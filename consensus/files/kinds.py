@@ -39,7 +39,10 @@ _ARCHIVES: Final = {
     b"MSCF\x00": "Cabinet",
 }
 _TAR: Final = re.compile(rb".{257}ustar[\0 ][0 ]|.{99}\0[0-7 ]{6}[0-7 \0]{18}", re.DOTALL)
-"""The header of a member: with POSIX's mark, or else with a padded name, and then numbers in octal."""
+"""Matches the first header of a tar archive.
+
+It has either the POSIX mark "ustar", or a zero-padded file name followed by octal numbers.
+"""
 _REFUSED: Final = {
     ZIP: "a workbook other than .xlsx, or an archive of several files; save the sheet as CSV, or unpack it",
     b"PK\x05\x06": "an empty archive",
@@ -55,7 +58,7 @@ _NO_TABLES: Final = {
     "XML": re.compile(r"\s*<\?xml\b"),
     "JSON": re.compile(r'\s*(?:\[\s*){0,2}\{\s*"'),
 }
-"""How they begin. Programs export such files beside CSV, and often name them ``.xls``."""
+"""How the text begins in formats that are not CSV. Programs export such files too, often named ``.xls``."""
 
 
 def from_base64(text: str) -> bytes | None:

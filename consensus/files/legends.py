@@ -27,7 +27,7 @@ _PARTIES: Final[dict[Role, str]] = {
     "receiver": "rec[ie]+ver|recipient|payee|creditor|beneficiary|bene|de?st|namedest"
     "|recv|rcvr?|empf(?:ä|ae)nger|destinataire|b[ée]n[ée]ficiaire|destinatario|beneficiario",
 }
-"""These nouns have a direction even in a sentence."""
+"""Nouns that mean the sender or the receiver even inside a sentence, unlike words such as "from" and "to"."""
 _NAMES: Final[dict[Role, str]] = {
     "sender": f"{_PARTIES['sender']}|from|von|source|origin|debit(?:ed)?|sending|paying|pays|input"
     "|customer|rater|fromnodeid",
@@ -41,7 +41,7 @@ _NAMES: Final[dict[Role, str]] = {
 _QUALIFIER: Final = (
     f"account|acct?|id|no|nr|num|number|node|iban|address|party|in|konto|units|cents|{CURRENCY.lower()}"
 )
-"""After a name, these belong to its heading: ``to account no``."""
+"""Words that only continue the column name before them, as "account" and "no" do in ``to account no``."""
 _BEFORE_AMOUNT: Final = re.compile(r"\b(?:instructed|payment|total|gross|net|paid)[ _](?=amount)")
 _LONE_ID: Final = re.compile(r"\s(?:id|no|nr|number)\b")
 _FILLER: Final = "the|then|and|of|account|acct?|transfer|transaction|txn?"
@@ -50,11 +50,17 @@ _LIKE_AN_AMOUNT: Final = (
     r"|dues|tips?|points|credits|cents|dollars|euros?|coins|tokens|quantity|qty|volume|val|amounts|[amnvwx]"
     rf"|{CURRENCY.lower()}"
 )
-"""As the third heading, these agree with the plain order. Elsewhere they say nothing."""
+"""Words that mean the amount if they are the third heading, after the sender and the receiver.
+
+In any other position they mean nothing.
+"""
 _MAYBE_AN_AMOUNT: Final = (
     "fees?|transfer|stipend|grant|allowance|charge|donation|gift|refund|loan|payout|deposit|commission|share"
 )
-"""These mean the amount only as the last of three headings. Any unlisted word might be a time or an id."""
+"""Words that mean the amount only as the last of exactly three headings.
+
+They are listed because an unknown word in that position might name a time or an id.
+"""
 _TIME_OF_TWO_WORDS: Final = re.compile(r"\b(?:created|updated|sent|paid|booked|posted) (?:at|on)\W*$")
 _SCALE: Final = re.compile(r"\b(?:amount|value|sum)\W+(?:in\W+)?(?:thousands?|millions?|k|mio)\b")
 _INITIALS: Final = {"s": "sender", "r": "receiver"}

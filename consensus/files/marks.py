@@ -17,7 +17,10 @@ PAY: Final = "<still to pay>"
 STOP: Final = "<paid, stopped or not approved>"
 
 OWN_TITLES: Final = ("status", "transfer status")
-"""Of the column that the download of a bulk adds. The second is for a file that has a ``status`` already."""
+"""The headings of the status column that the site adds when a paid file is downloaded.
+
+The second is used if the file already has a column ``status``.
+"""
 MAY_BE_PAID: Final = ("committed", "unknown")
 _OWN_STATUSES: Final = {*MAY_BE_PAID, "insufficient_funds", "unknown_account", "invalid", "not_run", "undone"}
 
@@ -44,7 +47,10 @@ _STOP: Final = re.compile(
     r"|approval (?:required|needed)|acs[cp]|rjct|canc|gesperrt|fehlgeschlagen|gel.{1,2}scht|doppelt|doublon"
     r"|supprim\S+|eliminad[oa])(?!\w)|[✗✘❌]"
 )
-"""Its further words count in a value, but not in a title."""
+"""Matches a cell that says not to pay its row, such as "draft" or "refused".
+
+The words that it adds to ``_HALTED`` count in a cell, but not in a column's heading.
+"""
 _PAY: Final = re.compile(
     rf"(?:(?:(?:to|for|pending|awaiting) (?:pay|send|payment)|(?!no paid)(?:{_NOT}|to be) (?:{_PAID}|sent)"
     r"|open|new|(?:over)?due|pending|unpaid|outstanding|ready|approved|to do|pay(?:able)?|offen|ouvert"

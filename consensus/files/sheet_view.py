@@ -7,9 +7,9 @@ from typing import Any, Final, NamedTuple
 from consensus.files.number_formats import GENERAL, section_for, shows_the_number
 
 HEIGHT_MIN: Final = 3.0
-"""Nothing can be read in a lower row, or in a smaller font. It is in points."""
+"""A row height or font size below this many points is unreadable, so the cell counts as hidden."""
 WIDTH_MIN: Final = 1.0
-"""The same for a column, in digits."""
+"""A column that is narrower than this many digits is unreadable, so it counts as hidden."""
 _WHITE: Final = "FFFFFF"
 _BLACK: Final = "000000"
 

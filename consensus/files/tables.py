@@ -23,15 +23,15 @@ SEPARATORS: Final = (",", ";", "\t", "|")
 HEADER_LINES: Final = 50
 """How many rows are searched for the header. Exported files may have titles and notes above it."""
 LINES_MAX: Final = 1 << 20
-"""As many as a sheet has. Spreadsheets also save empty rows."""
+"""The most lines in a file. It is Excel's limit on rows, since spreadsheets also save empty rows."""
 SAMPLE_CHARACTERS: Final = 20_000
 """How many leading characters of a file are searched for its separator."""
 CELL_CHARS_MAX: Final = 16 << 20
-"""Ethereum dumps put a transaction's whole input in one cell."""
+"""The longest cell. The limit is high because Ethereum dumps put a transaction's whole input in one cell."""
 COLUMNS_MAX: Final = 16_384
-"""As many as a sheet has."""
+"""The most columns in a table. It is Excel's limit."""
 ROW_SEPARATORS_MAX: Final = 1_000_000
-"""They are counted before a row is split, so those inside quotes count too."""
+"""The most separators in one row. They are counted before the row is split, so quoted ones count too."""
 
 _STATED: Final = re.compile(r"sep=([,;\t|])(?:\n|\Z)", re.IGNORECASE)
 _QUOTED_OR_BRACKETED: Final = re.compile(r'"[^"]*"|\([^()\n]*\)|\[[^\[\]\n]*\]')

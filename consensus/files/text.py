@@ -15,12 +15,15 @@ from consensus.files import NoTextError, kinds
 SAVE_AS_UTF8: Final = "save the file as UTF-8"
 NOT_UTF8: Final = f"; the line is not UTF-8 text, so {SAVE_AS_UTF8}"
 BEGINNING_BYTES: Final = 4 << 20
-"""A file that is read in pieces has the encoding of so many of its first bytes."""
+"""The encoding of a file that is read in pieces is detected from this many of its first bytes."""
 _ENCODINGS: Final = ("utf-8", "windows-1252", "latin-1")
-"""They are tried after that of a byte-order mark. Latin-1 gives each byte a character of its own, so nothing
-is replaced, and the library never goes on to a declaration in the data, chardet or charset-normalizer."""
+"""The encodings to try, in order, after the one that a byte-order mark names.
+
+Latin-1 can decode any bytes. So no character is ever replaced, and UnicodeDammit never goes on to guess from
+a declaration in the data, or with chardet or charset-normalizer.
+"""
 _ZEROS: Final = re.compile(r"\A.{0,3}\0|(?:\0{1,3}[^\0]){3}", re.DOTALL)
-"""Binary data have them, and so has UTF-16 that is damaged or lacks its mark."""
+"""Matches the zero bytes that reveal binary data, or UTF-16 that is damaged or has no byte-order mark."""
 _BEYOND_LATIN1: Final = re.compile("[^\xa1-\xff]+")
 
 logging.getLogger("bs4.dammit").disabled = True  # it takes an empty text for a failure

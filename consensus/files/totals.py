@@ -21,12 +21,21 @@ _LABEL: Final = re.compile(
     r"|(?:ال)?(?:مجموع|إجمالي)|جمع)\b"
     r"|סה.?כ|कुल|योग|মোট|รวม|[合总總小][计計]|[总總]和|汇总|集計|합계|총계|소계|[σ∑](?!\w)"
 )
-"""Needed only in a column of other words, such as names. Among dates or numbers, any word stands out."""
+"""Matches a word for "total", in many languages.
+
+It is needed only in a column of text, such as names. In a column of dates or numbers, any word marks the row.
+"""
 _NUMBER: Final = re.compile(r"[+-]?\d[\d\s']*(?:[.,]\d{3})*(?:[.,]\d+)?")
 ODDS_MIN: Final = 100_000
-"""Without a label, the odds against a row's sums being chance must be at least this to one."""
+"""A row without a label such as "Total" may equal the sum of other rows by chance.
+
+It counts as a row of totals only if the odds against that are at least this to one.
+"""
 SUMS_MAX: Final = 100
-"""Each row of sums doubles the sum, so only negative amounts can make more such rows."""
+"""At most this many rows that equal a sum of other rows are examined.
+
+Each such row doubles the running sum, so only a file with negative amounts can have more.
+"""
 type _Kind = Literal["empty", "words", "code", "number", "date"]
 
 

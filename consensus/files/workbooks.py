@@ -22,7 +22,10 @@ UNPACKED_BYTES_MAX: Final = 64 << 20
 CELLS_MAX: Final = 5_000_000
 """The limit for rows times columns, and for the stored cells and rows, even if they are empty."""
 TAGS_MAX: Final = 500_000
-"""The limit for the XML that openpyxl holds at once: one row, one string, or all that is in neither."""
+"""The most XML elements that openpyxl may have to hold in memory at once.
+
+The limit applies to each row, to each shared string, and to the XML outside of them.
+"""
 _PARSED_PART: Final = re.compile(r"worksheets/|sharedStrings|styles|workbook|Content_Types")
 _ROW_OR_STRING: Final = re.compile(rb"<(?:\w{1,20}:)?(?:row|si)[ >/]")
 _BLOCK_BYTES: Final = 1 << 16
@@ -44,16 +47,16 @@ _ESCAPED_SPACE: Final = re.compile(r"_x000([9AD])_", re.IGNORECASE)
 class Row(NamedTuple):
     number: int
     cells: list[str]
-    """Up to the last that has a value."""
+    """The text of each cell, up to the last cell that has a value."""
     is_hidden: bool
     looks: Mapping[int, Look] = {}
-    """By index in ``cells``, for those that are not ``PLAIN``."""
+    """How the cells are displayed, by their index in ``cells``. Cells that look ``PLAIN`` are left out."""
 
 
 class Sheet(NamedTuple):
     name: str
     rows: Iterator[Row]
-    """Those that have a value. They are read from the file one by one."""
+    """The rows that have a value. They are read from the file one by one."""
     others: list[str]
     """The names of the other sheets that are not empty."""
     view: View

@@ -36,7 +36,7 @@ class Change(msgspec.Struct, array_like=True, gc=False):
     number: int
     lines: list[tuple[AccountId, int]]
     legs: int | None = None
-    """Of each line's transaction. Release 0.7 does not say."""
+    """The number of legs of the transaction behind each line; None if a node of release 0.7 has answered."""
 
     @property
     def balance_before(self) -> int:

@@ -21,7 +21,10 @@ CAUSES: Final[dict[Cause, str]] = {
 }
 """Of several causes that may explain one gap, the last in this order is named."""
 LINES_MAX: Final = 1_000
-"""With this many lines and a whole bulk's more, a node's reply still fits a frame."""
+"""The most statement lines to ask a node for.
+
+Its reply fits one frame even if a whole bulk is added to them.
+"""
 BUSY: Final = "too many queries of the history are waiting; try again later"
 
 

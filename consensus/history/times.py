@@ -8,7 +8,7 @@ import msgspec
 from consensus.protocol.types import Slot
 
 type Stamp = tuple[Slot, int]
-"""A slot, and a time in milliseconds between the commits up to that slot and the later ones."""
+"""A slot, and a time in milliseconds that lies after that slot's commits and before those of later slots."""
 
 
 class Times(msgspec.Struct, frozen=True):

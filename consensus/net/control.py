@@ -20,7 +20,10 @@ BACK_OFF_S: Final = (0.1, 0.5)
 WORKER_PATH: Final = "/ws/worker/"
 """The URL path of the site's websocket for these connections, the *control socket*."""
 FURTHER_SITE: Final = "further"
-"""The query with which a node dials every site but its first. A site cannot tell that from its address."""
+"""A node adds this query string to the URL of every site except the first in its topology.
+
+A site cannot tell from its own address whether it is the first.
+"""
 
 
 class ControlOwner(Protocol):

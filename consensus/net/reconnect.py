@@ -88,7 +88,7 @@ class Reconnecting:
         self._role = role
         self._first_timeout_s = self._timeout_s = dial_timeout_s or DIAL_TIMEOUT_S
         self._deadline: asyncio.Timeout | None = None
-        """That of the running attempt."""
+        """The timeout of the attempt to connect that is in progress, if any."""
         self._on_failure = on_failure
         self._log_level = log_level
         self._disconnected: asyncio.Event = asyncio.Event()

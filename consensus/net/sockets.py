@@ -19,7 +19,10 @@ from typing import Any, Final
 CONNECT_EVERY_S: Final = 0.2
 """While no attempt to connect has finished, a further parallel attempt starts at this interval."""
 ATTEMPTS_MAX: Final = 5
-"""Each holds a descriptor. The first one goes on, for a slow network; of the others, the newest do."""
+"""The most parallel attempts to connect, since each holds a file descriptor.
+
+The first attempt is never cancelled, in case the network is just slow. Of the others, the oldest gives way.
+"""
 LOOKUP_TIMEOUT_S: Final = 0.25
 """How long to wait for a DNS lookup before falling back to the cached result, if there is one."""
 UNANSWERED_MS: Final = 1_000

@@ -27,7 +27,7 @@ NOTE_BYTES: Final = 600
 """About the memory of a note, without a slot's value."""
 SLOTS_MAX: Final = 2_000
 PAGE_EVENTS: Final = 200
-"""So many fit a frame."""
+"""The most events in one reply, so that it fits into a frame."""
 
 type Fields = Mapping[str, Any]
 
@@ -37,7 +37,7 @@ class Note(Struct, gc=False):
     time_ns: int
     kind: str
     about: Collection[Slot | str]
-    """Slots, or a batch as "<source>.<number>"."""
+    """What the note concerns: some slots, or a migration's batch, as "<source cluster>.<batch number>"."""
     fields: Callable[[], Fields]
     size: int
 
@@ -57,9 +57,15 @@ class HeldTrace:
         self._watermark: Slot = 0
         self._accepted_with = dict.fromkeys(self._others, 0)
         self._chosen_with = dict.fromkeys(self._others, 0)
-        """The highest slot of an Accepted, and the highest watermark, exchanged with each other node."""
+        """The highest watermark that this node has exchanged with each other node.
+
+        ``_accepted_with`` likewise has the highest slot of an Accepted message.
+        """
         self._awaited: set[NodeId] = set()
-        """The nodes with which one of these has yet to reach the last held slot."""
+        """The nodes whose messages must still be noted.
+
+        For them, ``_accepted_with`` or ``_chosen_with`` has not reached the last held slot.
+        """
 
     def note(
         self, kind: str, about: Collection[Slot | str], fields: Callable[[], Fields], value_bytes: int = 0

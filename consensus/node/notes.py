@@ -51,9 +51,12 @@ class Notes:
     ) -> None:
         self.prepared_bulks = prepared_bulks
         self.stamps: list[Stamp] = []
-        """Of the ends of its blocks, any of which may come to border on a gap."""
+        """Timestamps at the boundaries of the blocks.
+
+        Any boundary may later become the edge of a gap in the history.
+        """
         self._excluded: list[Span] = []
-        """The slots that are left out of the blocks, because they commit an unknown bulk."""
+        """The slots that the blocks leave out, because they commit a bulk whose transfers are unknown."""
         self._on_full, self._on_unknown_bulk = on_full, on_unknown_bulk
         self._slot: Slot = 0
         self._time_ms = 0

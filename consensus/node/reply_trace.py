@@ -25,7 +25,7 @@ SAMPLES_MIN: Final = 200
 QUANTILE: Final = 0.99
 """A reply is slow if it is slower than this share of the measured replies."""
 TURNED_AWAY_MAX: Final = 4_000
-"""So many transactions are reported for each of ``_MOVE_REFUSALS`` in a window."""
+"""The most transactions that are reported per time window for each reason in ``_MOVE_REFUSALS``."""
 _MOVE_REFUSALS: Final = (Refusal.MIGRATING, Refusal.WRONG_OWNER)
 
 
@@ -56,9 +56,10 @@ class ReplyTrace:
         """Arrival times of the traced transactions that await a reply, by session and transaction number."""
         self._arrival_count = 0
         self.turned_away: dict[str, set[int]] = {}
-        """By reason, a checksum of each transaction that a move has got refused in this window.
+        """By reason, checksums of the transactions that were refused in this window because of a migration.
 
-        A count would not do, since a client sends a transaction again and again, and then to another cluster.
+        A count would be too high, since a client sends a transaction again and again, and then to another
+        cluster.
         """
 
     def take_turned_away(self) -> dict[str, list[int]] | None:

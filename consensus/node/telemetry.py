@@ -35,7 +35,10 @@ MESSAGE_EVENTS_MAX: Final = 200
 BUSY_PERIOD_S: Final = 0.2
 """Minimum time between two messages to a watcher while traffic is too heavy to trace everything."""
 ROUTINE_PERIOD_S: Final = 0.5
-"""The same while there are only counts and a thin sample to report, which pages draw about once a second."""
+"""The minimum time between messages to a watcher while there are only counts and a small sample to report.
+
+Pages redraw those about once a second.
+"""
 WINDOW_MS: Final = 100
 """Length of a *window*: the period whose traffic counts are reported together in one event."""
 IDLE_WINDOWS: Final = 5

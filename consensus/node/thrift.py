@@ -19,7 +19,10 @@ from consensus.protocol.types import NodeId
 
 type Nodes = tuple[NodeId, ...]
 HEARTBEATS_MAX: Final = 0.6
-"""A spare follower must hear from the leader well before it would miss a heartbeat."""
+"""The longest delay of an Accept to a spare follower, in heartbeat intervals.
+
+The follower must hear from the leader well before it would miss a heartbeat.
+"""
 
 
 class Thrift:
@@ -37,7 +40,7 @@ class Thrift:
         """Until when Accepts may be held."""
         self._last_slot = 0
         self._accepted_by: set[NodeId] = set()
-        """Who has accepted that slot. Paxos adds to this set until the slot is applied."""
+        """The nodes that have accepted ``_last_slot``. Paxos adds to this set until the slot is applied."""
         self._held: list[tuple[Nodes, bytes]] = []
         self._timer: asyncio.TimerHandle | None = None
 

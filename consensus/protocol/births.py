@@ -14,7 +14,7 @@ OPENING_MAX: Final = 4_096
 BIRTHS_MAX: Final = 1_000
 """The births must fit into the log entry of a move."""
 _OPENS: Final = 3
-"""Stands where a condition has its kind, and is none of ``entries.Condition``."""
+"""An opening is encoded as a transaction with one condition of this kind, which no real condition has."""
 
 
 class Birth(NamedTuple):
@@ -25,9 +25,11 @@ class Birth(NamedTuple):
 
 
 type Births = tuple[Birth, ...]
-"""Empty until openings have begun. From then on, the first stands for the initial accounts, with cluster 0.
+"""The births of a bank, in the order of their ids.
 
-Only the opener extends them, so of any two, the one with the higher last id includes the other.
+The tuple is empty until openings have begun. From then on, its first birth stands for the initial accounts,
+with cluster 0. Only the opener extends it, so of any two copies, the one with the higher last id includes the
+other.
 """
 
 

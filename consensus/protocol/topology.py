@@ -39,7 +39,8 @@ class Cluster(msgspec.Struct, frozen=True, dict=True, omit_defaults=True):
     retired_into: ClusterId = 0
     """Its heir, if it is retired."""
     retired_in: int = 0
-    """The incarnation that retired it; 0 if the bank has taken that from its file."""
+    """The incarnation in which the cluster was retired; 0 if the bank knows that only from its topology file.
+    """
     enrolled_by: str = ""
     """The id of the seal with which it was added to the running bank."""
 
@@ -101,7 +102,7 @@ class Topology(msgspec.Struct, frozen=True, dict=True):
     """All clusters and settings of a bank. Account ids run from 1 to ``accounts``."""
 
     clusters: tuple[Cluster, ...]
-    """Those that serve. ``nodes`` and ``cluster_by_id`` leave out the retired ones too."""
+    """The clusters that are not retired. ``nodes`` and ``cluster_by_id`` leave out the retired ones too."""
     initial_balance: int
     timings: Timings = Timings()
     limits: Limits = Limits()

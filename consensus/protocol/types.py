@@ -21,7 +21,11 @@ AMOUNT_MAX: Final = 10**15
 BALANCE_MAX: Final = 2**62
 """Largest balance. Even with ``AMOUNT_MAX`` added, it fits SQLite's signed 64-bit integers."""
 ACCOUNTS_MAX: Final = 10_000_000
-"""Each node keeps its cluster's accounts in memory, at about 200 bytes each. Stored entries apply by it."""
+"""The most accounts in a bank.
+
+A node keeps its cluster's accounts in memory, at about 200 bytes each. Log entries are checked against this
+limit, so a new value would change how stored entries apply.
+"""
 LEGS_MIN: Final = 2
 LEGS_MAX: Final = 16
 SESSION_BYTES: Final = 16
@@ -32,9 +36,12 @@ AMBIENT_PREFIX: Final = b"ambi"
 ZERO_PREFIX: Final = AMBIENT_PREFIX + b"zero"
 """The prefix of a session of *zero transfers*, which take the usual rounds and touch no account."""
 KEYED_MARK: Final = b"keyed"
-"""Begins the id of a session in which a site pays under keys, or follows its :data:`KEPT_PREFIX`."""
+"""Marks the id of a session in which a site sends payments that have an Idempotency-Key.
+
+The mark is at the start of the id, or directly after :data:`KEPT_PREFIX`.
+"""
 NOTED_MARK: Final = b"noted"
-"""Likewise for payments that have a reference, but no key."""
+"""Like :data:`KEYED_MARK`, for a session whose payments have a reference but no Idempotency-Key."""
 SCOPED_PREFIX: Final = b"site"
 """The session id prefix of a client by URL. Its ids are keys for the site, and no node ever sees them."""
 CONVOY_SUFFIX: Final = b"convoy"
@@ -127,7 +134,10 @@ def transfer_legs(
 
 
 ANY_PAYER: Final = -1
-"""The payer of an abort that lacked one, in a bank of one cluster. Such an abort moves with every account."""
+"""Stands in for the payer when a resolve names none, in a bank of one cluster.
+
+The abort might then concern any account, so it is copied along with every account that migrates.
+"""
 
 
 def payer_of(legs: Sequence[int]) -> AccountId:

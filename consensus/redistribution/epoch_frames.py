@@ -15,12 +15,18 @@ from consensus.redistribution.picture import DOTS_MAX
 
 TIES_MAX: Final = 400
 ALL_TIES_MAX: Final = 6_000
-"""In all epochs together. Their accounts all have a dot, so that the ties are a fair sample."""
+"""The most ties (lines between trading accounts) in all epochs together.
+
+The accounts of each sampled tie get a dot on the map, so that the sample is fair.
+"""
 HUBS_MAX: Final = 90
 BUSIEST: Final = 12
 """So many of the busiest accounts are hubs in any case."""
 FOLLOWERS_MIN: Final = 12
-"""Any other has so many *followers*: less busy accounts that trade with it more than with anyone else."""
+"""An account outside the ``BUSIEST`` is a hub only if it has at least this many *followers*.
+
+A follower is a less busy account that trades with it more than with anyone else.
+"""
 
 
 class Cast(TypedDict):

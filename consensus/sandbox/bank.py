@@ -64,7 +64,8 @@ SENT_EARLY: Final[dict[str, type[Message]]] = {
     "accepted-on-disk": Accepted,
     "decision-on-disk": TxDecision,
 }
-"""By rule: the message that overtakes its disk write while that rule is off."""
+"""For each rule that can be switched off, the message that is then sent before its disk write has finished.
+"""
 
 
 class Bank(ManualCluster):
@@ -87,21 +88,34 @@ class Bank(ManualCluster):
         self.fresh_choices: list[tuple[Cluster, Slot, Choice]] = []
         """The values that were chosen since the caller last cleared this list."""
         self.promises: dict[NodeId, dict[NodeId, list[Promise]]] = {}
-        """Those that a candidate has collected in its last campaign. It forgets them when it leads."""
+        """The promises that each node collected in its last campaign, by sender.
+
+        They are kept here because a replica forgets them when it becomes leader.
+        """
         self.notes: list[Note] = []
         """What has happened since the caller last replaced this list."""
         self.arrivals: dict[Trip, int] = {}
         """The messages that have arrived since the caller last cleared this, each with its time."""
         self.ignored: list[Fact] = []
-        """Likewise what is to be said about those of them that came again or too late."""
+        """Caption facts about messages that were ignored as duplicates or as too late.
+
+        The caller clears the list.
+        """
         self.taken: dict[tuple[NodeId, Request], int] = {}
-        """Likewise the transfers that a node has taken, and has not run yet."""
+        """The transfers that a node has received but not run yet, each with its arrival time.
+
+        The caller clears this.
+        """
         self.stale_maps: dict[int, Obstacle] = {}
-        """By number: the requests for which a participant has named new owners, until they are refused."""
+        """By request number: a participant's answer that some of the request's accounts have moved away.
+
+        It is kept until the request is refused, to explain the refusal.
+        """
         self.ahead: dict[ClusterId, BankState] = {}
         """The state of the replica that has applied the most, even if its process has died since."""
         self.on_disk: dict[NodeId, dict[Slot, Mark]] = {}
-        """The cells of a node that is down, or whose disk is stalled."""
+        """For each node that is down or whose disk is stalled, how each slot of the log on its disk is drawn.
+        """
         self.replaced: dict[tuple[NodeId, Slot], bytes] = {}
         """Values that a node had accepted, and has given up for another."""
         self.named: list[AccountId] = []
@@ -109,9 +123,15 @@ class Bank(ManualCluster):
         self.acceptors: dict[tuple[NodeId, Slot], set[NodeId]] = {}
         """The acceptances that a leader has counted for a slot. It forgets them when it applies the slot."""
         self.effective: set[tuple[ClusterId, Slot, str]] = set()
-        """The slots in which a request has taken a lock or paid, with its letter; or a freeze, with none."""
+        """The log entries that took a lock, paid or froze accounts, as (cluster, slot, request's letter).
+
+        A freeze has "" as its letter.
+        """
         self.confirmed: dict[tuple[Ballot, int], bool] = {}
-        """By leader and batch: whether an account was locked when it last heard that the copy is logged."""
+        """By ballot and batch number: whether an account of the batch was locked at the source's leader.
+
+        It is noted each time the destination confirms that it has logged the copy.
+        """
         self.batches = 0
         """How many moves of accounts were asked for."""
         self.crashes: Counter[NodeId] = Counter()

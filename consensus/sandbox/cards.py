@@ -17,7 +17,7 @@ from consensus.wording import listed
 
 CARDS_MAX: Final = 4
 _DEADLINE_NEAR: Final = 0.9
-"""A deadline is drawn once less than this share of its time is left, which takes a fault."""
+"""A deadline is drawn only once less than this share of its time is left. That happens only after a fault."""
 _REFUSALS: Final = {
     Refusal.NOT_LEADER: "not the leader",
     Refusal.WRONG_OWNER: "wrong cluster",

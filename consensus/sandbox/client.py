@@ -96,7 +96,10 @@ class Client:
         self._topology = topology
         self.requests: list[Request] = []
         self.map: dict[AccountId, ClusterId] = {}
-        """Where it believes an account to be: where the visitor has sent it, or a refusal since."""
+        """The cluster in which the client believes each account to be.
+
+        It learns that from the visitor's moves of accounts, and from refusals.
+        """
 
     def due_us(self) -> int:
         return min([request.due_us for request in self.requests], default=FAR_US)

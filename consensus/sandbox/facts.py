@@ -276,7 +276,10 @@ _DAMAGE: Final = {
 SENTENCES: Final = (
     _MOVES | _ELECTIONS | _ROUNDS | _TRANSACTIONS | _REPETITIONS | _REQUESTS | _ENDINGS | _DAMAGE
 )
-"""By kind of fact. ``{nodes:is/are}`` takes the singular or the plural, as ``nodes`` requires."""
+"""The sentence template for each kind of fact.
+
+``{nodes:is/are}`` takes the singular or the plural, as ``nodes`` requires.
+"""
 
 
 class Fact(NamedTuple):

@@ -31,7 +31,7 @@ from consensus.simulation.node import FAR_US
 
 REQUESTS_MAX: Final = 26
 ACCOUNTS_MAX: Final = 5
-"""In one transfer."""
+"""The most accounts in one transfer."""
 WAIT_US: Final = 10_000_000
 _VOUCHING: Final = (Promise, Accepted, TxVote, TxDecision)
 """Messages that should leave only after a disk write."""

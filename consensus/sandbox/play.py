@@ -47,9 +47,15 @@ SILENCE_US: Final = 1_000_000
 CAPTION_MAX: Final = 180
 """Minor news is left out of a caption that would get longer than this."""
 FULL_CAPTION_MAX: Final = 260
-"""The same for a sentence on an ignored message, which never takes the place of news."""
+"""A sentence about an ignored message is added only if the caption then has at most this many characters.
+
+Such a sentence never displaces other news.
+"""
 _UNDRAWN: Final = 10**6
-"""As the ``first`` beat, this spares the work of every scene."""
+"""A beat number that is never reached.
+
+With it as a request's ``first``, the moves are played but not drawn.
+"""
 type _Count = Annotated[int, msgspec.Meta(ge=0, le=10**6)]
 
 
@@ -336,14 +342,17 @@ class Run:
         self._request = request
         self.bank = Bank(shape_of(request.bank), request.rule, request.variant)
         self.facts: list[Fact] = []
-        """Those of the last beat's caption."""
+        """The facts that the latest beat's caption states."""
         self._holdups: list[Fact] = []
         self._count = 0
         self._told: set[tuple[object, ...]] = set()
         self._moment = Moment(self.bank)
         self._first_trip = 0
         self._steps: list[str] = []
-        """Those that were reached since the last move."""
+        """The protocol steps that were reached since the last move.
+
+        An ``until`` move waits for one of them.
+        """
         self._end = "at rest"
 
     def beats(self) -> Iterator[Beat]:

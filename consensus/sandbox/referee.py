@@ -8,11 +8,15 @@ from consensus.sandbox.one_value.world import World
 from consensus.sandbox.shape import RefusedError
 
 PASS: Final = "1"
-"""In a path, which has a move for each beat after the first, this stands for a beat that passes by itself."""
+"""The move that just lets one beat pass.
+
+An attempt is written with one move for each beat after the first.
+"""
 _OTHER_START: Final = "The moves do not begin with the start of the exercise."
 _DELIVERIES: Final = ("deliver", "accept", "learn")
 _IMPLIED: Final = {"lost": "drop", "crash": "restart"}
-"""A move that ends in such a word also does what that kind of move does."""
+"""A move that ends in one of these words also does a second kind of move, which the exercise must allow too.
+"""
 
 
 def is_allowed(move: str, allowed: Sequence[str], is_one_value: bool) -> bool:

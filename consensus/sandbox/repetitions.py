@@ -25,7 +25,10 @@ _OF_MOVES: Final[dict[tuple[type[Message], int], str]] = {
     (MoveFlip, Step.ACTIVE): "repeated_flip",
     (MoveRollback, Step.DROPPED): "repeated_rollback",
 }
-"""By the message, and the step that its batch has reached at the destination."""
+"""The kind of caption fact for an ignored message of a migration.
+
+The key is the message's type, and the step that its batch has reached at the destination.
+"""
 
 
 def ignored(leader: Replica, log: Acceptances, message: Message, is_cooperative: bool) -> Iterator[Fact]:

@@ -39,7 +39,7 @@ class Deed(NamedTuple):
     tx: str = ""
     amount: int = 0
     leader: NodeId = 0
-    """Whose NEW-VIEW it is."""
+    """For a NEW-VIEW entry, the leader whose term it opens."""
 
 
 def letter_of(session: SessionId, number: int) -> str:

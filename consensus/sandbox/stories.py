@@ -110,7 +110,10 @@ CHAPTERS: Final = {
 _OF_THE_WAL: Final = frozenset(
     {"write-ahead", "redo", "undo", "strict-locking", "lock-conflict", "undo-a-checkpoint", "needless-death"}
 )
-"""The stories and exercises of that chapter. Their banks and moves do not tell them from the others."""
+"""The stories and exercises of the chapter on the write-ahead log.
+
+They are listed by name, because their banks and moves do not distinguish them from those of other chapters.
+"""
 
 
 def chapter_of(bank: str, moves: Sequence[str], name: str = "") -> str:

@@ -68,7 +68,11 @@ class Variants:
             raise RefusedError(f"There is no variant “{unknown[0][:40]}”. A bank has {', '.join(VARIANTS)}.")
         self._logs = logs
         self.participants: dict[PeerRow, set[ClusterId]] = defaultdict(set)
-        """It stands in for the list that a textbook's request for a vote carries into the prepare record."""
+        """The participants of each attempt.
+
+        In textbooks, the request for a vote carries this list into the prepare record. The bank's messages do
+        not, so the list is kept here.
+        """
         self.aborted_alone: set[tuple[ClusterId, PeerRow]] = set()
         """The aborts that participants have proposed on their own. Only the narrator looks at this."""
 
@@ -234,7 +238,10 @@ class Variants:
         answer, on_decided = replica._leader_handlers[TxResolve], participant.on_decided
         on_decision = replica._leader_handlers[TxDecision]
         unbidden: dict[PeerRow, dict[ClusterId, TxResolve]] = {}
-        """The decisions that the coordinator has not sent, and the questions that wait for their records."""
+        """The attempts that this participant is deciding without a message from their coordinator.
+
+        Each has the other participants' questions, which are answered once the decision is logged.
+        """
 
         def on_question(message: TxResolve) -> None:
             row = message.rows[0]

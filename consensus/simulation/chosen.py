@@ -19,7 +19,10 @@ class Choice(NamedTuple):
     value: bytes
     by: set[NodeId]
     rival: Choice | None = None
-    """Another value that was chosen for the slot later, which takes a safety rule switched off."""
+    """A different value that was later chosen for the same slot.
+
+    That happens only if a safety rule is off.
+    """
 
 
 class Acceptances:

@@ -285,7 +285,7 @@ class Transaction(msgspec.Struct):
     unanswered: int = 0
     has_strayed: bool = False
     last_acknowledged: AccountId = 0
-    """The highest id that any client had been given when it began."""
+    """The highest account id that any client had been given when this transaction began."""
 
 
 class SimClient:
@@ -310,7 +310,10 @@ class SimClient:
         self.checker = checkers[cluster.id]
         self.draining = False
         self.counts_refusals = False
-        """It has no serials, so it can count refusals only if the network duplicates nothing."""
+        """Whether the client matches refusals against its requests by counting them.
+
+        Its requests carry no serial numbers, so that works only if the network duplicates nothing.
+        """
         self.committed = 0
         self.commit_times_us: list[int] = []
         self.aborted = 0

@@ -32,7 +32,10 @@ class Weather(msgspec.Struct, frozen=True):
     strikes: tuple[str, ...]
     strikes_max: int
     rare_us: int
-    """What has not been sent or written for so long has the highest chance to draw a strike."""
+    """Faults prefer to hit a node as it sends or writes something rare.
+
+    A kind of message or record that has not occurred for this long has the highest chance.
+    """
     calm_us: int
     """The mean time between two storms."""
     rests: float
@@ -42,13 +45,13 @@ class Weather(msgspec.Struct, frozen=True):
     hinders_near: float
     """The same for messages within a cluster."""
     repeats: float
-    """The chance that a message which has arrived comes again when its subject is forgotten."""
+    """The chance that a message is delivered again once its receiver has deleted the record it concerns."""
     rush: int
     """Up to about so many transactions begin at once when a node is struck."""
     aftershocks: float = 0.0
-    """The chance that a storm goes on with a strike at a sleeper that has just woken."""
+    """The chance of a further fault at a *sleeper* (a cut-off leader without timers) just as it wakes."""
     head_start_us: int = 0
-    """What another cluster sends reaches a sleeper so much earlier than its peers."""
+    """Messages from other clusters reach a *sleeper* (a cut-off leader) this much earlier than its peers."""
     evicts: bool = False
     damage: str = "lose_disk"
     """What the strike "damage" does to a disk."""

@@ -70,10 +70,13 @@ class Member(Struct, frozen=True):
     own: Standing
     begun_by: str = ""
     answer: Standing | None = None
-    """What it has told the reset."""
+    """The state that this node has reported to the reset, if it has been asked."""
     has_ticket: bool = False
     shown: Standing | None = None
-    """What it has told a command that waits for a change to count."""
+    """The state that this node has reported to a command that adds or retires a cluster.
+
+    That command waits until enough nodes have stored the change.
+    """
     taken: frozenset[str] = frozenset()
     """The ids of the seals that it has ever held."""
     began: tuple[int, ...] = ()

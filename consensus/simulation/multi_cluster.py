@@ -16,15 +16,22 @@ MULTI_CLUSTER_SHARE: Final = 0.9
 MOVES_EVERY_US: Final = (3_000, 10_000, 10_000, 40_000)
 RESTART_PROBABILITIES: Final = (0.0, 0.0, 0.01, 0.05)
 FIRST_BULK_SEED: Final = 32
-"""From here on, two seeds in three have bulks. Stored regressions rely on the runs of the others."""
+"""From this seed on, two runs in three have bulks.
+
+The runs of the other seeds must not change, since stored regressions rely on them.
+"""
 FIRST_STORMY_SEED: Final = 1_001
-"""From here on, the odd seeds have storms in place of a schedule."""
+"""From this seed on, the odd seeds inject storms (bursts of faults) in place of a fixed schedule of faults.
+"""
 FIRST_ZERO_SEED: Final = 1_501
-"""From here on, one seed in five has sessions of zero transfers."""
+"""From this seed on, one run in five has sessions of zero transfers."""
 FIRST_OPENING_SEED: Final = 1_601
-"""From here on, two seeds in five open accounts."""
+"""From this seed on, two runs in five open accounts."""
 LARGE_MOVE_ACCOUNTS: Final = 160
-"""The accounts of each cluster in a run with large moves, which one in eight of those later seeds has."""
+"""The accounts per cluster in a run with large migrations.
+
+From ``FIRST_BULK_SEED`` on, that is one run in eight.
+"""
 CRASHES: Final = frozenset({"crash", "crash_leader", "crash_all"})
 """Faults that restart nodes. Most runs have at least one of these kinds."""
 BATCH_BYTES_MIN: Final = 2_048

@@ -17,13 +17,16 @@ from consensus.protocol.types import ClusterId, NodeId
 from consensus.simulation.seeded_random import SeededRandom
 
 RECENT: Final = 6
-"""Most of the messages that are drawn are among so many latest ones of their shape."""
+"""A message to duplicate is usually picked from this many of the latest messages of its kind."""
 GAPS_US: Final = (0, 300, 5_000)
 """The longest time between two messages that come again together."""
 LOST_SHARE: Final = 0.6
-"""The chance that a message about a forgotten key comes again, if its first copy was lost."""
+"""The chance that a lost message arrives after all, once its receiver has deleted the record it concerns."""
 SHAPE_SHARES: Final = (0.0, 0.1, 0.4)
-"""For each change of a role, one of these is the share of the shapes that come again."""
+"""When a node changes its role, this share of the kinds of its old messages is delivered again.
+
+The share is picked from these values each time.
+"""
 type Push = Callable[[int, Callable[[Any], None], Any], None]
 
 

@@ -86,7 +86,10 @@ class Command(Struct, frozen=True):
     begun_in: frozenset[int] = frozenset()
     """The clusters in which it has begun a node."""
     is_outlived: bool = False
-    """Whether an earlier incarnation has served since it sent ``begin``."""
+    """Whether a cluster has served in an earlier incarnation since this command sent ``begin``.
+
+    If the command's incarnation then begins, it erases that work.
+    """
 
 
 class Node(Struct, frozen=True, order=True):
@@ -100,9 +103,10 @@ class Node(Struct, frozen=True, order=True):
     answers: tuple[Standing, ...]
     """Its answer in the present round of each command."""
     has_acknowledged: tuple[bool, ...]
-    """For each command that is confirming: whether it had this node's seal before that round.
+    """For each command, whether this node has done what the command is waiting for.
 
-    For one that is revoking: whether this node has revoked.
+    While the command confirms its seal, this says whether it knew before that round that the node has the
+    seal. While the command revokes its seal, this says whether the node has revoked it.
     """
     news: tuple[News, ...]
     may_begin: tuple[bool, ...]
@@ -110,7 +114,7 @@ class Node(Struct, frozen=True, order=True):
     begun_by: int = _NOBODY
     is_latecomer: bool = False
     ticket: int = _NOBODY
-    """The command that has asked last, if nothing has happened since."""
+    """The only command that may seal this node: the last to ask, if the node has not changed since."""
     is_wiped: bool = False
     forgotten: int = 0
     """The incarnation in which it voted when it lost its disk."""

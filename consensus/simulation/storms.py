@@ -45,7 +45,7 @@ REST_MAX_US: Final = 20_000 * MS
 LOOK_US: Final = 20 * MS
 RUSH_GAP_US: Final = 2 * MS
 DREAM_GAP_US: Final = 200 * MS
-"""So often, old messages from and to a sleeper come again."""
+"""Old messages from and to a sleeper are delivered again at this interval."""
 STRIKE_CHANCE_MAX: Final = 0.4
 DOWN_US: Final = (1 * MS, 30 * MS, 300 * MS)
 LOST: Final = -1
@@ -91,12 +91,15 @@ class Storms:
         self._hindrances: dict[Hashable, tuple[int, int]] = {}
         """Until when, and by how much, the messages of one type to one receiver are late."""
         self._is_weak: dict[Hashable, bool] = {}
-        """Whether most storms of this run hinder them."""
+        """For each type of message and receiver: whether most storms of this run delay or drop it."""
         self._sleeps: dict[NodeId, Fault] = {}
         self._mute: set[NodeId] = set()
-        """The sleepers whose messages to other clusters are lost too."""
+        """The sleepers (cut-off leaders) whose messages to other clusters are lost too."""
         self._dozing: set[NodeId] = set()
-        """The sleepers that miss only the messages with a ballot, which would tell them of a successor."""
+        """The sleepers (cut-off leaders) that miss only messages with a ballot.
+
+        Those messages would tell them that they have a successor.
+        """
         self._roles: dict[NodeId, Hashable] = {}
         self._strike_by_name: dict[str, Callable[[SimNode], bool]] = {
             "sleep": self._sleep,

@@ -29,7 +29,7 @@ class WaitDie(Scheduler):
         super().clear()
         self._queues: dict[AccountId, list[Waiter]] = {}
         self._deadlines_us: dict[TxId, int] = {}
-        """Of each waiter, the earliest first."""
+        """The time at which each waiting transaction times out, the earliest first."""
         self._changed: list[AccountId] = []
 
     def age_for(self, stamp_us: int, is_bulk: bool = False) -> int:

@@ -76,7 +76,10 @@ class Files:
     _can_sync_folder = True
     """Whether one folder can be synced. If not, all file systems are synced instead."""
     room_maker: Callable[[int], None] | None = None
-    """Deletes what can be spared, if the disk lacks so many bytes."""
+    """Called with a size before a large write.
+
+    If the disk lacks room for it, the function deletes expendable files.
+    """
 
     def free_bytes(self, path: Path) -> int:
         """The free space on the disk of ``path``; unlimited if a network file system reports no size."""

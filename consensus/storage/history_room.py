@@ -20,7 +20,10 @@ from consensus.storage import database
 from consensus.storage.files import Files
 
 SPARE_BYTES = 1 << 20
-"""For the small files that are written beside a segment or a checkpoint. Less is not worth a precaution."""
+"""Disk space that is kept free for the small files that are written beside a segment or a checkpoint.
+
+Amounts of history below this size are not worth limiting or deleting.
+"""
 _FLOOR_NAME: Final = re.compile(r"history\.floor-(\d{1,19})")
 
 

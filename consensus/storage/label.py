@@ -30,9 +30,16 @@ class Label(_Level, frozen=True):
     """The identity on which the nodes are about to agree."""
     shape: dict[str, str] = {}
     former: dict[str, str] = {}
-    """The stamp that each recent start has found, with a fingerprint of its newest segment (stamp.py)."""
+    """The names of the stamps that the node found at its recent starts.
+
+    Each comes with a fingerprint of the newest journal segment at that time. A copy put over the folder
+    brings one of them back (see stamp.py).
+    """
     revoked: int = 0
-    """The highest number of a revoked seal. A node may have begun it, so no later incarnation gets it."""
+    """The highest incarnation number of a revoked seal.
+
+    Some node may have begun that incarnation all the same, so the number is never used again.
+    """
 
 
 def read(files: Files, folder: Path) -> Label:

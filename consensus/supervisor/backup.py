@@ -34,7 +34,10 @@ STORE_TIMEOUT_S: Final = 120.0
 """The timeout for uploading a chunk. It is long because the last chunk makes the node check the whole state
 and write it to disk."""
 CUTS_AHEAD: Final = 100
-"""The cut numbers that a backup leaves to audits, so that none takes its cut before the nodes expect it."""
+"""A backup takes its snapshot at an audit cut whose number is this far ahead of the latest.
+
+Otherwise an audit might use that number before the nodes have been told to expect the backup.
+"""
 
 type Report = Callable[[str], None]
 
@@ -53,7 +56,7 @@ class UnconfirmedError(BackupError):
 class Saved(NamedTuple):
     metadata: Backup
     account_count: int
-    """With the accounts that were opened, which ``metadata.accounts`` leaves out."""
+    """The number of accounts in the backup. Unlike ``metadata.accounts``, it includes those opened later."""
 
 
 async def save(

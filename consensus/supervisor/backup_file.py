@@ -42,7 +42,10 @@ class Backup(NamedTuple):
     clusters: dict[str, list[int]]
     """The first and last account of each cluster's initial range, by cluster id."""
     heirs: dict[str, ClusterId] = {}  # noqa: RUF012  (it is never changed)
-    """For each retired cluster, the one that served in its place. Only the others have a state."""
+    """For each retired cluster, the one that served in its place.
+
+    The backup has no state for a retired cluster.
+    """
 
     def heir_of(self, cluster: ClusterId) -> ClusterId:
         return self.heirs.get(str(cluster), cluster)

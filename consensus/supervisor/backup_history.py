@@ -27,7 +27,7 @@ from consensus.supervisor.backup_archive import Archive, BackupError, Draft
 from consensus.supervisor.backup_file import Cut
 
 _PREFIX: Final = "history"
-"""The names of all its members begin with this."""
+"""The names of all history files in a backup's archive begin with this."""
 INVENTORY_FILE: Final = f"{_PREFIX}.json"
 PART_BYTES = FILE_BYTES_MAX
 CHUNK_BYTES = 200_000

@@ -42,7 +42,7 @@ class DataFolder:
         self._created_nodes: set[NodeId] | None = None
         self._lock_fd: int | None = None
         self.held: bank_folder.HeldFolder | None = None
-        """From :meth:`open` to :meth:`close`."""
+        """Keeps the folder open, to notice if it is deleted. It is set from :meth:`open` to :meth:`close`."""
 
     def open(self) -> None:
         """Lock the folder, creating it if it does not exist.

@@ -65,7 +65,7 @@ class GrowthStatus(msgspec.Struct, frozen=True):
     step: str = ""
     """What the adding does now; empty if it is not at work."""
     failure: str = ""
-    """Why it has stopped."""
+    """Why the adding of the cluster has stopped; empty if it has not failed."""
     droppable: tuple[ClusterId, ...] = ()
     """The clusters that starting over would drop; empty if this bank cannot start over."""
     owns_file: bool = False

@@ -27,7 +27,11 @@ DISK_FAILURE: Final = 3
 _POLL_S: Final = 0.1
 _FOLDER_POLL_S: Final = 0.5
 _DELETION_POLL_S: Final = 0.2
-"""Below the first back-off: a node that has noticed the deletion earlier must not be started again."""
+"""How often the supervisor checks whether the data folder was deleted.
+
+It is shorter than the first delay before a restart, so a node that has exited over the deletion is not
+restarted.
+"""
 _NEW_NODE_RESTARTS_MAX: Final = 2
 """Starting the bank fails if a node that has no data yet still exits after this many restarts."""
 _SITE_STOP_TIMEOUT_S: Final = 5.0

@@ -8,8 +8,11 @@ from consensus.trace.events import TraceEvent
 
 KINDS: Final = frozenset(("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply"))
 CONVOY_KINDS: Final = {"tx.lock": "convoy.lock", "tx.apply": "convoy.apply"}
-"""Nobody has submitted a convoy, so whoever counts outcomes must not meet it as a transaction. Without a
-``tx.apply`` it must have no ``tx.lock`` either, which would never end."""
+"""The kinds of event that a convoy gets in place of a transaction's kinds.
+
+No client has submitted the convoy itself, so code that counts outcomes must not see a ``tx.apply`` for it. It
+must then have no ``tx.lock`` either, since that lock would never seem to be released.
+"""
 _APPLYING_KINDS: Final = frozenset(("tx.decide", *CONVOY_KINDS, *CONVOY_KINDS.values()))
 ROWS_MAX: Final = 20_000
 """Maximum number of rows; the oldest ones are dropped first."""

@@ -39,9 +39,10 @@ _log = logging.getLogger(__name__)
 RATE_TPS: Final = 10.0
 ACCOUNTS_PER_CLUSTER: Final = 20
 UNUSED_AT_END: Final = 30
-"""The number of accounts at the end of a cluster's range that are never used.
+"""Ambient traffic avoids this many accounts at the end of each cluster's range.
 
-Plans tell ambient transfers by their accounts, and users tend to try the first and the last of a range.
+Users tend to try the first and last accounts of a range. Plans recognise ambient transfers by their accounts,
+and would mistake the users' transfers for them.
 """
 CROSS_SHARE: Final = 0.25
 """The fraction of transfers that cross clusters."""

@@ -14,13 +14,16 @@ from consensus.protocol.types import AccountId
 
 SPARED_S: Final = 3_600.0
 SPARED_MAX: Final = 200
-"""Only the newest are spared, and at most a quarter of the bank: a script may use every account."""
+"""At most this many of the most recently used accounts are remembered, since a script may use every account.
+
+For the same reason, no more than a quarter of the bank is ever spared.
+"""
 
 
 class Spared:
     def __init__(self) -> None:
         self._used_at: dict[AccountId, float] = {}
-        """Oldest first."""
+        """When each account was last used, on the monotonic clock. The oldest entry is first."""
 
     def note(self, accounts: Iterable[AccountId]) -> None:
         used_at = self._used_at

@@ -28,7 +28,10 @@ from bankweb.ledger.models import (
 ROWS_MAX: Final = 1_000
 HASHES_MAX: Final = 5_000
 BYTES_MAX: Final = 1 << 20
-"""A chunk ends at any of these limits. Payments wait while one is merged."""
+"""A chunk ends at this size, or at ``ROWS_MAX`` or ``HASHES_MAX``.
+
+Chunks are small because payments wait while a restore merges one.
+"""
 
 type _Read = tuple[chunks.Chunk, Any]
 """A chunk, and the id of its last row. That is None if the table has no further rows."""

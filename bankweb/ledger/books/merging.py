@@ -190,7 +190,7 @@ def _last_surplus(table: QuerySet[Any], rows_max: int, here: Owners, last_number
 class _Transactions(NamedTuple):
     missing: list[chunks.Transaction]
     decided: list[chunks.Transaction]
-    """The site has these with an unknown outcome."""
+    """The transactions whose outcome the backup has, and that the site has stored as unknown."""
 
 
 def _worth_storing(

@@ -35,10 +35,13 @@ class Owners(NamedTuple):
     database: str
     """The id of the backup's database."""
     is_own: bool
-    """Whether that is this one, or a copy of it."""
+    """Whether the backup was made from this database, or from a copy of it."""
     by_former: dict[str, str]
     prefixes: dict[bytes, bytes]
-    """What replaces a hash's prefix, where it changes."""
+    """The stored hash of a spent key has a prefix for its owner.
+
+    This maps each prefix that changes to the new one.
+    """
     added: list[str]
     """The names of the users whom the site lacked."""
 
@@ -139,7 +142,10 @@ class _Users:
         self._recorded = {(database, former): owner for database, former, owner in rows}
         self._databases_by_owner: dict[str, set[str]] = {}
         self._moved: dict[str, list[int]] = {}
-        """Where earlier merges have put those whose id this copy of the database had given to another."""
+        """For a user id in a backup, the ids that earlier merges have given that user here.
+
+        A user needs a new id if this copy of the database has given the old one to somebody else.
+        """
         for (database, former), owner in self._recorded.items():
             self._databases_by_owner.setdefault(owner, set()).add(database)
             if owner and database.startswith(f"{own}/"):

@@ -57,7 +57,7 @@ class Sent(NamedTuple):
 class Record(NamedTuple):
     file: schemas.LoadedFile
     requests: list[Sent]
-    """Oldest first."""
+    """The bulk requests that were made for the file, oldest first."""
 
 
 class Repeat(NamedTuple):
@@ -79,9 +79,15 @@ class Repeat(NamedTuple):
 
 class Verdict(NamedTuple):
     repeats: list[Repeat]
-    """The file's own record first, then the others, newest first."""
+    """The earlier payments that the file would repeat.
+
+    Those of this very file come first, and then those of other requests, newest first.
+    """
     mark: str
-    """Changes whenever a further request pays transfers of the file. Empty if none does."""
+    """A fingerprint of the requests that pay transfers of this file; empty if there are none.
+
+    The page sends it back, so that a confirmation counts only if no further request has come since.
+    """
     last_start: int
 
 

@@ -29,7 +29,10 @@ INCOMPLETE: Final = "incomplete"
 NOT_RUN: Final = "not_run"
 DROPPED: Final = "dropped"
 LOADS: Final = "\nloads"
-"""Owns the parts of loaded files. They count as dropped from the start, so that nobody continues one."""
+"""The pseudo-user who owns the bulk requests of the shell's ``load``.
+
+These requests are marked as dropped from the start, so that nobody continues one.
+"""
 OUTLIVED: Final = "the bank was reset or restored after this request began, so the rest of it is not sent"
 REPLACED: Final = "this request began in another bank, so the rest of it is not sent"
 INTERRUPTED: Final = "the site stopped while it sent the transfers"

@@ -65,7 +65,10 @@ _FORGOTTEN: Final = "\x7f"
 _runners = Jobs("bulk request")
 _settlers = Jobs("settling the bulk request")
 _running: dict[str, tuple[Bulk, asyncio.Task[Bulk]]] = {}
-"""By id. The runner keeps its row up to date, so these can be answered while the database is away."""
+"""The running bulk requests by id, each with its row and its task.
+
+The task keeps the row up to date, so the request's status is known even while the database is unavailable.
+"""
 
 
 class Transfers(NamedTuple):

@@ -16,7 +16,11 @@ from bankweb.store import read
 from consensus.protocol.types import AccountId
 
 HELD: Final = 0
-"""The sequence of the transactions that the bank holds. Any other is named by its incarnation."""
+"""Transactions are grouped so that each group has one sequence of versions.
+
+This is the key of those that are still in the bank. Those that a reset or restore has undone are grouped by
+their incarnation.
+"""
 NOT_STORED: Final = (
     "the site stores only transactions that were sent to it singly, not those of batches, bulks, "
     "benchmarks, test sets, scenarios, background traffic, or programs that talk to the nodes"

@@ -21,7 +21,7 @@ from bankweb.store import read
 from consensus.protocol.types import parse_tx_id
 
 SPELLINGS_MAX: Final = 50
-"""The beginning of a reference finds so many different references, since each takes a query."""
+"""A search by prefix finds at most this many different references, since each takes a further query."""
 _END_OF_ID: Final = re.compile(r"(?:…|\.\.\.)? ?(?P<end>[0-9a-f]{0,31}-[0-9]{1,18})")
 
 

@@ -35,7 +35,10 @@ ASK_S: Final = 1.0
 type Origins = dict[ClusterId, Origin]
 
 _discarded_banks: set[str] = set()
-"""Those that were deleted by starting over. Any other bank may live on elsewhere, with its transactions."""
+"""The identities of the banks that were deleted by starting over.
+
+Any other former bank may still run elsewhere, with its transactions.
+"""
 
 
 async def learn_discarded_banks() -> None:

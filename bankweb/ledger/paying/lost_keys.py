@@ -41,7 +41,7 @@ _log = logging.getLogger(__name__)
 
 LOOK_EVERY_S: Final = 5.0
 LOOK_WAIT_S: Final = 1.0
-"""How long a look at all clusters waits for a silent one."""
+"""When the site asks all clusters for their sessions, it waits this long for one that does not answer."""
 ASK_AGAIN_S: Final = 0.1
 REMEDY: Final = (
     "Put a newer database in place, or let an admin accept the loss on the page /lost-keys/ or with "
@@ -56,7 +56,10 @@ class Watch:
         self.lost: Numbers = {}
         """The sessions that have got further than the database knows."""
         self.confirmed: tuple[str, int] | None = None
-        """The latest id that the database has stored for this process. It must not lack that one either."""
+        """The latest transaction id, as (session, number), that this process has seen the database store.
+
+        If the database later lacks this id, it has lost data.
+        """
         self._bank, self._incarnation = "", 0
         self._listed: dict[ClusterId, KeyedSessions] = {}
         """What each cluster has answered, once that has been compared with the database."""

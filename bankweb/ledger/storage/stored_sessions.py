@@ -32,7 +32,10 @@ _ADVANCE_IF_HELD: Final = _ADVANCE.format(_IS_HELD)
 _RAISE_IF_HELD: Final = (
     f"UPDATE ledger_storedsession SET last = %s WHERE id = %s AND last < %s AND {_IS_HELD}"
 )
-"""The usual case. It is faster, because SQLite needs no temporary table for it."""
+"""Raises the number of a session that already has a row, which is the usual case.
+
+It is faster than ``_ADVANCE_IF_HELD``, because SQLite needs no temporary table for it.
+"""
 
 
 class WentBackError(Exception):

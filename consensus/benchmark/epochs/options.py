@@ -17,7 +17,10 @@ USERS: Final = (COMMAND, PYTHON)
 FIXED: Final = ("hash", "ring", "ranges")
 """The placements that never move an account."""
 BY_NUMBER: Final = "by-number"
-"""The rule for newcomers that takes each name for an account's number, and opens it in its initial range."""
+"""The value of ``newcomers`` that reads each name in the file as an account id.
+
+The account then starts in the cluster whose initial range has that id.
+"""
 NAMES: Final = tuple(parameter.name for parameter in PARAMETERS if parameter.group == EPOCHS)
 UNUSED: Final = ("duration", "speed", "warmup", "connections", "generators")
 """The parameters without effect: epochs send the whole file at full speed, from one process."""

@@ -16,7 +16,7 @@ from consensus.protocol.types import ACCOUNTS_MAX
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 SPARE: Final = 3
-"""A private bank has up to this many accounts without a name for each that will get one."""
+"""A private bank has up to this many unused accounts for each account that the file names."""
 
 
 class Rows(NamedTuple):

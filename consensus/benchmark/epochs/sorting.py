@@ -38,9 +38,10 @@ class Sorting:
     ) -> None:
         self.owners = np.full(len(rows.names), UNPLACED, dtype=np.int32) if owners is None else owners
         self.diverted = 0
-        """How many newcomers found their block full."""
+        """How many new accounts were put into another cluster, because the one chosen for them was full."""
         self.overloads = 0
-        """How many plans of another partitioner broke the limit on load, on the traffic that it was given."""
+        """How many of another partitioner's plans exceeded the load limit on the traffic they were made for.
+        """
         self._names, self._samples, self._options = rows.names, rows.samples(), options
         self._spare = np.array(spare)
         self._range_ends = self._spare.cumsum()

@@ -33,7 +33,10 @@ MINUS: Final = ord("-")
 DIGITS_MAX: Final = 18
 """Any number with up to this many digits fits in 64 bits."""
 VALUE_BYTES_MAX: Final = 1 << 16
-"""The limit for a time, an account or an amount. The array operations take a step for every few bytes."""
+"""The longest cell that may hold a time, an account or an amount.
+
+Parsing takes one NumPy operation for every few bytes of the longest cell.
+"""
 
 LOWER_CASE_BITS: Final = np.uint64(0x2020202020202020)
 """OR-ing these bits converts letters to lower case; digits and punctuation already have them set."""

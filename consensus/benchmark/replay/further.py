@@ -19,7 +19,7 @@ from consensus.files.rows import listed, quote_cell
 from consensus.files.where import Where
 
 VALUE_BYTES_MAX: Final = 100
-"""Only so much of a status is looked at."""
+"""Only this many bytes are read from each cell of these columns, such as a status."""
 DISTINCT_MAX: Final = 1_000
 """A column with more values is no longer counted in full, so that memory does not grow with the file."""
 _VERB: Final = "replayed"

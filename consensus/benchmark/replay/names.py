@@ -30,7 +30,11 @@ MISSING: Final = frozenset(("", "-", "–", "na", "n/a", "nan", "null", "none", 
 _SPREADSHEET_ERROR: Final = re.compile(r"#[A-Z/0]+[!?]?")
 """Matches errors such as #N/A, which a spreadsheet shows for a value that it cannot compute."""
 _NO_WORD: Final = re.compile("[0-9. \\xa0]*|[ \\xa0]*[-–][ \\xa0]*")
-"""A number or a dash. Even in a code page, a no-break space beside it is taken for one, as in a payment."""
+"""Matches a cell that is only a number or a dash, perhaps with spaces around it.
+
+In a file with a legacy encoding, byte 0xA0 may be a letter. In such a cell it is read as a no-break space, as
+it is when a file is paid.
+"""
 _ZERO_FRACTION: Final = re.compile(r"(\d+)\.0+")
 _SCIENTIFIC: Final = re.compile(r"(\d)(?:[.,](\d+))?[eE]\+(\d\d)")
 TRUNCATED_FROM_POWER: Final = 11

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from typing import Final, Literal
 
 DAYS: Final = range(32_874, 54_789)
-"""The years 1990 to 2049."""
+"""The day numbers that are accepted as dates: those of the years 1990 to 2049."""
 DAY_S: Final = 86_400
 DECIMALS_MIN: Final = 5
-"""A spreadsheet needs as many for a time of day in seconds."""
+"""A day number needs this many decimal places to give the time of day to the second."""
 _SERIAL: Final = re.compile(r"(\d{5})(?:[.,](\d{1,20}))?")
 _FRACTION: Final = re.compile(r"0(?:[.,]\d{1,20})?")
 

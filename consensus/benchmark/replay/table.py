@@ -29,7 +29,11 @@ from consensus.wording import printable
 
 _OTHER_SEPARATORS: Final = (" ", DIVIDER)
 _WHOLE, _PARTIAL, _BARE, _LACKING = 3, 2, 1, 0
-"""A table has all four columns, or a payer and a payee, or no header but clear rows, or none of these."""
+"""Ranks for a guess at a file's layout, from the best to the worst.
+
+``_WHOLE``: all four columns were found. ``_PARTIAL``: at least the payer and the payee were. ``_BARE``: there
+is no header, but the rows are clear without one. ``_LACKING``: none of these holds.
+"""
 PAYSIM: Final = (
     "step", "type", "amount", "nameOrig", "oldbalanceOrg", "newbalanceOrig", "nameDest", "oldbalanceDest",
     "newbalanceDest", "isFraud", "isFlaggedFraud",
@@ -56,7 +60,7 @@ _MAY_NAME_TIMES: Final = re.compile("time|date|created|booked|posted|settled|exe
 
 
 type _TopRow = tuple[str, int, int, list[str]]
-"""Its separator, the lines before it, its last line, and its cells."""
+"""A row at which the table may begin, as (separator, number of lines before it, its last line, its cells)."""
 
 
 class TextSource(Protocol):

@@ -23,9 +23,9 @@ _ZONE: Final = re.compile(
     re.VERBOSE | re.IGNORECASE,
 )
 _OFFSET: Final = re.compile(r"(?:UTC|GMT)?\s*([+-])([01]?\d|2[0-3])(?::?([0-5]\d)(?::00)?)?(?:[\s(\[]\D*)?")
-"""A name may follow it, as in ``+0200 (CEST)``."""
+"""Matches an offset from UTC. A zone's name may follow the offset, as in ``+0200 (CEST)``."""
 _FIXED_ZONE: Final = re.compile(r"[A-Z]{3,5}")
-"""Such a name has one offset all year, unlike ET or Europe/Berlin."""
+"""Matches a zone's abbreviation such as CET, which has one offset all year, unlike ET or Europe/Berlin."""
 
 
 def split_zone(cell: str) -> tuple[str, str]:

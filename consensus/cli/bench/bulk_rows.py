@@ -21,7 +21,10 @@ from consensus.supervisor.served_bank import served_bank
 BULK: Final = 50_000
 SINGLE_CLIENTS: Final = 1_000
 TARGETS: Final = {"intra": (0.0, 10.0), "20 % cross": (20.0, 6.0), "two thirds cross": (200 / 3, 6.0)}
-"""By load: its percentage across clusters, and the aim for bulks as a multiple of the rate of singles."""
+"""For each load: its percentage of cross-cluster transfers, and its target.
+
+The target says how many times as fast as single transfers the bulks should be.
+"""
 PROBE_RATE: Final = 300.0
 """The rate of the single transfers whose latency is measured beside a full load."""
 PROBE_P99_TIMES: Final = 3.0

@@ -63,7 +63,10 @@ LOADS: Final[dict[str, tuple[Load, float]]] = {
     "three hubs pay with fees": (_three_hubs, 0.37),
     "six hubs pay each other": (_six_hubs, 0.48),
 }
-"""Each load with its aim, as a share of one hub's rate."""
+"""For each load: the function that draws its transactions, and its target throughput.
+
+The target is a fraction of the throughput of the load ``ONE_HUB``.
+"""
 
 
 def group(on_new_bank: OnNewBank, options: BenchOptions) -> Group:

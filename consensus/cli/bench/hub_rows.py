@@ -23,7 +23,10 @@ from consensus.supervisor.audit import audit
 CLIENTS: Final = 100
 UNIFORM: Final = "uniform"
 HUBS: Final = {"a hub pays": (1.0, 1.0), "a hub receives": (0.0, 0.8), "a hub does both": (0.5, 0.5)}
-"""By load: the share of transfers that the hub pays, and the aim as a multiple of the uniform rate."""
+"""For each load: the share of transfers in which the hub is the payer, and the target throughput.
+
+The target is a fraction of the throughput of uniformly drawn transfers.
+"""
 
 
 class Tally(msgspec.Struct):

@@ -27,7 +27,10 @@ FORMAT: Final = 1
 BUSY: Final = "another load is paying a file"
 FILES_MAX: Final = 1_000
 PARTS_MAX: Final = 100_000
-"""Beyond either bound, the files that were loaded longest ago are forgotten, each as a whole."""
+"""The record holds at most ``FILES_MAX`` files, and this many parts of files.
+
+Beyond either limit, it forgets whole files, starting with those that were loaded longest ago.
+"""
 
 _SCHEMA: Final = f"""
 CREATE TABLE IF NOT EXISTS part (

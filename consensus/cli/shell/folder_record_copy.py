@@ -79,7 +79,11 @@ class _File:
         sent = [_transactions_of(progress) for (progress,) in stored]
         self._sent = set[TxId]().union(*sent)
         self._empty_parts = sent.count(set())
-        """Such a part begins a ``load --again``. Only its place among the others identifies it."""
+        """How many of the file's stored parts have no transactions.
+
+        Each ``load --again`` begins with such a part. They all look alike, so they are matched by their
+        order.
+        """
 
     def lacking(self, line: _Line) -> _Line | None:
         """Return what to insert for ``line``, a bulk from the backup; None if it is recorded already."""

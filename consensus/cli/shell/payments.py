@@ -24,9 +24,15 @@ from consensus.supervisor.temporary_bank import to_stderr
 ORDERED_ROWS_MAX: Final = 10_000
 """Each row may have to wait for the one above, so a longer list could take very long."""
 PART_ROWS_MAX: Final = 25_000
-"""So many fit into a request to a site, whatever their numbers."""
+"""The most rows that are sent together.
+
+They fit into one request to a site, even with the largest numbers.
+"""
 READS_MAX: Final = 100
-"""If more balances would have to be read to join a round to those before it, a bulk of its own is faster."""
+"""Rows that depend on earlier rows may share their bulk if the payers' balances are read first.
+
+If that takes more reads than this, it is faster to send the rows in a separate bulk.
+"""
 RANGES_MAX: Final = 20
 """How many ranges of lines are listed for each reason to abort."""
 ALL_ROWS: Final = Choice()
@@ -142,7 +148,10 @@ class _Rounds:
         self._payments, self._read_balance = payments, read_balance
         self.waiting = deque(rounds(payments.senders, payments.receivers))
         self._expected: dict[AccountId, int] = {}
-        """Balances as last read, plus what this file has moved since. They only save useless reads."""
+        """The expected balance of each payer: the last one read, plus what this file has moved since.
+
+        It is used only to skip reads that would probably show too little money.
+        """
 
     async def next_bulk(self) -> list[int]:
         owed: Counter[AccountId] = Counter()

@@ -71,7 +71,10 @@ class SiteBackend:
         self._clusters = Clusters(url, token)
         self._seen_versions = SeenVersions()
         self._paid_in_bulks: set[AccountId] = set()
-        """A site tells no versions of a bulk, so only a linearizable read is sure to see these writes."""
+        """The accounts that this shell has changed through bulks.
+
+        The site does not report their new versions, so a read-your-writes read of one is made linearizable.
+        """
         self._run_id: int | None = None
         """The id of the last run of a test set. Commands such as ``printdb`` show the bank of that run."""
         self.title = f"bank behind {self._api.address}"

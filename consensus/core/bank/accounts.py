@@ -23,7 +23,7 @@ class Accounts(Mapping[AccountId, "Account"]):
     def __init__(self, ids: range = range(0), balance: int = 0) -> None:
         self.places = dict(zip(ids, range(len(ids)), strict=True))
         self.ids = array("q", ids)
-        """A vacant place has the id 0, and the balance 0."""
+        """The id of the account in each row of the columns. An unused row has the id 0 and the balance 0."""
         self.balances = array("q", [balance]) * len(ids)
         self.versions = array("q", [0]) * len(ids)
         self.epochs = array("q", [0]) * len(ids)

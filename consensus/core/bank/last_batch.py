@@ -26,7 +26,10 @@ FORWARD_BYTES = 27
 APPLIED_WHILE_CLOSED = (
     entries.NewView | entries.Audit | entries.OpenSession | entries.EvictSessions | entries.PartDecide
 )
-"""Besides those of migrations. A client must open its session before it is told where an account has gone."""
+"""The entries, besides those of migrations, that a cluster still applies once its last batch has begun.
+
+Sessions can still be opened, because a client needs one before it is told where an account has gone.
+"""
 
 
 def obstacle(state: BankState) -> str:

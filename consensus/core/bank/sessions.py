@@ -14,9 +14,15 @@ from consensus.protocol.messages.client import Outcome, Status
 from consensus.protocol.types import CONVOY_SUFFIX, OPEN_NUMBERS_MAX, SessionId, Slot
 
 FORGETFUL: Final = b"forgetful " + CONVOY_SUFFIX
-"""Among the sessions that move with accounts, it says that some may be missing. No client can open it."""
+"""A pseudo-session that migrates with accounts to say that some of their sessions may have been lost.
+
+No client can open a session with this id.
+"""
 NEVER: Final = 0
-"""Slots begin at 1. A session that was never used is not opened either."""
+"""The ``used_slot`` of a session that was never used here, and so is not open either.
+
+Real slots begin at 1.
+"""
 
 _encoder = msgspec.msgpack.Encoder()
 _outcomes_decoder = msgspec.msgpack.Decoder(dict[int, Outcome])

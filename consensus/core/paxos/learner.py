@@ -60,7 +60,7 @@ class Learner:
         self._nonce = self._process = ctx.draw()
         self._answers: dict[NodeId, LearnerReply] = {}
         self._previous_round: dict[NodeId, tuple[int, bool]] = {}
-        """The process of each member, and whether it was a learner."""
+        """Each member's answer to the previous query: its process id, and whether it was a learner."""
         self._round_at_answer_by_ballot: dict[Ballot, int] = {}
         """The heartbeat round that each leader had reached when it answered, by ballot."""
         self._has_adopted_promise = False

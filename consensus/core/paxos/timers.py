@@ -13,7 +13,7 @@ from consensus.protocol.types import NodeId, Slot
 HEARTBEATS_PER_ACK_REQUEST: Final = 3
 """Only one in this many heartbeats requests acknowledgements, which makes an idle cluster much cheaper."""
 UNCONFIRMED_ROUNDS_MAX: Final = 512
-"""A leader steps down long before it has this many."""
+"""The most heartbeat rounds that can await a majority. A leader steps down long before it has this many."""
 MAJORITY_LOST_TIMEOUTS: Final = 3
 """The majority counts as lost once it has been unreachable for this many maximum election timeouts."""
 DELAY_FACTOR: Final = 2
@@ -131,7 +131,7 @@ class Heartbeats:
         self.confirmed_us: int | None = None
         """When the confirmed round was sent."""
         self.confirmed_slot: Slot = 0
-        """The watermark at that time."""
+        """The leader's watermark when it sent the latest heartbeat round that a majority has confirmed."""
         self._unconfirmed: deque[tuple[int, int, Slot]] = deque(maxlen=UNCONFIRMED_ROUNDS_MAX)
         """(round, when it was sent, the watermark at that time)"""
         self.due_us = ctx.now_us

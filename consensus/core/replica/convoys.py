@@ -47,7 +47,11 @@ class Convoys:
         self._arrivals: dict[TxId, dict[TxId, int]] = {}
         """For each open convoy, when its members first arrived at this leader."""
         self._locked_until_us: dict[AccountId, int] = {}
-        """The accounts at which a convoy has timed out, and until when their transactions are kept apart."""
+        """The accounts at which a convoy has timed out, each with a time.
+
+        Until then, their transactions are likely to fail, and are kept out of the convoys of other
+        transactions.
+        """
         self._reruns: set[AccountId] = set()
         """An account of each transaction that was queued to run again since :meth:`form` last looked."""
 

@@ -42,7 +42,10 @@ class Openings:
         self._ctx, self._groups, self._state = ctx, groups, state
         self._shards, self._propose = shards, propose
         self.is_paused = False
-        """Set by a restore, which must know every id that has been given."""
+        """Whether openings are refused.
+
+        A restore pauses them, since it must know every account id that was given out.
+        """
         self.clear()
 
     def clear(self) -> None:

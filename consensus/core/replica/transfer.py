@@ -26,7 +26,10 @@ SEND_IDLE_US = 5_000_000
 TRIES_MAX = 10
 """After this many unanswered requests for a chunk, the transfer restarts from another node."""
 LATE_CHUNKS_PER_DOUBLING = 4
-"""The receiver waits twice as long each time that so many first chunks have come after it had moved on."""
+"""A slow sender's first chunk may arrive after the receiver has given up and asked another node.
+
+Each time this many chunks have come too late, the receiver doubles its timeout.
+"""
 DOUBLINGS_MAX = 5
 COSTLY_ITEMS = 20_000
 """Capturing a state with more accounts, sessions and outcomes may take longer than the receiver waits."""

@@ -14,7 +14,10 @@ from consensus.protocol.types import AccountId, ClusterId, TxId
 
 ROWS_MAX: Final = 512
 RESERVATION_REPEATS: Final = 4
-"""A reservation lapses once so many repetitions of it have failed to come."""
+"""A cluster keeps resending its reservations.
+
+They expire after this many resend intervals without a message.
+"""
 
 
 class Notices:

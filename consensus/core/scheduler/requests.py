@@ -57,7 +57,10 @@ class TurnRequest(Request):
 
 type Holder = Request | Prepared
 type Age = tuple[int, TxId]
-"""The smaller is the older. Ids break ties, so all clusters agree on the order."""
+"""When a transaction began, and its id.
+
+The smaller tuple is the older transaction. Ids break ties, so all clusters agree on the order.
+"""
 
 age_of: Callable[[Holder], Age] = attrgetter("began_us", "tx")
 

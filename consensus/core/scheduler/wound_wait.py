@@ -31,7 +31,11 @@ from consensus.protocol.messages.txn import TxReserve
 from consensus.protocol.types import AccountId, Slot, TxId
 
 PREPARED_PER_WAITER_MAX: Final = 4
-"""If waiters are rarer, nothing is handed over: they would not share the others' slots, and so add slots."""
+"""Waiters get accounts early, before the holder's decision is applied, only under heavy contention.
+
+That is when there is a waiter for every so many prepared transactions. Rarer waiters would need slots of
+their own, and so add slots.
+"""
 LONG_LINE: Final = 4
 """From this length on, a line's first waiter also reserves accounts in other clusters, by a message."""
 
@@ -51,7 +55,8 @@ class WoundWait(Scheduler):
         self._lines.clear()
         self._notices.clear()
         self._due_us = 0
-        """When to repeat all notices, and to look for silence."""
+        """When to resend the messages about lock conflicts, and to stop waiting for clusters that are silent.
+        """
         self._must_repeat = False
         self._have_lines_changed = False
 

@@ -18,7 +18,10 @@ from consensus.course.maelstrom.workloads.base import Workload
 STRAY_MAX: Final = 100_000
 """The run is stopped once a client receives more than this many messages that answer no request."""
 CATCH_UP_S: Final = 0.1
-"""Clients that are behind their schedule make up for this much. More would be a burst, not the rate."""
+"""Clients that have fallen behind their schedule catch up by at most this long.
+
+Catching up further would send a burst far above the requested rate.
+"""
 DOWN_POLL_S: Final = 0.05
 
 

@@ -21,7 +21,7 @@ from consensus.course.maelstrom.operations import Findings
 from consensus.verification.checker.verdict import Anomaly
 
 REQUEST_SHARE_MIN: Final = 0.25
-"""A machine that was too slow for this share of the planned requests has not run the test."""
+"""A run gets no verdict if the machine was overloaded and less than this share of the requests was sent."""
 UNAVAILABLE: Final = 11
 """The one definite error that a correct node gives because others are slow."""
 DATA_ERRORS: Final = (20, 22, 30)
@@ -30,7 +30,7 @@ UNLUCKY_MAX: Final = 20
 """Up to this many requests of a type may all get one of ``DATA_ERRORS`` by chance."""
 
 LOST_SHARE_MAX: Final = 0.5
-"""The machine was too slow in a period if more than this share of it was lost."""
+"""The machine counts as overloaded in a period if it stalled the run for more than this share of the time."""
 TICK_NS: Final = 50_000_000
 SAMPLE_NS: Final = 250_000_000
 SAMPLE_COST_FACTOR: Final = 50

@@ -16,12 +16,12 @@ from consensus.course.mark.table import Row, Table
 from consensus.course.mark.unpacking import table_in
 
 LINKS_MAX: Final = 50
-"""Of one cell, only the last so many are played."""
+"""If a cell has more links than this, only the last ones are marked."""
 _CANVAS_QUESTION: Final = re.compile(r"\d+: ")
-"""The heading is the question, so the column holds the answers."""
+"""Canvas heads a column of answers with the question's id and text, as in "123: What is..."."""
 _LAST_NUMBER: Final = re.compile(r"\b\d{1,3}$")
 type _Links = dict[int, dict[int, list[Link]]]
-"""By column, and then by the number of the row. Only cells that have a link are in it."""
+"""The links in a table, by column and then by row number. Cells without a link are left out."""
 
 
 class Choices(msgspec.Struct, frozen=True):
@@ -159,7 +159,7 @@ def _by_stem(headings: list[str], columns: list[int]) -> dict[str, list[int]]:
 
 
 type _Moves = dict[str, dict[int, set[str]]]
-"""The moves of the links to one exercise, by the stem of the heading and the number of the row."""
+"""The moves in all links to one exercise, by the column's simplified heading and then by row number."""
 
 
 def _moves_by_exercise(groups: dict[str, list[int]], links: _Links) -> list[_Moves]:

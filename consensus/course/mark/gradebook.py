@@ -17,7 +17,10 @@ from consensus.files.text import decode, decode_file
 _NUMBERED: Final = re.compile(r"(?:participant |teilnehmer\D{0,5})?0*(\d{1,20})")
 """Moodle writes "Participant 7" in a worksheet, and 7 in an archive. Spreadsheets drop leading zeros."""
 _DECIMAL: Final = re.compile(r"\d+([.,])(?:\d{1,2}|\d{4,5})(?: ?%)?")
-"""Three digits may be thousands."""
+"""Matches a number with a decimal point or comma, and captures that mark.
+
+A mark before exactly three digits does not match, since it may separate thousands.
+"""
 _LABELLED: Final = re.compile(r"(\D*)(\d{1,20})(\D*)")
 _SMALL_NUMBER: Final = re.compile(r"\d{1,3}")
 _NAME_PARTS_MAX: Final = 6

@@ -22,7 +22,10 @@ from consensus.sandbox.play import BEATS_MAX, MOVES_MAX, Attempt, Request, attem
 LOCAL_SANDBOX: Final = "http://127.0.0.1:8000/lab/step/"
 _LINK_CHARS_MAX: Final = 60 * MOVES_MAX
 _PLAYED: Final = ("map", "one", "bank")
-"""Of these fields of a link, the sandbox plays the first."""
+"""The fields of a link that say what the sandbox plays.
+
+If a link has several, the first in this order wins.
+"""
 _BY_HAND: Final = "so mark them by hand."
 _attempt = lru_cache(maxsize=1_024)(attempt)
 """In a large class, many students find the same moves."""

@@ -12,10 +12,16 @@ from consensus.course.mark.table import MAIL, Row, Table, one_line
 _NOBODY: Final = ("", "-", "n/a", "anonymous")
 _TIME: Final = re.compile(r"\d:\d\d")
 _GARBLED: Final = re.compile(rf"[\x80-\xff{bytes(range(0x80, 0xA0)).decode('cp1252', 'ignore')}]{{4}}")
-"""No Western name has four such characters in a row. They are the bytes of another code page, in which
-what looks like a capital, a superscript or a space is a letter of its own."""
+"""Matches four non-ASCII Western characters in a row, which no Western name has.
+
+They show that a name in another script was decoded with the wrong code page. What looks like a capital, a
+superscript or a space is then a distinct letter, so the name must not be normalised.
+"""
 _TITLE_WORDS_MAX: Final = 3
-"""As in "Your last name". A longer heading may be a question."""
+"""The most words in the heading of a column of names, as in "Your last name".
+
+A longer heading may be a question of the quiz.
+"""
 
 
 def folded(text: str) -> str:

@@ -27,7 +27,7 @@ _OWNERS: Final = (
     _BLACKBOARD,
     re.compile(r"(?P<name>[^_\d]+)_(?:LATE_|late_)?(?P<id>\d+)_(?:(?:link|text)\.html|\d{5,}_.+)"),  # Canvas
 )
-"""For the name of a file, or of one of its folders."""
+"""Patterns that find the student's name and id in the name of a submitted file, or of one of its folders."""
 _NAME_CHARS_MAX: Final = 255
 
 

@@ -15,7 +15,7 @@ from consensus.redistribution.reshard import available_clusters_and_nodes, resha
 from consensus.trace.balances import names as node_names
 
 GAP_MAX: Final = 1
-"""Gaps of up to this many accounts are filled in."""
+"""A printed list of accounts also includes up to this many unused accounts between two used ones."""
 
 MOVES_SHOWN_MAX: Final = 50
 BALANCES_SHOWN_MAX: Final = 5

@@ -10,7 +10,10 @@ NODES_MAX: Final = 25
 FIRST_PROJECT_NODES: Final = 5
 """Default cluster size for sets from the course's first project, which uses a single cluster."""
 CLUSTER_ACCOUNTS_MIN: Final = 100
-"""A file with lower accounts is a small example, and says nothing about its bank."""
+"""A set's highest account hints at the size of the bank that it was written for.
+
+No size below this many accounts per cluster is suggested, since such a set is just a small example.
+"""
 
 
 class BankSize(NamedTuple):

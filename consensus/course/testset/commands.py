@@ -81,7 +81,7 @@ _NO_COMMAND: Final = re.compile(r"-+|n/?a|none|null|nil", re.IGNORECASE)
 _SEPARATORS: Final = re.compile(r"[\s,;]*")
 _FIELD: Final = re.compile(r"[^,;]*")
 _FIELDS_MAX: Final = 20
-"""With more, a command is refused before they are parsed."""
+"""A command with more fields than this is refused before its fields are parsed."""
 _LEVEL_FIELD: Final = re.compile(
     r"(?:(?:level|consistency)\s*[=:])?\s*([a-z][a-z _-]*)", re.IGNORECASE | re.ASCII
 )

@@ -21,7 +21,7 @@ from consensus.files.transfer_table import TableError, TransferTable
 from consensus.files.typed_lists import COMMENT, letter_account
 
 _SAMPLED_COMMANDS: Final = 1_000
-"""So many commands of a line show whether it is a title."""
+"""To tell whether a line is a title, at most this many of its commands are parsed."""
 _ACCOUNT: Final = r"(?:\d++|[a-j]|s\d++)\b"
 _VERB: Final = r"(?:transfer|send|pay|tx|balance|read|print\w++|fail|recover|[tfr])"
 _OPENING: Final = rf"(?:\w*+|{_VERB}\s++)\(\s*+"
@@ -36,7 +36,7 @@ _SURELY_A_COMMAND: Final = re.compile(
     ),
     re.IGNORECASE,
 )
-"""No title, not even above a header."""
+"""Matches a line that is certainly a command, perhaps mistyped. It is never skipped as a title."""
 _LIKE_A_COMMAND: Final = re.compile(
     "|".join(
         (
@@ -53,9 +53,16 @@ _LIKE_A_COMMAND: Final = re.compile(
     re.IGNORECASE,
 )
 _MONTH: Final = re.compile(r"(?:[a-z]{2,}\s++)?(?:0?[1-9]|1[0-2])\s++20\d\d", re.IGNORECASE)
-"""Without brackets, commas and a third value, "Pay 12 2027" is too unlike a command to be a mistyped one."""
+"""Matches a month such as "Pay 12 2027".
+
+Without brackets, commas or a third value, such a line is taken for a title and not for a mistyped command.
+"""
 _PART_OF_A_COMMAND: Final = re.compile(r"\w\s*[,;]\s*\w+\s*[,;]\s*-?\d|(?<![\w ])\s*\(\s*\d|\d\s*,\s*\d+\)")
-"""Above a list of commands, a line with this is no title. The title of a table may look so."""
+"""Matches a fragment of a command.
+
+Above a list of commands, a line with such a fragment is not skipped as a title. Above a table it is, since a
+table's title may look like that.
+"""
 _NODE: Final = r"[ns]\d\d?(?!\d)"
 _LIVE_NODES: Final = re.compile(
     rf"(?:\b(?:a?live|active|running)|^up|\b(?:nodes?|servers?|replicas?)\s++(?:\w++\s++)?up)"
@@ -69,7 +76,11 @@ _LIVE_NODES: Final = re.compile(
 _MAY_BE_LIVE_NODES: Final = re.compile(
     rf"{_LIVE_NODES.pattern}|[\[{{]\s*+{_NODE}[\s,;]++{_NODE}|\bn\d\d?[\s,;]++n\d\d?\b", re.IGNORECASE
 )
-"""Above a header, these may be anything that is numbered so."""
+"""Matches what may be a list of live nodes, such as "n1, n2".
+
+Above a list of commands, such a line is refused. Above a table's header it is not, since anything might be
+numbered like that.
+"""
 _TAB_BETWEEN_NUMBERS: Final = re.compile(r"(?<=\d)\t(?= *\d)")
 _SPACED_TRANSFER: Final = re.compile(rf"({_ACCOUNT})[^\S\n]+({_ACCOUNT})[^\S\n]+(\d+)", re.IGNORECASE)
 

@@ -22,7 +22,10 @@ transfers and convoys of any shape, level 8 convoys with mixed participants, lev
 level 10 the list of clusters.
 """
 RESTORES_FROM = 10**9
-"""A restore that left no origin has at least this incarnation, because it took the Unix time for it."""
+"""An incarnation of at least this number may come from an early restore, which recorded no origin.
+
+Such a restore took the Unix time as its incarnation.
+"""
 
 
 class Role(StrEnum):

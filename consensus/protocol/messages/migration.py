@@ -86,7 +86,10 @@ class MoveInstall(Message, tag=61):
     chunk: int = 0
     births: Births = ()
     forwards: tuple[int, ...] | None = None
-    """In a last batch, as in the entry LastInstall."""
+    """The new owners of accounts that left the source earlier, as in the entry LastInstall.
+
+    It is None except in the last batch of a retiring cluster.
+    """
 
 
 class MoveFlip(Message, tag=62):
@@ -100,7 +103,7 @@ class MoveFlip(Message, tag=62):
     below: int
     audit: int = 0
     bequest: Bequest | None = None
-    """If it is the source's last batch."""
+    """What a retiring source hands over to its heir. It is None except in the source's last batch."""
 
 
 class MoveActivate(Message, tag=63):

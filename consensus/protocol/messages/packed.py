@@ -80,7 +80,7 @@ class Pairs(msgspec.Struct, frozen=True, gc=False):
 
 
 type Flat = tuple[int, ...] | Pairs
-"""Flattened pairs, in either form."""
+"""Pairs of integers in one flat sequence: either a plain tuple, or packed into bytes."""
 
 
 def accounts_in(legs: Flat) -> Sequence[int]:

@@ -21,14 +21,21 @@ SCALE: Final = 256
 HORIZON_EPOCHS: Final = 3
 """A move has to pay within this many epochs."""
 SIGHTINGS_MAX: Final = 4
-"""Accounts share a return rate if they were seen in equally many half epochs, up to this many.
+"""The forecast groups accounts by the number of half epochs in which they appeared, counting up to this many.
 
-Those with a single transaction have one of their own.
+Each group has one *return rate*: the share of its traffic that is expected to continue. Accounts with a
+single transaction form a group of their own.
 """
 PASSING_USES: Final = 4
-"""An account with fewer transactions may be one of a succession, such as the payees of a hub."""
+"""An account with fewer transactions than this may be a one-off, such as one of the many payees of a hub.
+
+The forecast then expects a similar new account to take its place.
+"""
 PRIOR_ACCESSES: Final = 5.0
-"""Each return rate starts from so many accesses that did return, which decides when traffic is thin."""
+"""The prior of each estimate of how much traffic continues: this many accesses, all of which did continue.
+
+It dominates the estimate while there is little traffic.
+"""
 
 
 class Forecast(NamedTuple):

@@ -27,15 +27,27 @@ from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 EPOCHS_KEPT: Final = 10
 HELD_OUT_SHARE: Final = 1 / 3
-"""Of the newest epoch."""
+"""The share of the newest epoch that a trial does not plan from, but uses to evaluate its plan."""
 OVERLOAD_PRICE: Final = 0.75
-"""The cost of an access beyond a block's limit, in crossing transactions. Below 1, hubs keep partners."""
+"""The cost of each access beyond a cluster's load limit, where a cross-cluster transaction costs 1.
+
+Since it is below 1, a hub stays with its partners even if that overloads their cluster.
+"""
 BINDING_PRICE: Final = 4.0
-"""The same for a limit that a user has set on a live bank. Above 2, it outweighs any account's ties."""
+"""Replaces ``OVERLOAD_PRICE`` if a user has set the load limit on a live bank.
+
+Since it is above 2, keeping to the limit outweighs keeping any account with its partners.
+"""
 DRIFT_POINTS: Final = 10.0
-"""If the newest epoch alone plans this much better for the held-out traffic, the older ones are forgotten."""
+"""Older epochs are dropped if a plan from the newest epoch alone is better by this many percentage points.
+
+Both plans are compared by their cross-cluster share on held-out traffic.
+"""
 STANDARD_ERRORS_MIN: Final = 2.0
-"""A smaller gain of a trial counts as chance. Without structure, every second trial gains a little."""
+"""A trial's gain counts only if it exceeds this many standard errors.
+
+Even on random traffic, every second trial gains a little.
+"""
 SLICES: Final = 4
 MARGIN_POINTS: Final = 2.0
 

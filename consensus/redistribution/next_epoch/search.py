@@ -21,7 +21,10 @@ STALL_ROUNDS: Final = 8
 """A refinement ends after this many rounds without progress."""
 PROGRESS_MIN: Final = 0.001
 SETBACK: Final = 0.25
-"""A vertex proposes a move that loses up to this share of its ties at home: its neighbours may follow."""
+"""A vertex may propose a move that makes the placement slightly worse, since its neighbours may follow it.
+
+The loss may be up to this share of the weight of its edges within its present block.
+"""
 WORK: Final = 300_000
 """The budget for searches from scratch, in edges."""
 

@@ -27,14 +27,18 @@ from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 GROUPED_MAX: Final = 50_000
 """With more busy accounts, finding their groups would take about as long as the search."""
 CHANCE_GAIN: Final = 0.5
-"""In a random graph, a search saves about this many times the root of a vertex's ties, for each vertex."""
+"""Estimates how much a search saves by overfitting alone.
+
+Even in a random graph, it saves about this many times the square root of each vertex's degree.
+"""
 LOAD_ERROR_MAX: Final = 0.2
-"""The most that chance is taken to change the load of a group, as a fraction."""
+"""The cap on the estimated sampling error of a group's load, as a fraction of that load."""
 
 type Refine = Callable[[Ints, float, Floats | None], Ints]
-"""A planner's own refinement of a partition, under a slack of the load.
+"""A planner's function that improves a partition.
 
-The last argument, if given, says for each block how many more moves an account in it costs.
+Its second argument is the fraction by which a block may exceed the mean load. The last argument, if given, is
+the extra cost of an account in each block, counted in moves.
 """
 
 

@@ -9,11 +9,14 @@ from consensus.redistribution.partitioner.request import Limit
 from consensus.redistribution.partitioner.traffic import Sample
 
 STANDARD_ERRORS: Final = 4.0
-"""More than the usual three, since transactions are not independent: a payment may bring its refund."""
-LOAD_WEIGHT: Final = 0.35
-"""What a point of load imbalance costs, in points of the share across, if no limit is set.
+"""The default load limit is widened by this many standard errors, to allow for sampling noise.
 
-It holds only where the window shows groups. On uniform traffic, it would leave a new cluster empty.
+It is more than the usual three, since transactions are not independent: a payment may bring its refund.
+"""
+LOAD_WEIGHT: Final = 0.35
+"""If no load limit is set, one percentage point of imbalance costs this many points of cross-cluster share.
+
+This applies only if the traffic has groups. On uniform traffic, it would leave a new cluster empty.
 """
 
 

@@ -10,10 +10,16 @@ from consensus.redistribution.partitioner.traffic import Ids, Ints
 type Floats = npt.NDArray[np.float64]
 
 SWAPPED_MAX: Final = 40
-"""So many groups, of all sizes, are tried for swaps. Among more, single moves even the load well enough."""
+"""At most this many groups, of all sizes, are tried for swaps between blocks.
+
+With more groups than that, moving single groups evens the load well enough.
+"""
 STEPS_MAX: Final = 50
 EXCESS_PRICE: Final = 1e9
-"""In moves. It is so high that an even load comes first."""
+"""The cost of overloading a block, counted in moves of accounts.
+
+It is so high that an even load comes first.
+"""
 
 
 class Packing(NamedTuple):

@@ -67,7 +67,10 @@ OVERFITTING_EXPONENT: Final = 2
 """The final plan uses the whole window, so it overfits less. The estimate is the trial's overfitting times
 this power of the fraction of the window that the trial used. The exponent was measured (ADR 52)."""
 BALANCE_PRICE: Final = 1e6
-"""A price that no move earns, so that only those are made which the limits require."""
+"""A price per move that no saving can justify.
+
+The plan then has only the moves that the balance limits require.
+"""
 NO_MOVE_PAYS: Final = f"{NO_STRUCTURE}: no move would save enough transactions across clusters"
 TABLE_SHARES: Final = (0.05, 0.1, 0.25, 0.5, 0.75, 1.0)
 """The fractions of a plan's moves for which ``Plan.table`` reports the benefit."""
@@ -195,7 +198,10 @@ class Trial(NamedTuple):
     training_pct: float
     pct_before: float
     pct_after: float
-    """These two, and ``figures``, are measured on the held-out transactions."""
+    """The cross-cluster percentage under the trial's placement.
+
+    Like ``pct_before`` and ``figures``, it is measured on the held-out transactions.
+    """
     figures: Figures
 
     @property

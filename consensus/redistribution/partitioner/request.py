@@ -129,7 +129,7 @@ class Request(msgspec.Struct):
     misses: list[float] = []
     """By how many points earlier predictions were off."""
     groups: bytes = b""
-    """The group that an earlier plan has put each vertex with, or -1, encoded like ``current``."""
+    """For each vertex, the group in which an earlier plan found it, or -1. It is encoded like ``current``."""
 
     @property
     def earlier_groups(self) -> Ids | None:

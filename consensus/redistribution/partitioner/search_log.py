@@ -16,7 +16,10 @@ class SearchLog:
         self._vertices, self._transactions = vertices, transactions
         self._current, self._price = current, price
         self._events: dict[tuple[bool, str], list[dict[str, Any]]] = {}
-        """Those of the unfinished runs; two methods search at the same time."""
+        """The events so far of each unfinished run.
+
+        There can be two, since two methods search at the same time.
+        """
 
     def note(self, event: dict[str, Any]) -> dict[str, Any]:
         """Take note of ``event``, and return it without the fields that are only meant for this log."""

@@ -198,7 +198,7 @@ class Glance(NamedTuple):
     accepted: dict[Slot, tuple[Ballot, bytes]]
     chosen: set[Slot]
     truly_chosen: frozenset[Slot] = frozenset()
-    """Whatever the node knows."""
+    """The slots that a majority has accepted in one ballot, whether or not this node knows it."""
 
 
 def glance(replica: Replica, first_slot: Slot, checker: Checker | None = None) -> Glance:

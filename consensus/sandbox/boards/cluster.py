@@ -155,7 +155,10 @@ class SteppedCluster(ManualCluster):
         """By slot: each value that some node has considered chosen, and the node that did so first."""
         self.answered = False
         self.copies: dict[str, int] = {}
-        """By name: how many copies of a message wait on its link. One with none can still be delivered."""
+        """How many copies of each message, by name, are waiting on its link.
+
+        A message with no copy left can still be delivered again.
+        """
         self.overwriting: Sent | None = None
         """The Accept that was held back because it would replace a chosen value."""
         self._name_by_key: dict[tuple[NodeId, NodeId, object], str] = {}

@@ -231,11 +231,14 @@ RULES: Final[dict[str, Rule]] = {
     ),
 }
 MOVE_RULES: Final = ("frozen", "flip-is-awaited", "outcomes-move")
-"""Those of migration."""
+"""The names of the safety rules that concern migration."""
 BOARD_RULES: Final = {
     name: rule for name, rule in RULES.items() if not rule.is_about_reads and name not in MOVE_RULES
 }
-"""Those that a stepped cluster can break too. Only the sandbox reads and moves accounts."""
+"""The rules that can be switched off on a board too.
+
+Unlike the sandbox, a board has no reads or migrations.
+"""
 
 _N2_WINS: Final = "stand 2,deliver 2-3 Prepare,deliver 3-2 Promise"
 SOLUTIONS: Final = {

@@ -35,7 +35,7 @@ class Board(msgspec.Struct):
 
     scene: dict[str, Any] = {}
     offers: dict[str, list[tuple[str, str]]] = {}
-    """The label and the move of each offer, by the kind and id of the thing that it is about."""
+    """The moves on offer, as (label, move) pairs, by the kind and id of the object that they act on."""
     caption: str = ""
 
 

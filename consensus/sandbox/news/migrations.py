@@ -16,7 +16,10 @@ _AGAINST_THE_RULE: Final = {
     ("frozen", "frozen"): "ignores_freeze",
     ("flip-is-awaited", "active"): "serves_early",
 }
-"""By the rule that is off, and the state that a batch reaches."""
+"""The kind of caption fact for a migration that breaks a safety rule.
+
+The key is the rule that is switched off, and the state that the batch reaches.
+"""
 
 
 def results(bank: Bank, cluster: ClusterId, batches: Mapping[str, str]) -> Iterator[Fact]:

@@ -16,7 +16,7 @@ from consensus.sandbox.one_value.world import World
 
 _NOTHING = Vote(BALLOT_NONE, "")
 type _Reports = dict[NodeId, set[Vote]]
-"""What each node can come to report."""
+"""For each node, the accepted values that it might report in a promise."""
 
 
 def may_be_chosen(world: World, values: Iterable[str]) -> list[str]:

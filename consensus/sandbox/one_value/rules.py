@@ -33,7 +33,10 @@ RULES: Final = {
     "decide-chosen": Rule("Only what is chosen is decided", "A node decides as soon as it accepts."),
 }
 _AS_IN_THE_BANK: Final = ("promise", "earlier-values", "highest-ballot")
-"""These are switched off by the patches of the bank's puzzles. ``World`` looks after the others."""
+"""The rules that are switched off by patching the replica, as in the bank's puzzles.
+
+``World`` switches off the other rules itself.
+"""
 
 
 def rules_in(text: str) -> frozenset[str]:

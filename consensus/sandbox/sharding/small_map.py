@@ -12,13 +12,20 @@ ACCOUNTS: Final = range(1, 13)
 NAMES: Final = [str(account) for account in ACCOUNTS]
 CLUSTERS_MIN, CLUSTERS_MAX = 3, 4
 SEED: Final = 2_221_391
-"""Twelve hashes can fall anyhow. With this seed, as many accounts move as theory expects of many."""
+"""The seed of the hashes.
+
+Twelve accounts are too few to behave like the average. This seed was picked so that the share of accounts
+that move is what theory predicts for a large bank.
+"""
 RING_POINTS: Final = 2
-"""For each cluster."""
+"""The number of points that each cluster has on the ring of consistent hashing."""
 ROUNDS: Final = 30
 """The planner sees each transfer so often, since it moves nothing for a gain that may be chance."""
 MIGRATIONS: Final = ("add", "remove", "move", "learn", "split")
-"""The moves whose cost is counted. Another placement shows where the accounts would have been all along."""
+"""The visitor's moves that count as migrating accounts.
+
+Choosing another placement does not count: it shows where the accounts would have been all along.
+"""
 VERBS: Final = ("place", "traffic", "ask", "late", *MIGRATIONS)
 RULES: Final = ("ranges", "hash", "ring")
 """The placements that decide where each account is. Under the others, the visitor does."""
@@ -64,11 +71,11 @@ class SmallMap:
         self.copy = self.owners
         """The owners that the client believes in."""
         self.hints: Hints | None = None
-        """Under the placement of that name."""
+        """The state of the placement "hints"; None under any other placement."""
         self.lookup: Lookup | None = None
         self.late: LateHint | None = None
         self.verb = ""
-        """Of the last move."""
+        """The first word of the visitor's last move."""
         self._forwards: dict[tuple[int, int], int] = {}
         """By account and former owner, the cluster to which it went from there."""
 

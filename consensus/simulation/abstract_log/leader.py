@@ -45,7 +45,10 @@ from consensus.simulation.abstract_log.scopes import SESSION, Retirement
 
 CONNECTION: Final = 1
 CLOCK_START_US: Final = 10**15
-"""Any number from here on is a time. States that differ only in times count as equal."""
+"""The clock starts here, so any number at least this large in a state is a time.
+
+States that differ only in their times count as equal.
+"""
 WAIT_US: Final = 10_000_000
 """The clock stands still, but for this jump before a Wake. It outlasts every timeout."""
 IGNORED_FIELDS: Final = frozenset(
@@ -180,7 +183,7 @@ class AbstractLeader(Replica):
         self._applied_by_hash: dict[bytes, Applied] = {}
         self._states: dict[Hashable, LeaderState] = {}
         self._applied: Applied | None = None
-        """None while the machine is a copy that has changed."""
+        """The shared snapshot that holds ``machine``; None while ``machine`` is a private, changed copy."""
         self._append(Proposal(0, [OpenSession(SESSION)]))
         admission.attach(CONNECTION, SESSION)
         self._propose_queued()

@@ -19,7 +19,10 @@ ACCOUNTS: Final = 10
 """In each cluster: cluster 1 begins with the accounts 1 to 10, cluster 2 with 11 to 20, and so on."""
 BALANCE: Final = 1_000
 BID: Final = 10**9
-"""A resolve with a payer from here on is the test-and-set of a resumed ``transfer_many``."""
+"""A resolve whose payer is at least this number is a *bid*.
+
+A bid is the test-and-set by which a resumed ``transfer_many`` claims the sole right to continue.
+"""
 
 Request = Submit | SubmitPackedBulk | ResolveRequest
 
@@ -154,7 +157,7 @@ _PAYOUTS = _submit(pay(0, 1, 11, 21), pay(1, 1, 12, 21))
 _OVERDRAFT = _submit(
     Item(0, (1, -1, 11, -600, 2, 601), began_us=1), Item(1, (1, -10, 11, -700, 2, 710), began_us=2)
 )
-"""Account 11 can pay either, but not both."""
+"""Two transactions that both debit account 11, which has enough money for either but not for both."""
 _RESOLVE = ResolveRequest(SESSION, numbers=[0], payers=(1,))
 _RESOLVE_BULK = ResolveRequest(SESSION, numbers=[0], payers=(0,), only_here=(0,))
 _RESUMES = tuple(ResolveRequest(SESSION, numbers=[1], payers=(BID + each,)) for each in range(2))

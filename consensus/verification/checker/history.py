@@ -28,7 +28,10 @@ FOREVER_NS: Final = 2**62
 _DELTA_MAX: Final = 2**62
 _COUNT_MAX: Final = 4_096
 _AHEAD_MAX: Final = 1
-"""A request may name the id that the next opening would give."""
+"""How far beyond the last existing account a request's id may be.
+
+A client may try the next id to be opened.
+"""
 _DESCRIBED_ACCOUNTS_MAX: Final = 8
 
 

@@ -17,7 +17,7 @@ OPENING_INTERVAL_S: Final = 0.2
 USE_INTERVAL_S: Final = 0.02
 MOVE_INTERVAL_S: Final = 1.0
 NEWEST: Final = 6
-"""So many of the last ids are used, and the next one, which may not exist yet."""
+"""The workload uses this many of the newest account ids, and also the next id, which may not exist yet."""
 
 
 class Newcomers:

@@ -59,7 +59,7 @@ AUDIT_INTERVAL_S: Final = 5.0
 """Interval between audits, which sum all balances."""
 BACKUP_INTERVAL_S: Final = 1.0
 BACKUPS_KEPT: Final = 8
-"""The oldest of them is restored."""
+"""The number of recent backups that are kept. The oldest of them is the one that is restored."""
 BOOKED_ACCOUNTS: Final = 4
 """With the fault ``restore``, this many accounts of each cluster are taken from the load clients."""
 AMOUNT_MAX: Final = 300
@@ -68,7 +68,10 @@ BULK_INTERVAL_S: Final = 0.05
 MOVE_INTERVAL_S: Final = 0.5
 LARGE_MOVE_INTERVAL_S: Final = 3.0
 LOADED_ACCOUNTS: Final = 120
-"""The load clients keep to this many accounts of each cluster, so that they meet. The others only move."""
+"""The load uses only this many accounts of each cluster, so that its transactions conflict.
+
+The other accounts are only migrated.
+"""
 SETTLE_S: Final = 30.0
 """Timeout for the bank to become ready, and for the final read of one account."""
 READ_ATTEMPTS_MAX: Final = 10

@@ -54,9 +54,9 @@ class Log:
 
     def __init__(self) -> None:
         self.sends: dict[int, Operation | None] = {}
-        """By message. None until the request has an outcome."""
+        """The ``send`` operation of each message; None until that request has an outcome."""
         self.pairs: set[tuple[int, int]] = set()
-        """Each offset with each message that was shown there."""
+        """Every (offset, message) pair that a node has reported for this log."""
         self.by_offset: dict[int, Entry] = {}
         self.by_message: dict[int, Entry] = {}
         self.polled: dict[int, Operation] = {}
@@ -67,7 +67,10 @@ class Log:
         self.committed = -1
         """The highest offset that a client has asked to commit."""
         self.listings: list[tuple[Operation, int]] = []
-        """Each answer that put the committed offset beyond ``committed``, with that value at the time."""
+        """The answers that reported a higher committed offset than any client had asked to commit.
+
+        Each comes with the value that ``committed`` had at the time.
+        """
 
 
 class Kafka(Workload):

@@ -20,7 +20,7 @@ class Register:
 
     def __init__(self) -> None:
         self.writers: dict[int, Operation] = {}
-        """By value."""
+        """For each value of the register, the transaction that wrote it."""
         self.last_values: dict[Operation, int] = {}
         """The value that each writer wrote last. Its earlier values are intermediate."""
         self.first_reads: defaultdict[int | None, list[Operation]] = defaultdict(list)
