@@ -52,8 +52,7 @@ SCOPE_GROUPS = {
     ),
 }
 type LinkToMoves = Callable[[dict[str, str], list[str], str], str]
-"""Returns the URL of a board on which the given moves have been made, and which offers the given next move.
-"""
+"""Returns the URL of a board on which the given moves are made, and which offers the given next move."""
 type LinkToRun = Callable[[FailedRun], str]
 """Stores a failed run, and returns the URL that shows it one step before the violation. May raise OSError."""
 

@@ -122,8 +122,7 @@ class _FolderClient(BankClient):
         self._folder = folder
         self._is_local = (folder / bank_folder.PID_FILE).exists()
         self._topology_in_folder = (0, topology)
-        """The modification time of the folder's topology file, in nanoseconds, and the topology read from it.
-        """
+        """The modification time of the folder's topology file, and the topology that was read from it."""
 
     def _is_stopped(self) -> bool:
         return bank_folder.is_stopped(self._folder) or (self._is_local and not self._folder.exists())

@@ -16,8 +16,7 @@ from typing import IO, Final
 from consensus.files import NoTextError
 
 SMALL_BYTES: Final = 1 << 20
-"""A workbook with at most this much XML is read in this process, since starting another would take as long.
-"""
+"""A workbook with at most this much XML is read in this process, since starting another takes as long."""
 
 
 def is_due(workbook: IO[bytes]) -> bool:

@@ -39,8 +39,7 @@ class Cluster(msgspec.Struct, frozen=True, dict=True, omit_defaults=True):
     retired_into: ClusterId = 0
     """Its heir, if it is retired."""
     retired_in: int = 0
-    """The incarnation in which the cluster was retired; 0 if the bank knows that only from its topology file.
-    """
+    """The incarnation in which the cluster was retired; 0 if that is known only from the topology file."""
     enrolled_by: str = ""
     """The id of the seal with which it was added to the running bank."""
 

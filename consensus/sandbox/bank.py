@@ -64,8 +64,7 @@ SENT_EARLY: Final[dict[str, type[Message]]] = {
     "accepted-on-disk": Accepted,
     "decision-on-disk": TxDecision,
 }
-"""For each rule that can be switched off, the message that is then sent before its disk write has finished.
-"""
+"""For each rule that can be switched off, the message that is then sent before its disk write finishes."""
 
 
 class Bank(ManualCluster):
@@ -114,8 +113,7 @@ class Bank(ManualCluster):
         self.ahead: dict[ClusterId, BankState] = {}
         """The state of the replica that has applied the most, even if its process has died since."""
         self.on_disk: dict[NodeId, dict[Slot, Mark]] = {}
-        """For each node that is down or whose disk is stalled, how each slot of the log on its disk is drawn.
-        """
+        """For each node that is down or has a stalled disk, how each slot of its stored log is drawn."""
         self.replaced: dict[tuple[NodeId, Slot], bytes] = {}
         """Values that a node had accepted, and has given up for another."""
         self.named: list[AccountId] = []

@@ -15,8 +15,7 @@ An attempt is written with one move for each beat after the first.
 _OTHER_START: Final = "The moves do not begin with the start of the exercise."
 _DELIVERIES: Final = ("deliver", "accept", "learn")
 _IMPLIED: Final = {"lost": "drop", "crash": "restart"}
-"""A move that ends in one of these words also does a second kind of move, which the exercise must allow too.
-"""
+"""A move that ends in one of these words also makes a second kind of move, which must be allowed too."""
 
 
 def is_allowed(move: str, allowed: Sequence[str], is_one_value: bool) -> bool:

@@ -21,8 +21,7 @@ FIRST_BULK_SEED: Final = 32
 The runs of the other seeds must not change, since stored regressions rely on them.
 """
 FIRST_STORMY_SEED: Final = 1_001
-"""From this seed on, the odd seeds inject storms (bursts of faults) in place of a fixed schedule of faults.
-"""
+"""From this seed on, the odd seeds inject storms (bursts of faults) instead of following a schedule."""
 FIRST_ZERO_SEED: Final = 1_501
 """From this seed on, one run in five has sessions of zero transfers."""
 FIRST_OPENING_SEED: Final = 1_601

@@ -40,8 +40,7 @@ class Sorting:
         self.diverted = 0
         """How many new accounts were put into another cluster, because the one chosen for them was full."""
         self.overloads = 0
-        """How many of another partitioner's plans exceeded the load limit on the traffic they were made for.
-        """
+        """How many of another partitioner's plans broke the load limit on the traffic they were made for."""
         self._names, self._samples, self._options = rows.names, rows.samples(), options
         self._spare = np.array(spare)
         self._range_ends = self._spare.cumsum()

@@ -55,8 +55,7 @@ class WoundWait(Scheduler):
         self._lines.clear()
         self._notices.clear()
         self._due_us = 0
-        """When to resend the messages about lock conflicts, and to stop waiting for clusters that are silent.
-        """
+        """When to resend the messages about lock conflicts, and to stop waiting for silent clusters."""
         self._must_repeat = False
         self._have_lines_changed = False
 

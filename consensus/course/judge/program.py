@@ -34,8 +34,7 @@ LINE_MAX: Final = 8 << 20
 """Maximum bytes per answer; ``print_db`` of 9,000 accounts on nine nodes takes about 1 MB."""
 STRAY_LINES_MAX: Final = 1_000
 STRAY_BYTES_MAX: Final = 16 << 20
-"""The program is stopped once it has printed this many bytes, or ``STRAY_LINES_MAX`` lines, besides answers.
-"""
+"""The program is stopped once it prints this many bytes, or ``STRAY_LINES_MAX`` lines, besides answers."""
 STDERR_TAIL_BYTES: Final = 64 << 10
 EXCERPT_BYTES: Final = 80
 _RECENT_IDS_MAX: Final = 1_000
