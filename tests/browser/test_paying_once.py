@@ -185,7 +185,7 @@ def test_the_page_of_a_route_that_pays_keeps_its_key_until_an_answer(visit: Visi
     key = page.get_by_label("Idempotency-Key").input_value()
     expect(page.locator("[data-curl]")).to_contain_text(f"Idempotency-Key: {key}")
     lose_next_answer(page, "/api/transactions/")
-    for status, payments in (("None came", 1), ("committed", 1), ("committed", 2)):
+    for status, payments in (("No answer", 1), ("committed", 1), ("committed", 2)):
         page.get_by_role("button", name="Send it to this bank").click()
         page.wait_for_timeout(PAUSE_MS)
         expect(page.locator("#answer .tag")).to_contain_text(status)

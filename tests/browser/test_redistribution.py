@@ -463,7 +463,7 @@ def test_learn_and_move_plays_on_the_map(visitor: Visitor) -> None:
 def _turn_automatic_trigger_on_and_off(page: Page) -> None:
     page.goto("/redistributions/")
     page.locator("summary", has_text="Redistribute automatically").click()
-    rearm_label = "After plans that would not pay"
+    rearm_label = "After plans that save too little"
     thresholds = {
         "Plan when over": "97",
         rearm_label: "96",

@@ -31,7 +31,7 @@ def test_the_added_cluster_is_dropped_and_open_pages_come_back(browser, tmp_path
         expect(start_over).to_be_hidden()
         page.get_by_role("checkbox", name="cluster 3").check()
         expect(page.get_by_role("button", name="Reset everything")).to_be_hidden()
-        expect(page.locator("#dropping")).to_contain_text("positions of exports end")
+        expect(page.locator("#dropping")).to_contain_text("History exports cannot continue")
         assert serious_violations(page, axe) == []
         experiment = claim(tmp_path / "bank", {"what": "benchmark", "title": "Run 7", "path": ""})
         start_over.click()

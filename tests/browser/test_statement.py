@@ -49,7 +49,7 @@ def test_a_statement_is_paged_narrowed_and_downloaded(browser, tmp_path):
         page.get_by_label("Last day").fill(later)
         page.get_by_role("button", name="Show this period").click()
         expect(statement).to_contain_text("None in this period")
-        page.get_by_role("link", name="Transfers sent singly").click()
+        page.get_by_role("link", name="Single transfers").click()
         expect(page).to_have_url(re.compile(r"/transactions/\?account=1$"))
         assert visitor.page_problems == []
 

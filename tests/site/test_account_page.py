@@ -71,7 +71,7 @@ async def test_page_shows_balance_per_node_and_the_transactions(
     # All three nodes show balance 11.
     assert [text.split()[1] for text in replica_texts(page).values()] == ["11"] * 3
     assert re.findall(r'href="/transactions/([^/"]+)/"', page) == [second_tx, first_tx]
-    assert 'href="/transactions/?account=1">Transfers sent singly' in page, "those of files are not listed"
+    assert 'href="/transactions/?account=1">Single transfers' in page, "those of files are not listed"
     assert overdraft_tx in (await site.get("/transactions/?account=1")).text
     assert 'href="/accounts/5/"' in page and 'href="/accounts/2/"' in page
     assert "between 7 and 11" in page, "10 at first, then 7, then 11"

@@ -84,7 +84,7 @@ async def test_histories_that_give_way_are_shown_in_one_warning(site: Site, work
     await until(lambda: ["nodes 2, 3" in text for text in disks.history_warnings()] == [True])
     await _wait_until_ready(site, workers)
     page, metrics = (await site.get("/")).text, (await site.get("/api/metrics/")).text
-    assert "KB, giving way" in page and "is nearly full" in page
+    assert "KB, disk nearly full" in page and "is nearly full" in page
     assert 'bank_node_history_gives_way{cluster="1",node="2"} 1' in metrics
 
 

@@ -60,7 +60,7 @@ async def test_balances_that_a_gap_hides_are_shown_with_their_own_times(site, ba
         site, bank, Statement(1, [], [gap], 6, 8, False, None, None, False, day(1), False, day(20))
     )
     assert words_in(page, "tbody") == (
-        "Balance on 2026-05-20 12:00:00 ; that at the period's end is not known 8 "
+        "Balance on 2026-05-20 12:00:00 ; the period's closing balance is unknown 8 "
         "4–5 after 2026-05-01 12:00:00 before 2026-05-20 12:00:00 Gap. Gone. +2 8"
     )
     assert words_in(page, "tfoot") == "Balance on 2026-05-01 12:00:00 6"

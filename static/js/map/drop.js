@@ -23,7 +23,7 @@ export function startDrop(root) {
   root.addEventListener("dragover", (event) => {
     if (!event.dataTransfer.types.includes("Files")) return;
     event.preventDefault();
-    cover("Drop a file of transfers, and watch it sort itself on a bank of its own.");
+    cover("Drop a file of transfers, and watch a private bank group its accounts.");
   });
   root.addEventListener("dragleave", ({ relatedTarget }) => root.contains(relatedTarget) || cover(""));
   root.addEventListener("drop", (event) => {

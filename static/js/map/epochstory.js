@@ -61,7 +61,7 @@ function verdictOf({ share, imbalance, other }) {
 
 function runCaption({ epoch, newcomers, moves }, { share, other }, hasOpenedBeside) {
   if (epoch === 1) {
-    const opening = hasOpenedBeside ? "A new account joins its first partner's cluster" : `They open ${plural(newcomers, "account")}`;
+    const opening = hasOpenedBeside ? "A new account joins its first partner's cluster" : `The bank opens ${plural(newcomers, "account")}`;
     return `Epoch 1: no moves yet, and ${percent(share)} of the transfers cross. ${opening}.`;
   }
   const moved = `Epoch ${epoch}: ${plural(moves, "account")} moved, and ${percent(share)} of the transfers cross clusters`;
@@ -120,7 +120,7 @@ export function workOf(frames, kind, epoch) {
 /** The small print beside the phases. */
 export function factsOf({ epochs, cast }, { epoch }) {
   const sampled = cast.dots.length < cast.accounts && `${count(cast.dots.length)} accounts are drawn`;
-  return [!epochs[epoch - 1].throughput_tps && "counted, not run", sampled].filter(Boolean).join(" · ");
+  return [!epochs[epoch - 1].throughput_tps && "dry run, no bank", sampled].filter(Boolean).join(" · ");
 }
 
 /** What the page says until the first epoch has run. */

@@ -122,16 +122,16 @@ function planCaption({ picture, run }, tense) {
   if (isSteered(run)) {
     const from = `${run.purpose === "drain" ? "leave" : "move to"} cluster ${run.cluster}`;
     // Without traffic of its own, it is drawn with groups that it was not planned for.
-    const how = { move: "", drain: picture.transactions ? ", each for the cluster of its partners" : "", fill: picture.group_count ? ", in whole groups" : "" }[run.purpose];
+    const how = { move: "", drain: picture.transactions ? ", each to join its partners" : "", fill: picture.group_count ? ", in whole groups" : "" }[run.purpose];
     return `${willMove} ${from}${sawNothing(run) ? "" : how}.${run.purpose === "fill" ? tense(" No other account moves.", "") : ""}`;
   }
-  const yours = run.remarks?.length ? `Your partition ${tense("is not balanced, so it is", "was not balanced, so it was")} no win.` : "Under your partition,";
+  const yours = run.remarks?.length ? `Your partition ${tense("is unbalanced, so its share across misleads", "was unbalanced, so its share across misled")}.` : "Under your partition,";
   if (run.method === "uploaded") return `${yours} ${waiting}`;
   if (run.status === "planned" && !run.continues && wouldSlow(run)) {
     return `This plan ${isForBalance(run) ? "evens out the load, but " : ""}is expected to slow the bank. Move ${accounts(total)} anyway?`;
   }
   if (isForBalance(run)) return `This plan only ${tense("evens", "evened")} out the load. ${waiting}`;
-  const does = [`${tense("gives", "gave")} each group one home`, `${tense("brings", "brought")} the groups together`, `${tense("is", "was")} made`];
+  const does = [`${tense("gives", "gave")} each group one cluster`, `${tense("brings", "brought")} the groups together`, `${tense("is", "was")} made`];
   return `The plan ${byWholeness(picture, picture.targets, does)}. ${waiting}`;
 }
 
@@ -174,7 +174,7 @@ function resultCaption({ picture, run, batches, drained = [], since }, tense) {
   if (run.purpose === "drain") return `Cluster ${run.cluster} ${drained.includes(run.cluster) && !since ? "is drained" : `handed over ${accounts(moved)}`}${change}`;
   if (isSteered(run)) return `${accounts(moved)} moved to cluster ${run.cluster}${change}${run.purpose === "move" && !since ? ` Automatic mode may move ${moved === 1 ? "it" : "them"} again.` : ""}`;
   if (isForBalance(run)) return `${accounts(moved)} moved to even out the load${change}`;
-  const outcomes = [tense("Each group now lives in one cluster", "Each group got one home"), tense("The groups have come together", "The groups came together"), `${accounts(moved)} moved`];
+  const outcomes = [tense("Each group now lives in one cluster", "Each group got one cluster"), tense("The groups have come together", "The groups came together"), `${accounts(moved)} moved`];
   return byWholeness(picture, ownersAfter(picture, flippedBy(batches)), outcomes) + change;
 }
 
@@ -235,7 +235,7 @@ export function factsOf(content, state, moved) {
     traffic: () => (run?.observing
       ? `${count(run.observing.transactions)} of about ${count(run.observing.needed)} transfers seen`
       : !run && now && presentFacts(content)),
-    groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `with whole groups, at most ${percent(100 - picture.inside_pct)} would cross`),
+    groups: () => (run?.step === "searching" ? "searching for a plan…" : picture.group_count > 0 && picture.inside_pct !== null && `if no group is split, at most ${percent(100 - picture.inside_pct)} would cross`),
     plan: () => planFacts({ ...run, predicted: run.predicted ?? {} }),
     move: () => `${count(moved)} of ${count(run.progress.total)} moved`,
     result: () => run.started && `${count(run.progress.moved)} moved`,

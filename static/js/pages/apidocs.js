@@ -110,7 +110,7 @@ async function send(form) {
     say(`${response.status} ${response.statusText}${outcome ? `: ${outcome}` : ""}`, response.ok ? (outcome && outcome !== "committed" ? "tag-warn" : "tag-good") : "tag-bad");
     for (const part of [link, details]) show(part, true);
   } catch (error) {
-    say("None came", "tag-bad");
+    say("No answer", "tag-bad");
     text(body, `${error.message}. The request may have been carried out.`);
   }
   show(body, true);

@@ -81,7 +81,7 @@ function showFound(found) {
     show(part, Boolean(find("li:not([hidden])", part)));
     if (part.matches(".learn-puzzles")) show(part.previousElementSibling, !part.hidden);
   }
-  const result = shown.length > 0 ? `${shown.length} found` : "Nothing fits. Try other words.";
+  const result = shown.length > 0 ? `${shown.length} found` : "Nothing matches. Try other words.";
   text(find("[data-found]"), found ? result : "");
 }
 

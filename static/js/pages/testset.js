@@ -192,7 +192,7 @@ function endBeat(trace, set, section) {
   const last = findAll("[data-command]", section).map(({ dataset }) => parseJson(dataset.command)).findLast(({ tx }) => tx);
   const isWhole = !trace.isTruncated && !find("[data-left-out]", section);
   const after = last && isWhole ? commandBeats(trace, set, last).at(-1).scene : undefined;
-  const note = trace.isTruncated ? "Only the start of this long set is read." : "";
+  const note = trace.isTruncated ? "Only the start of this long set is shown." : "";
   return stillBeat(trace, `${nameOf(section)} ${find("[data-tally]", section).textContent}. A click on a command plays it.`, { note, after });
 }
 

@@ -11,7 +11,7 @@ import { layOut, partWords, slowestOf, titleOf } from "../charts/batchlanes.js";
 import { clipAddress } from "../stage/address.js";
 import { toast } from "../shell/toasts.js";
 
-const ROLES = { first: "an early one", slowest: "the slowest", rolled_back: "a rollback", fault: "one in a fault" };
+const ROLES = { first: "an early one", slowest: "the slowest", rolled_back: "a rollback", fault: "one during a fault" };
 const PERIODS = new Intl.ListFormat("en-GB");
 const rounded = (ms) => (ms < 9.95 ? ms.toFixed(1) : count(ms));
 

@@ -14,7 +14,7 @@ const DETAILED = new Set(["messages", "log", "events"]);
 /** What is said while the bank has nothing to report. */
 export const CAPTIONS = {
   messages: "The last messages within one cluster, not to scale. Send a transfer to see yours.",
-  log: "Each row is one node's log. Pale slots are upkeep. Click a slot to play it.",
+  log: "Each row is one node's log. Pale slots move no money. Click a slot to play it.",
   events: "What has happened, newest first. Send a transfer, or play an event in slow motion.",
   figures: "How fast the bank is, and how far each node has come.",
 };

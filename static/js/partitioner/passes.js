@@ -74,7 +74,7 @@ function* beatsOfPass(base, pass, explains) {
   }
   const end = sceneAfter(base, pass, last);
   const best = pass.positions[pass.kept].cut;
-  const why = last < end.sides.length ? "Those that have not moved do not fit" : "No move is left";
+  const why = last < end.sides.length ? "No unmoved account fits in the other cluster" : "No move is left";
   yield { kind: "stuck", caption: `${why}. The cut was lowest, at ${best}, after ${moves(pass.kept)}.`, scene: end };
   const caption = pass.kept < last ? `The pass keeps the ${moves(pass.kept)} up to the lowest cut, and undoes the other ${last - pass.kept}.` : "So FM keeps all moves.";
   yield { kind: "rewind", caption, scene: woundBack(base, pass) };
@@ -119,7 +119,7 @@ function* beatsOfLevels(lesson) {
     const useful = passes.filter(({ kept }) => kept > 0);
     const caption = isCoarsest
       ? `A graph this small is quickly divided. The best of a few tries has a cut of ${cut}.`
-      : `It unfolds to ${base.members.length} ${depth ? "groups" : "accounts"}, and FM refines it${useful.length ? "" : `: no pass gets below ${cut}`}.`;
+      : `The graph unfolds to ${base.members.length} ${depth ? "groups" : "accounts"}, and FM refines it${useful.length ? "" : `: no pass gets below ${cut}`}.`;
     const scene = useful.length || isCoarsest ? { ...base, sides, cut } : woundBack(base, passes[0]);
     yield { phase, kind: isCoarsest ? "divide" : "unfold", caption, scene };
     for (const pass of useful) for (const beat of beatsOfPass(base, pass, false)) yield { ...beat, phase };

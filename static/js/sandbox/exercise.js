@@ -168,7 +168,7 @@ export class ExerciseBanner {
       return ["solved", "Solved with the hints’ moves. Start again to solve it yourself."];
     if (this.isSolved) return ["solved", homework ? "Solved. Copy your answer, and hand that link in." : "Solved."];
     if (obstacle) return ["lost", `Out of reach: ${obstacle}. Go back.`];
-    if (this.reached === undefined) return ["", "This is part of the given start."];
+    if (this.reached === undefined) return ["", "This beat is part of the exercise’s setup."];
     if (this.advice) return ["hint", this.advice];
     return ["", allowed.length > 0 ? "The menus offer only the allowed moves." : ""];
   }
@@ -210,7 +210,7 @@ export class ExerciseBanner {
     const [kept, move] = hint;
     noteHelp(exercise.name);
     sandbox.show(branches.current, kept);
-    if (kept < path.length) text(player.parts.note, "The hint goes back to here");
+    if (kept < path.length) text(player.parts.note, "The hint starts at this earlier beat");
     sandbox.point(move);
     this.offerLead(move === PASS ? "Let a beat pass" : "Make that move", () => {
       // A quick second click must not make the same move again.

@@ -189,7 +189,7 @@ export class SandboxPage {
       return [
         "A re-enactment",
         link.reenacts === "batch"
-          ? "Its balances are stand-ins. The real bank is not touched."
+          ? "The balances are made up. The real bank is not touched."
           : "The real bank is not touched.",
       ];
     return ["", ""];
@@ -251,7 +251,7 @@ export class SandboxPage {
     text(parts.crash, `Crash n${this.#crashable} now`);
     text(find("[data-live=note]"), noteOn(beat, sandbox.setup));
     show(parts.others, Boolean(beat.offers?.others));
-    if (beat.end === "kept") text(player.parts.note, "Here the rule stops it");
+    if (beat.end === "kept") text(player.parts.note, "Here the rule steps in");
     this.#offerLead(...this.#leadOn(beat, isOver));
     if (parts.moves) parts.moves.value = sandbox.path;
     this.#writeLink();

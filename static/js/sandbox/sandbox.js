@@ -160,7 +160,7 @@ export class Sandbox extends EventTarget {
     const offers = this.own?.menuOf(beat.scene, kind, id) ?? offersOn(beat, kind, id, Boolean(setup.rule));
     const allowed = allowedOffers(offers, setup);
     if (allowed.length > 0) this.menu.open(allowed, element);
-    else if (offers.length > 0) this.onProblem("The exercise allows no move on this.");
+    else if (offers.length > 0) this.onProblem("The exercise allows no move on what you clicked.");
   }
 
   #offerTransfer(element) {
@@ -269,7 +269,7 @@ export class Sandbox extends EventTarget {
     } catch (error) {
       branch.asked = null;
       this.player.play(false);
-      this.onProblem(`What follows is not known: ${error.message}`);
+      this.onProblem(`The next beats could not be loaded: ${error.message}`);
       return;
     }
     if (branch !== this.branches.current) return;

@@ -35,7 +35,7 @@ export function beatsOf(state, trace, subject) {
   );
   if (story.note && beats.length > 0) beats.at(-1).note = story.note;
   const caughtUp = beats.find(({ kind }) => ["catchup", "snapshot", "caught up"].includes(kind));
-  if (caughtUp?.kind === "caught up") caughtUp.note ||= "The messages that it learned from were not recorded.";
+  if (caughtUp?.kind === "caught up") caughtUp.note ||= "The node's catch-up messages were not recorded.";
   return { beats, isOver: story.isOver, isWhole: story.isWhole, mayGoOn: story.mayGoOn };
 }
 
@@ -153,7 +153,7 @@ function noteOn({ heads, events }, run) {
   if (unsent) return `n${unsent.n}'s sending of a message to n${unsent.to} was not recorded, so it is not drawn.`;
   const waiting = heads.filter((event) => isHeldUp(event, events, run)).map(({ n }) => `n${n}`);
   return waiting.length > 0
-    ? `A slow link holds up what ${waiting.join(" and ")} answered. It is drawn when it leaves.`
+    ? `A slow link delays the answer of ${waiting.join(" and ")}, which is drawn when it leaves.`
     : "";
 }
 

@@ -98,7 +98,7 @@ function requestBeat({ ts, cmd, result, args = {} }, requests, previous) {
   const caption =
     {
       lost: `Wrong: ${asked} should be ${possible.main}, but the program answered ${came.main}.`,
-      wrong: `The program answered ${came.main}, not ${possible.main}. That may pass, so the judge asks again.`,
+      wrong: `The program answered ${came.main}, not ${possible.main}. That may be temporary, so the judge asks again.`,
       right: `${capitalized(asked)}: ${came.main}. A correct bank may say that.`,
     }[verdict] ?? `${capitalized(asked)}: ${came.main}.`;
   return {
@@ -135,7 +135,7 @@ function remarksOn(args, ts, requests, previous) {
   const isProbe = args.amount === 1 && previous?.place === place && previous.verdict === "wrong" && previous.amount > 1;
   return [
     place,
-    isProbe && "tried again with 1",
+    isProbe && "retried with amount 1",
     overlaps > 0 && `overlaps ${overlaps} other${overlaps > 1 ? "s" : ""}`,
   ]
     .filter(Boolean)

@@ -281,7 +281,7 @@ export function read({ state, events, clusterAt }, { read: id }) {
     request.level === "linearizable" &&
     !confirm &&
     state.clusters[cluster].nodes.length > 1
-      ? "The messages that confirmed it were not recorded."
+      ? "The messages that confirmed the leader were not recorded."
       : "";
   return { clusters: [cluster], accounts, own, request, note, from: request.ts, to, isOver: events.at(-1).ts >= to };
 }

@@ -165,7 +165,7 @@ function ringOf({ accounts, points, lookup }, room, isPhone) {
 const TITLES = {
   ranges: "The client looks up the range",
   hash: "The client computes a remainder",
-  ring: "The client goes on to the next point",
+  ring: "The client finds the ring’s next point",
   directory: "The client has a copy of the directory",
   hints: "No directory: the client has hints",
 };
