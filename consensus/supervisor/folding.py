@@ -116,7 +116,6 @@ def _without_accounts(old: States, topology: Topology) -> States:
     states = {id: BankState(topology.accounts) for id in topology.cluster_by_id}
     for state in states.values():
         state.origin = Origin(complete=True)
-        state.epoch = 1  # at 0, a sole cluster would believe that it has always owned every account
         state.level = max(LIST_LEVEL, *(each.level for each in old.values()))
         for each in old.values():
             state.learn_births(each.births)
@@ -131,6 +130,7 @@ def _without_accounts(old: States, topology: Topology) -> States:
 def _fold_into(states: States, contents: Contents, topology: Topology) -> None:
     old, owners = contents.states, _place_accounts(contents, topology, states)
     for own, state in states.items():
+        state.epoch = 1 if owners else 0  # 0 tells nodes and sites that no account has ever moved
         # Whoever has sent a bulk to a cluster will ask for it here, so that cluster's memory must come along.
         ids = (id for id in map(int, contents.metadata.clusters) if topology.heir_of(id) == own)
         sources = sorted({contents.metadata.heir_of(id) for id in ids})

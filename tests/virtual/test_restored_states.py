@@ -8,10 +8,12 @@ import pytest
 from consensus.client.bulks import decode_progress
 from consensus.protocol.messages.entries import EvictSessions, OpenSession
 from consensus.redistribution import retiring
+from consensus.redistribution.plans import Placement
 from consensus.supervisor import backup_file
 from consensus.supervisor.consistent_cut import CutError, take_cut
 from tests.virtual.bank import Setup, on_virtual_bank, until
 from tests.virtual.test_export import export, pay, payments_in
+from tests.virtual.test_heirs import add_cluster
 from tests.virtual.test_history_backups import named, new_machine, restore, save
 from tests.virtual.test_restores import lose_disk
 from tests.virtual.test_retiring import FEW_SESSIONS, SMALL, balances, retire
@@ -97,6 +99,21 @@ async def test_the_last_cluster_of_a_fold_denies_no_commit_that_another_has_forg
     async with bank.client() as client:
         await client.ready()
         assert [(await client.resolve(paid.id, cluster=id)).outcome for id in (1, 2)] == ["unknown"] * 2
+
+
+@on_virtual_bank(SINGLES)
+async def test_a_fold_that_moves_no_account_reports_no_move(bank):
+    """Otherwise a site would wait for ever for the map to show that move, and could resize no cluster."""
+    await named(bank)
+    await add_cluster(bank)
+    await save(bank)
+    await retire(bank, 4, 1)
+    await restore(bank)
+    async with bank.admin() as admin:
+        placement = Placement(await admin.follow())
+        for node in (1, 2, 3):
+            assert await placement.read(node, admin.ask_one)
+    assert [placement.move_count, *(bank.nodes[node].status()["epoch"] for node in (1, 2, 3))] == [0] * 4
 
 
 @on_virtual_bank(SMALL)
