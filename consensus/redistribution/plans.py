@@ -181,12 +181,13 @@ class Placement(ShardMap):
         while cursor is not None:
             page = await ask(node, "map", after=cursor, **since)
             if page is None:
-                marks.pop(node, None)  # it may now run an earlier release, which refuses ``since``
                 return False
             self.learn_births(births_in(page))
-            mark = mark if cursor else page.get("mark")
+            if cursor == 0:  # a later page's mark would cover changes to the rows that were already read
+                mark = page.get("mark")
             for account, owner, epoch in page["rows"]:
-                if not self.update(account, owner, epoch) and account > self.accounts:
+                self.update(account, owner, epoch)
+                if account > self.accounts:
                     mark = None  # the row is needed again once the birth is known
             cursor = page["next"]
         if mark:

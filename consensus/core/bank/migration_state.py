@@ -100,7 +100,10 @@ class MigrationState:
         self.touched: set[tuple[str, int | bytes]] = set()
         """(table, key) of the rows, other than forwards, that have changed since the last state hash."""
         self.hashed_forwards: dict[AccountId, Forward | None] = {}
-        """The changed forwards as they were at the last hash, which keeps no digest of each."""
+        """For each forward that has changed since the last state hash, its value at that time.
+
+        The hash keeps no digest for each forward, so it needs the old value to subtract it.
+        """
 
     # --- at the source -----------------------------------------------------------------
 
@@ -233,6 +236,7 @@ def migration_row_keys(moves: MigrationState) -> Iterator[tuple[str, int | bytes
 
 
 def migration_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
+    """A row of any migration table but "forwards", for which there is :func:`forward_row`."""
     values: tuple[int | bytes, ...] | None = None
     if isinstance(key, bytes):  # the table is "parts" or "incoming"
         if table == "parts":
@@ -247,11 +251,8 @@ def migration_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
             encoded_accounts = _encoder.encode(batch.accounts)
             encoded_part = part_key(batch.part)
             values = (encoded_part, batch.destination, batch.phase, batch.slot, batch.money, encoded_accounts)
-    elif table == "moves_below":
-        if key in moves.moves_below:
-            values = (moves.moves_below[key],)
-    else:
-        return forward_row(key, moves.forwards.get(key))
+    elif key in moves.moves_below:  # the table is "moves_below"
+        values = (moves.moves_below[key],)
     return Row(table, key, values)
 
 
