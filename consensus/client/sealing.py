@@ -293,8 +293,8 @@ class Sealing:
             if missing := [node for node in members if node not in answers]:
                 return f"every node must show that it has not begun anew, but {self._describe(missing)}"
             return "a node has begun anew, and the others follow once they are connected to it"
-        tickets = {node: {"ticket": answers[node].ticket} for node in members}
-        revoked = await self._send("revoke", self._ask_timeout_s, tickets)
+        arguments = {node: {"ticket": answers[node].ticket, "number": seal.number} for node in members}
+        revoked = await self._send("revoke", self._ask_timeout_s, arguments)
         missing = [node for node in members if node not in revoked]
         return self._describe(missing) if missing else ""
 

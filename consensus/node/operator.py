@@ -95,7 +95,7 @@ class Operated(Protocol):
     def relabel(self, label: Label) -> None: ...
     def set_seals(self, seals: tuple[Seal, ...]) -> None: ...
     def hear_of(self, incarnation: int, id: str) -> None: ...
-    def revoke_seals(self) -> None: ...
+    def revoke_seals(self, number: int) -> None: ...
     def is_sure_of_origin(self) -> bool: ...
 
 
@@ -105,6 +105,10 @@ class _Args(msgspec.Struct, forbid_unknown_fields=True):
 
 class _TicketArgs(_Args):
     ticket: str
+
+
+class _RevokeArgs(_TicketArgs):
+    number: Annotated[int, msgspec.Meta(ge=1, lt=2**53)]
 
 
 class _SealArgs(_TicketArgs):
@@ -309,7 +313,7 @@ class CommandHandler:
             "stop": (_Args, lambda args, wire: node.stop()),
             "formation": (_Args, self._formation),
             "seal": (_SealArgs, self._seal),
-            "revoke": (_TicketArgs, self._revoke),
+            "revoke": (_RevokeArgs, self._revoke),
             "unseal": (_UnsealArgs, self._unseal),
             "begin": (_BeginArgs, self._begin),
             "enrol": (_EnrolArgs, self._enrol),
@@ -504,14 +508,14 @@ class CommandHandler:
         if not ticket or ticket != self._node.ticket:
             raise CommandError("this node has restarted since it was asked, or another command interfered")
 
-    def _revoke(self, args: _TicketArgs, wire: Wire) -> None:
+    def _revoke(self, args: _RevokeArgs, wire: Wire) -> None:
         """Make sure that no message which is already in flight starts the incarnation of one of the seals.
 
         From now on, the node starts such an incarnation only after a new Welcome from a peer that is in it.
         """
         self._require_ticket(args.ticket)
         self._may_begin.clear()
-        self._node.revoke_seals()
+        self._node.revoke_seals(args.number)
 
     def _unseal(self, args: _UnsealArgs, wire: Wire) -> None:
         node = self._node

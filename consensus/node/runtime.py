@@ -452,12 +452,12 @@ class Node:
             if self.incarnation and (self.incarnation == welcome.incarnation or is_later):
                 self._store_list(welcome.clusters)
 
-    def revoke_seals(self) -> None:
+    def revoke_seals(self, number: int) -> None:
         """Make harmless the delayed messages of a peer that began a sealed incarnation, and lost its disk.
 
-        No later incarnation gets the seal's number, and new connections discard delayed Welcomes.
+        No later incarnation gets the seal's ``number``, and new connections discard delayed Welcomes.
         """
-        self.relabel(replace(self.label, revoked=max(self.label.revoked, self.standing.highest)))
+        self.relabel(replace(self.label, revoked=max(self.label.revoked, number)))
         self._peers.redial()
 
     @property

@@ -49,6 +49,7 @@ class Standing(msgspec.Struct, frozen=True, order=True):
     listed: tuple[Cluster, ...] = ()
     """The list of clusters that it has stored."""
     revoked: int = 0
+    """The highest number of a seal that it has revoked, whether or not it held that seal."""
 
     @property
     def highest(self) -> int:

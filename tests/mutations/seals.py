@@ -74,7 +74,7 @@ def a_welcome_tells_no_lives(patch):
 
 
 def a_revoke_spares_the_begin(patch):
-    patch.setattr(CommandHandler, "_revoke", lambda handler, args, wire: handler._node.revoke_seals())
+    patch.setattr(CommandHandler, "_revoke", lambda self, args, wire: self._node.revoke_seals(args.number))
 
 
 def a_revoke_spares_old_welcomes(patch):

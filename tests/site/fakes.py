@@ -475,7 +475,7 @@ class FakeSeals:
         self.seals[seal["id"]] = seal
         return {}
 
-    def revoke(self, ticket: str) -> dict[str, Any]:
+    def revoke(self, ticket: str, number: int) -> dict[str, Any]:
         return {}
 
     def unseal(self, id: str) -> dict[str, Any]:

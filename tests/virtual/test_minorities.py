@@ -261,6 +261,23 @@ async def test_a_late_proposal_of_a_withdrawn_reset_does_not_count_in_the_next_o
 
 
 @on_virtual_bank(THREE)
+async def test_a_node_that_has_missed_a_revoked_seal_also_keeps_its_number_from_use(bank):
+    """Node 1 begins and loses its disk. Only node 2 still has the seal, and it misses the next reset."""
+    await named(bank)
+    with losing("seal", [3]), losing("begin", [1, 2]) as begins, pytest.raises(UnconfirmedError):
+        await reset(bank)
+    part(bank, [1], [2, 3], 1)
+    async with bank.admin() as admin:
+        await admin.call(1, "begin", **begins[0][2])
+    bank.network.reset(1)
+    await lose_disk(bank, 1)
+    assert await unseal(bank) == [""]
+    await until(lambda: bank.nodes[1].standing.votes, every_s=0.1)
+    bank.kill(2)
+    assert await reset(bank) == 3
+
+
+@on_virtual_bank(THREE)
 async def test_the_leftover_seal_and_upload_of_a_node_that_was_down_do_not_pass_for_a_later_reset(bank):
     await save(bank)
     with losing("seal", [1, 2]), losing("unseal", [3]), pytest.raises(UnconfirmedRestoreError):
