@@ -216,7 +216,13 @@ class Position(Body):
     """A place in a cluster's log."""
 
     cluster: int
-    ballot: Annotated[Ballot, about("[round, node] under which the slot was first proposed.")]
+    ballot: Annotated[
+        Ballot,
+        about(
+            "[round, node] under which the slot was first proposed. "
+            "After a restore into another bank, it can be [0, cluster] instead."
+        ),
+    ]
     slot: int
     index: Annotated[int, about("Index among the transactions of the slot.")]
 
