@@ -39,8 +39,7 @@ VERIFY_S: Final = 5.0
 FLOWING_S: Final = 2.0
 """A drain or a fill is measured only if there was traffic this shortly before its end."""
 LEAD_IN_S: Final = 2.0
-"""The site's demonstration traffic runs this long before the first move, so that the usual latency is known.
-"""
+"""The site's demonstration traffic runs this long before the first move, to learn the usual latency."""
 LOOKBACK_S: Final = 10
 """The series of measurements starts this long before the first move."""
 OUTLIVED: Final = "the bank was reset or restored after this redistribution began"

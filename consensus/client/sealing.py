@@ -74,16 +74,19 @@ class Sealing:
     ) -> None:
         self.id = secrets.token_hex(8)
         self.nodes = list(topology.nodes)
-        """Those that have answered every round so far."""
+        """The nodes that have answered every round of requests so far."""
         self.when_sealed: Callable[[], Awaitable[None]] | None = None
         """A last check, while the bank stands still. If it raises OperatorError, the seal is withdrawn."""
         self.topology = self._file = topology
-        """With the bank's own list, once nodes have answered. The seal carries it."""
+        """The topology from the file, updated with the bank's own list of clusters once nodes have answered.
+
+        That list goes into the seal.
+        """
         self.adopted: ClusterList = ()
-        """Retired clusters that a restore adds to that list."""
+        """Retired clusters that a restore adds to the bank's list of clusters."""
         self._heard, self._asked = HeardList(topology), set(self.nodes)
         self._witnesses: set[NodeId] = set()
-        """The nodes of retired clusters that are asked too, since a seal names their cluster."""
+        """Nodes of retired clusters that are asked too, because some node has a seal that names them."""
         self._call, self._title, self._ask_timeout_s = call, title, ask_timeout_s
         self._lives = {node.id: node.life for node in topology.nodes.values() if node.life}
         self._reasons: dict[NodeId, str] = {}

@@ -301,7 +301,10 @@ class CommandHandler:
         self._restored_history = RestoredHistory()
         self._claim: _Claim | None = None
         self._may_begin: set[str] = set()
-        """The commands whose ``begin`` counts. A restart empties it, so it cannot undo a ``revoke``."""
+        """The ids of the seals for which this node obeys the command ``begin``.
+
+        The set is not stored, so that a restart cannot bring back a seal that was revoked.
+        """
         self._answering: set[asyncio.Task[None]] = set()
         self._commands: dict[str, tuple[type[msgspec.Struct], Callable[[Any, Wire], Any]]] = {
             "status": (_Args, lambda args, wire: node.status()),

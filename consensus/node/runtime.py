@@ -105,9 +105,13 @@ class Node:
         self.folder = folder
         self._secret = secret
         self.ticket = ""
-        """With it, the command that has asked last can seal this node. Any change of its standing ends it."""
+        """A token that a command, such as a reset, must present to seal this node.
+
+        Only the command that has asked last has it, and it is void once the state reported to that command
+        changes.
+        """
         self._is_halted = False
-        """Whether it is sealed, or simulates a failure."""
+        """Whether the node ignores messages, because it is sealed or simulates a failure."""
         self._node_counters: Counter[str] = Counter()
         """Counters of connections and frames. The replica has its own."""
         self._latencies = Latencies()
@@ -125,7 +129,7 @@ class Node:
         topology = self.topology = self._topology_by_list()
         other_nodes = self._nodes_to_dial()
         self._stored_changes: ClusterList = ()
-        """The changes of the list in the replica's state, when they were last stored."""
+        """The added and retired clusters in the replica's state, as last written to the node's folder."""
         self.membership = Membership(me, topology, self)
         self._places = {
             node.id: Place(node.id, node.life, node.host, node.port) for node in other_nodes if node.life

@@ -29,15 +29,18 @@ class Seal(msgspec.Struct, frozen=True, order=True):
     has_upload: bool = False
     """Whether the incarnation begins with the state that was uploaded under ``id``."""
     joins: bool = False
-    """Whether it forms an added cluster, which takes the number that the bank already has."""
+    """Whether the seal starts a newly added cluster, which joins the bank's present incarnation."""
     lives: tuple[tuple[NodeId, int], ...] = ()
     """The highest life of each replaced node that the command has heard of."""
     clusters: tuple[ClusterId, ...] = ()
-    """Those that the command must stop."""
+    """The clusters that the command must stop."""
     listed: tuple[Cluster, ...] = ()
     """The list of clusters with which the incarnation begins."""
     bank: str = ""
-    """The identity for the nodes of an added cluster, which may outnumber those that have it."""
+    """The bank's identity, for the nodes of an added cluster.
+
+    They cannot learn it from a majority of all nodes, because they may outnumber the nodes that have it.
+    """
 
 
 class Standing(msgspec.Struct, frozen=True, order=True):
@@ -47,7 +50,7 @@ class Standing(msgspec.Struct, frozen=True, order=True):
     votes: bool
     seals: tuple[Seal, ...] = ()
     listed: tuple[Cluster, ...] = ()
-    """The list of clusters that it has stored."""
+    """The bank's list of clusters, as this node has stored it."""
     revoked: int = 0
     """The highest number of a seal that it has revoked, whether or not it held that seal."""
 
@@ -98,7 +101,11 @@ def number_to_join(standings: Collection[Standing]) -> int | None:
 
 
 type Role = Literal["voter", "latecomer", "learner"]
-"""A latecomer votes too. But it has missed the seal, so it must copy a state, and has no head start."""
+"""How a node begins an incarnation.
+
+A latecomer votes, but it has missed the seal. So it must copy the state from another node. It also lacks the
+head start by which a new cluster's first leader skips the election.
+"""
 
 
 def role_in(own: Standing, number: int, id: str, is_from_own_voter: bool) -> Role | None:

@@ -38,7 +38,7 @@ EVENTS_MAX: Final = 5_000
 INTERPRETED_TRANSACTIONS_MAX: Final = 100
 """Up to this many transactions, plain Python finishes sooner than the compiled code would load."""
 QUICK_TRANSACTIONS_MAX: Final = 1_000_000
-"""Up to this many, the quick method finishes sooner than the partitioner would compile."""
+"""Up to this many transactions, the quick method finishes sooner than Numba could compile the partitioner."""
 _PLANNING: Final = "consensus.redistribution.partitioner.planning"
 _WARM_UP: Final = "consensus.redistribution.partitioner.warm_up"
 _BY_PERIODS: Final = "consensus.redistribution.period_plan"

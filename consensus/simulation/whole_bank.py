@@ -67,8 +67,7 @@ class WholeBank:
         self._evicted_by: dict[TxId, set[ClusterId]] = {}
         """Clusters that evicted a transaction's session while the client was still using that session."""
         self.forgotten_sessions: set[SessionId] = set()
-        """The sessions that a cluster has evicted, or has left out of a migration because its table was full.
-        """
+        """The sessions that a cluster has evicted, or has left out of a move because its table was full."""
         self.paid_by: dict[AccountId, list[TxId]] = {}
         """The transactions that each payer has committed within a cluster."""
         self._committed_by: dict[TxId, ClusterId] = {}
