@@ -28,9 +28,10 @@ SESSION = st.sampled_from((ALICE, ALICE, BOB, b"", b"x", bytes(17)))
 INTEGER_LIST = st.lists(ANY_INTEGER, max_size=6)
 SMALL_NUMBER = st.integers(0, 99)
 DELTA = st.integers(-120, 120) | st.integers(-120, 120) | ANY_INTEGER
+AMOUNT = DELTA.filter(lambda amount: amount <= 2**63)  # no message can hold the negative of a larger one
 LEGS = (
     INTEGER_LIST.map(tuple)
-    | st.tuples(st.integers(1, 11), st.integers(1, 10), DELTA).map(lambda transfer: pay(*transfer))
+    | st.tuples(st.integers(1, 11), st.integers(1, 10), AMOUNT).map(lambda transfer: pay(*transfer))
     | st.lists(st.tuples(st.integers(1, 11), DELTA), min_size=2, max_size=3).map(
         lambda pairs: tuple(sum(pairs, ()))  # flatten the (account, delta) pairs
     )
