@@ -259,7 +259,8 @@ class Growth:
             raise GrowthError(refusal)
         async with contextlib.AsyncExitStack() as held:
             held.enter_context(self._experiments_kept_out("new cluster", TITLE))
-            admin = await held.enter_async_context(AdminClient(self._bank.topology, self._bank.secret))
+            # The new nodes are not claimed, since they would then refuse the seal that forms them.
+            admin = await held.enter_async_context(AdminClient(self._formed(), self._bank.secret))
             try:
                 await held.enter_async_context(admin.exclusive(TITLE))
             except ClientError as error:
@@ -269,6 +270,11 @@ class Growth:
             )
             self._start(held.pop_all())
         return cluster
+
+    def _formed(self) -> Topology:
+        """The bank's topology without the clusters that are still being added."""
+        topology, unfinished = self._bank.topology, {each.id for each in self._added if not each.is_complete}
+        return topology.with_clusters(each for each in topology.listed if each.id not in unfinished)
 
     def _lack_of_memory(self, size: int) -> str:
         needed = size * capacity.NODE_BYTES
