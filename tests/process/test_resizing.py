@@ -2,6 +2,7 @@
 
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 
 import pytest
@@ -9,9 +10,9 @@ import pytest
 from consensus.client import ClientError, connect
 from consensus.client.rest import NoResponseError
 from consensus.client.site_clusters import Clusters
-from consensus.supervisor import served_bank
+from consensus.supervisor import experiment_lock, served_bank
 from consensus.supervisor.folder import DataFolder
-from tests.process.growing import HUB, checked_load, supervisor_status, wait_until_ready
+from tests.process.growing import checked_load, supervisor_status, wait_until_ready
 from tests.process.served import RunningBank, runbank, until
 from tests.process.test_growth import errors_of_site, is_alive
 from tests.process.test_steering import BALANCE, check_statements, command, persistently, sizes
@@ -33,37 +34,73 @@ def wait_until_gone(data_dir, cluster):
 
 
 def kill(data_dir, node=None):
-    status = supervisor_status(data_dir)
-    if pid := (status["site"] if node is None else status["nodes"].get(str(node), {})).get("pid"):
-        os.kill(pid, signal.SIGKILL)
+    """Kill a node, or else the site, as soon as it runs."""
+
+    def pid():
+        status = supervisor_status(data_dir)
+        return (status["site"] if node is None else status["nodes"].get(str(node), {})).get("pid")
+
+    os.kill(until(pid, "the victim runs"), signal.SIGKILL)
+
+
+def kill_leader(bank, data_dir, cluster):
+    """A cluster that is being added has no leader yet, and loses its first node."""
+    row = next((row for row in bank.rest("GET", "clusters/")[1]["results"] if row["id"] == cluster), {})
+    kill(
+        data_dir,
+        row.get("leader") or DataFolder(data_dir).stored_topology().cluster_by_id[cluster].members[0],
+    )
+
+
+def wait_for_step(data_dir, title):
+    """Each step of a resizing holds the bank's lock on the placement, and writes its title there."""
+    lock = data_dir / experiment_lock.FOLDER / f"{experiment_lock.PLACEMENT}.lock"
+    until_blocking(lambda: lock.exists() and title in lock.read_text(), title, WAIT_S)
 
 
 @pytest.mark.parametrize("has_kills", [False, True], ids=["calm", "killed"])
 def test_a_bank_outlives_all_its_first_nodes(tmp_path, has_kills):
+    """With ``pytest -s``, it prints the longest time for which an account was away."""
     data_dir = tmp_path / "bank"
     with runbank(data_dir, *sizes(3, 3, ACCOUNTS)) as bank:
         clusters, folder = Clusters(bank.url), DataFolder(data_dir)
         wait_until_ready(bank, 3)
         command("backup", tmp_path / "first.zip", "--bank", data_dir)
 
-        def resize(cluster, nodes):
-            leader = folder.stored_topology().cluster_by_id[cluster].first_leader
-            heir = persistently(clusters.resize, cluster, nodes).id
-            if has_kills:
-                kill(data_dir, None if cluster % 2 else leader)
+        def kill_in_each_step(cluster, heir):
+            """In three resizings, each step loses the site, the old leader and the new leader."""
+            titles = ("Adding a cluster", f"Draining cluster {cluster}", f"Retiring cluster {cluster}")
+            for number, title in enumerate(titles):
+                wait_for_step(data_dir, title)
+                until(lambda: heir in folder.stored_topology().cluster_by_id, "the new cluster is stored")
+                if victim := (None, cluster, heir)[(cluster + number) % 3]:
+                    kill_leader(bank, data_dir, victim)
+                else:
+                    kill(data_dir)
+
+        def resize(cluster, nodes, heir):
+            with ThreadPoolExecutor(1) as thread:
+                added = thread.submit(persistently, clusters.resize, cluster, nodes)
+                if has_kills:
+                    kill_in_each_step(cluster, heir)
+                assert added.result().id == heir
             wait_until_gone(data_dir, cluster)
-            return heir
 
         with checked_load(data_dir) as load:
             clusters.wait(clusters.fill(clusters.add().id))
-            assert [resize(cluster, 5) for cluster in (1, 2, 3, 4)] == [5, 6, 7, 8]
-            assert [resize(cluster, 3) for cluster in (5, 6)] == [9, 10]
+            for cluster, nodes in ((1, 5), (2, 5), (3, 5), (4, 5), (5, 3), (6, 3)):
+                resize(cluster, nodes, heir=cluster + 4)
+            costs = [row["costs"] for row in persistently(bank.rest, "GET", "redistributions/")[1]["results"]]
             for cluster, heir in ((7, 9), (8, 10)):
                 command("retire", cluster, "--into", heir, "--bank", data_dir)
                 wait_until_gone(data_dir, cluster)
             until(lambda: sizes_of(bank) == {9: 3, 10: 3}, "two clusters of three are left")
-        assert has_kills or load.unanswered == []
-        check_statements(data_dir, load._recorder.events, range(HUB, ACCOUNTS + 1, 30))
+        print("an account was away for at most", max(c["frozen_longest_ms"] or 0 for c in costs if c), "ms")
+        if not has_kills:
+            assert load.unanswered == []
+            failed = {event.reason for event in load._recorder.events if event.type == "fail"}
+            assert failed <= {"insufficient_funds"}
+        check_statements(data_dir, load._recorder.events, range(1, ACCOUNTS + 1))
         command("restore", tmp_path / "first.zip", "--bank", data_dir)
         with connect(data_dir) as client:
             assert set(client.balances(range(1, ACCOUNTS + 1)).values()) == {BALANCE}
