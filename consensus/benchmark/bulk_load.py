@@ -20,7 +20,7 @@ from consensus.protocol.topology import Topology
 
 type Column = NDArray[np.int64]
 type Columns = tuple[Column, Column, Column]
-"""Senders, receivers and amounts."""
+"""The transfers of one bulk call, as three arrays: senders, receivers and amounts."""
 
 
 def drawn(topology: Topology, options: BenchOptions, seed: int) -> Callable[[], Columns]:

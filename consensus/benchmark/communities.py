@@ -44,7 +44,10 @@ _EXPONENT_BY_KIND: Final = {
     "multi": 0.0,
 }
 KINDS: Final = tuple(_EXPONENT_BY_KIND)
-"""A kind's place in this order is part of its seed."""
+"""The names of the kinds of traffic that :class:`Traffic` generates.
+
+A kind's index is part of its random seed, so reordering the kinds would change the generated transfers.
+"""
 PAYEES_MAX: Final = 7
 PICK_ATTEMPTS_MAX: Final = 8
 SEED_MODULUS: Final = 2**64
@@ -52,7 +55,10 @@ SEED_MODULUS: Final = 2**64
 
 BATCH_SIZE: Final = 4_096
 WAITING_MAX: Final = 2 * BATCH_SIZE
-"""If more sampled transfers than this are queued for one cluster, other clusters' clients also send them."""
+"""The number of generated transfers that may wait for the clients of the payer's cluster.
+
+Once a cluster's queue is longer, clients of other clusters send from it too, so that it stops growing.
+"""
 type OwnerLookup = Callable[[AccountId], ClusterId | None]
 
 
@@ -178,8 +184,9 @@ class Traffic:
 class TransferSampler:
     """A source of random transfers inside communities, shared by all streams of a process.
 
-    Sampling is the main cost of this generator, so no sample is discarded: each transfer is queued for the
-    cluster that owns its payer. ``people`` seeds the communities, and ``seed`` the transfers.
+    Generating transfers is this source's main cost, so none is discarded: each is queued for the clients of
+    the cluster that owns its payer. ``people`` is the seed that divides the accounts into communities, and
+    ``seed`` is that of the transfers.
     """
 
     def __init__(self, accounts: int, people: int, seed: int) -> None:

@@ -76,7 +76,11 @@ def _zipf_weights(count: int, skewness: float) -> list[float]:
 
 
 def _zipf_picker(count: int, skewness: float, seed: str) -> Picker:
-    """Inverts the CDF by binary search, which is exact for any exponent and takes 0.3 µs per sample."""
+    """Return a function that picks one of ``count`` account indexes by Zipf's law.
+
+    It draws a random number and looks it up in the cumulative weights by binary search. That is exact for any
+    exponent, and takes 0.3 µs.
+    """
     by_popularity = _by_popularity(count, seed)
     cumulative_weights = list(accumulate(_zipf_weights(count, skewness)))
     total_weight = cumulative_weights[-1]

@@ -24,16 +24,23 @@ HUB_SHARE_MIN: Final = 0.1
 SATURATED_SHARE: Final = 0.9
 PAUSE_S: Final = 0.5
 PAUSE_OPERATIONS: Final = 10
-"""A pause is reported only if the run normally answers at least this many operations in that time."""
+"""The fewest operations that a period without any success must have cost, to be reported as a pause.
+
+The number is estimated from the run's mean rate. In a slow run, long gaps are normal.
+"""
 LAST_ANSWER_S: Final = 0.2
-"""A replay that keeps up ends this soon after its last transfer is due, if no link is delayed."""
+"""The time allowed for the answer to a replay's last transfer, when judging whether the replay ran late.
+
+More time is allowed if the run delays the messages between nodes.
+"""
 DELAYS_PER_TRANSFER: Final = 10
 DURATION_MIN_S: Final = 1.0
 OPERATIONS_MIN: Final = 100
 OVERDUE_MS: Final = 100.0
-"""Every run ends with some operations unanswered.
+"""How long an operation may have waited when a run ends, without being reported as overdue.
 
-They are reported only if one has waited longer than this, and longer than the run's p99 latency.
+Every run ends with some operations in flight, so a short wait is normal. If the run's p99 latency is longer
+than this, that latency is the limit instead.
 """
 CALLS_FOR_PERCENTILE: Final = {"p99": 100, "p999": 1_000}
 """The fewest calls for which each percentile is reported. With fewer, it would just be the slowest call."""
@@ -124,7 +131,11 @@ class Figures:
 
     @property
     def ended_in_a_stall(self) -> bool:
-        """Whether operations had waited far longer at the end than the percentiles show."""
+        """Whether the bank had stalled when the run ended.
+
+        It had if an unanswered operation had waited longer than ``PAUSE_S``, and more than twice the p99
+        latency.
+        """
         waited_ms = self.result.get("longest_unanswered_ms") or 0.0
         return waited_ms > max(1e3 * PAUSE_S, 2 * (self.latency_ms.get("p99") or 0.0))
 
@@ -135,9 +146,10 @@ class Figures:
 
     @property
     def left_out_of_sweep(self) -> int:
-        """The number of operations that were unanswered or unsent when the steps of a sweep ended.
+        """The number of operations that were unanswered or unsent at the end of the steps of a sweep.
 
-        A step counts only if it had enough of them to change its p99.
+        A *sweep* is a series of runs (steps) at rising rates. A step is counted only if it left over 1 % of
+        its operations unfinished, which is enough to change its p99 latency.
         """
         owed = (
             (row["unanswered"] + row["unsent"], row["due"])
@@ -351,7 +363,10 @@ class Figures:
 
 
 def epochs_for_display(epochs: Sequence[Mapping[str, Any]], bulk: int) -> list[Mapping[str, Any]]:
-    """The epochs, with the p99 set to None in each that had too few calls. A dry run has no calls."""
+    """The figures of ``epochs``, with the p99 latency set to None where too few calls were made for one.
+
+    ``bulk`` is the number of transfers in each call, or 0 if they were sent one by one.
+    """
     needed = CALLS_FOR_PERCENTILE["p99"] * (bulk or 1)
     return [
         epoch if (epoch.get("committed") or 0) >= needed else {**epoch, "p99_ms": None} for epoch in epochs

@@ -32,7 +32,10 @@ BALANCE: Final = 100_000
 BATCH_MAX: Final = 512
 WINDOW: Final = 4
 WINDOW_CROSS: Final = 2
-"""Replaces ``WINDOW`` if the load has transfers across groups. A smaller window makes larger batches."""
+"""The most batches that a leader has in flight if the load has transfers across groups (clusters).
+
+It is below the usual ``WINDOW``, so that more entries queue up and are sent in one batch.
+"""
 
 LOCAL, PREPARED, VOTED, DECIDED, APPLIED = range(5)
 
@@ -196,7 +199,8 @@ class FloorNode:
     def on_chosen(self, batch: list[tuple[Any, Entry]]) -> None:
         """Apply a chosen batch and send its replies.
 
-        In VOTED and APPLIED entries, the "client" that gets the reply is the leader of the sender's group.
+        Each entry comes with the connection that gets its reply. For the entries that a receiver's group logs
+        in a two-phase commit (VOTED and APPLIED), that connection leads to the leader of the sender's group.
         """
         self.apply([entry for _, entry in batch])
         rows_by_destination: dict[tuple[Outbox, str], list[Any]] = {}

@@ -46,7 +46,10 @@ def without_phases(marks: Sequence[Mapping[str, Any]], redistributes: bool) -> l
 
 
 class Phase(msgspec.Struct, frozen=True):
-    """A part of the run. ``failed_pct`` counts the aborted, refused and unknown among its ``transfers``."""
+    """The measurements of one phase of a run: before, during or after its redistribution.
+
+    ``failed_pct`` is the percentage of its ``transfers`` that were aborted, refused or unknown.
+    """
 
     began_s: float
     ended_s: float
@@ -79,7 +82,11 @@ class Gain(msgspec.Struct, kw_only=True):
         return msgspec.convert(result.get("redistribute"), cls | None)
 
     def compare(self, timeline: Mapping[str, Any]) -> None:
-        """Set the ratio and its range. Something must have succeeded in both phases."""
+        """Set ``ratio``, the throughput after the redistribution divided by that before it.
+
+        ``low`` and ``high`` are set to its confidence interval. An operation must have succeeded in both
+        phases.
+        """
         assert self.before is not None
         assert self.after is not None
         ratio = self.after.throughput_tps / self.before.throughput_tps

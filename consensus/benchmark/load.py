@@ -92,7 +92,10 @@ class Window(msgspec.Struct, frozen=True):
 
 
 type ConnectionFactory = Callable[[str, int], Any]
-"""Creates a stream's ``BankClient``, or its like, given a name and the stream's number of clients."""
+"""A function that opens a connection for a load: a ``BankClient``, or an object with its interface.
+
+Its arguments are a name for the connection, and the number of clients that will share it.
+"""
 
 
 class Backlog(Pace):
@@ -187,7 +190,7 @@ class Load:
         self._window_end_s = 0.0
         self._window: Window | None = None
         self._cpu_before_s = (0.0, 0.0)
-        """The CPU time of this thread and of the machine when the window began."""
+        """The CPU time that this thread and the whole machine had used when the measurement began."""
         self._all_measured = asyncio.Event()
         self._all_idle = asyncio.Event()
         self._errors: asyncio.Queue[Exception] = asyncio.Queue()

@@ -55,7 +55,10 @@ class Latencies:
     def __init__(self) -> None:
         self._counts: dict[int, int] = {}
         self._taken: Counter[int] = Counter()
-        """What :meth:`take_recent` has moved out of ``_counts``."""
+        """How often each latency had occurred up to the last call of :meth:`take_recent`.
+
+        Later latencies are counted in ``_counts``.
+        """
         self._taken_count = 0
 
     def add(self, latency_ms: float) -> None:

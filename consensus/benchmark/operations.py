@@ -20,7 +20,10 @@ from consensus.protocol.topology import Topology
 from consensus.protocol.types import AccountId, ClusterId
 
 VAULT_SHARE: Final = 0.01
-"""The share of a cluster's accounts that are vaults: enough that no vault is contended or runs dry."""
+"""The share of a cluster's accounts that are *vaults*, which hold the bank's cash for deposits.
+
+With this many vaults, transactions rarely wait for the same one, and none runs out of money.
+"""
 
 
 class AccountSnapshot(NamedTuple):
@@ -57,7 +60,10 @@ class Operations(Protocol):
 
 
 class Branch(NamedTuple):
-    """The customers (from account ``first`` on) and the vaults (from ``vault`` on) of one cluster."""
+    """The accounts of one cluster, divided into those of customers and *vaults*, which hold the bank's cash.
+
+    The customers' accounts begin at the id ``first``, and the vaults at the id ``vault``.
+    """
 
     first: AccountId
     customers: int

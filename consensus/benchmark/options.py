@@ -27,7 +27,10 @@ BULK_CLIENTS: Final = 2
 """The default number of clients that send bulk calls: while one call ends, the next keeps the bank busy."""
 
 EPOCH_BULK: Final = 20_000
-"""A replay in epochs sends bulk calls by default, since they are much faster than single transfers."""
+"""The default number of transfers in each bulk call of a replay in epochs.
+
+Such a replay sends bulks by default, since they are much faster than single transfers.
+"""
 
 SWEEP_SHARES: Final = (0.1, 0.25, 0.5, 0.7, 0.8, 0.9)
 """The rates of a sweep (a series of runs at rising rates), as shares of the maximum throughput."""
@@ -38,10 +41,11 @@ def _default(field: str) -> Any:
 
 
 class BenchOptions(msgspec.Struct, frozen=True):
-    """The options of a load. :data:`~consensus.benchmark.parameters.PARAMETERS` explains all but two.
+    """The options of a benchmark's load.
 
-    ``replay`` is the path of a file of transfers. If ``population`` is ``communities``, each account mostly
-    pays the same few accounts, whatever the ``distribution``.
+    :data:`~consensus.benchmark.parameters.PARAMETERS` explains all fields except ``replay`` and
+    ``population``. ``replay`` is the path of a file of transfers. If ``population`` is ``communities``, each
+    account mostly pays the same few accounts, whatever the ``distribution``.
     """
 
     clients: int = _default("clients")
@@ -115,7 +119,11 @@ class BenchOptions(msgspec.Struct, frozen=True):
         return sum(min(clusters, clients) for clients in clients_per_generator)
 
     def stream_seed(self, stream_number: int) -> int:
-        """The seed of the operations on one connection. The large factor keeps the seeds of runs apart."""
+        """The random seed of the operations on the connection ``stream_number``.
+
+        The run's seed is multiplied by a large number, so that runs with consecutive seeds share no sequence
+        of operations.
+        """
         return (self.transfer_seed or self.seed) * 1_000_003 + stream_number
 
     @property

@@ -10,9 +10,9 @@ POISSON: Final = "poisson"
 CONSTANT: Final = "constant"
 ARRIVALS: Final = (POISSON, CONSTANT)
 DRAWN_MAX: Final = 1_000
-"""When the load is far behind schedule, at most about this many overdue operations are generated one by one.
+"""About how many overdue operations are generated one by one when a load drops its backlog.
 
-The number of the older ones is computed from the rate.
+Any older ones are not generated, since that would be slow. Their number is computed from the load's rate.
 """
 
 

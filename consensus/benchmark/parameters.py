@@ -37,13 +37,16 @@ PRESETS: Final[dict[str, dict[str, Any]]] = {
     },
     "communities": {"transactions": 100_000, "clients": 100, "population": "communities"},
 }  # fmt: skip
-"""The first four match those of the course's reference solution."""
+"""The named sets of parameter values that ``--preset`` selects.
+
+The first four match the presets of the course's reference solution.
+"""
 
 
 CLIENTS_MAX: Final = 10_000
 BULK_MAX: Final = 1_000_000
 BULK_IN_FLIGHT_MAX: Final = 2_000_000
-"""The most transfers in the calls of all clients together."""
+"""The most transfers that a load may have in flight in bulks: its clients times the size of a bulk."""
 DELAY_MS_MAX: Final = 1_000
 GENERATORS_MAX: Final = 16
 RETRIES: Final = 10
@@ -72,7 +75,7 @@ class Parameter(NamedTuple):
         least, most: the bounds of a number; for a string, ``most`` is the maximum length.
         zero_means: the text that is shown for 0 or an empty string, if that value has a special meaning.
         field: its name in :class:`~consensus.benchmark.options.BenchOptions`; empty if that class lacks it.
-        group: one of the groups above; empty for the parameters ``preset`` and ``engine``.
+        group: the group of related parameters that it belongs to; empty for ``preset`` and ``engine``.
         at_site: whether the Django site offers it. The command offers every parameter.
     """
 

@@ -41,7 +41,8 @@ class Ending:
     """Lets the caller of :func:`run_bench` end a run early.
 
     Attributes:
-        wanted: once it is set, a load with one generator ends as if its time were over.
+        wanted: an event that the caller sets to end the run as if its time were over. This works only for
+            a load with one generator process.
         so_far: the figures of a run that was cancelled, unless it had measured nothing.
     """
 

@@ -21,7 +21,10 @@ EPOCH_FIGURES: Final = {
     "throughput_tps": "per second",
     "throughput_with_moves_tps": "with the moves' time",
 }
-"""The figures of a replay in epochs, with their column headings. They all leave out the first epoch."""
+"""The figures that sum up a replay in epochs, with their column headings.
+
+They leave out the first epoch, since no redistribution precedes it.
+"""
 CURVES: Final = {
     "cross_shard_pct": "Transfers across clusters, %",
     "load_imbalance_pct": "Busiest cluster above the mean, %",
@@ -139,7 +142,10 @@ def _spread(by_x: Mapping[Any, Sequence[float]]) -> dict[str, Any]:
 
 
 def _over_epochs(rows: Sequence[Row], varied: Sequence[str], replays: Sequence[Result]) -> list[str]:
-    """A chart for each figure, with a line for each combination of the varied values."""
+    """Draw each figure in ``CURVES`` against the epoch number, and return the charts as HTML.
+
+    A chart has a line for each combination of values of the ``varied`` parameters.
+    """
     from plotly.graph_objects import Figure
 
     epochs_by_line: dict[str, list[Row]] = {}

@@ -34,7 +34,10 @@ PENALTY: Final = 1
 
 
 class SmallBank:
-    """Draws operations for the customers of ``cluster``. ``everywhere`` has the branch of each cluster."""
+    """Draws SmallBank operations for the customers of ``cluster``.
+
+    ``everywhere`` says, for every cluster, which accounts belong to customers and which hold the bank's cash.
+    """
 
     def __init__(self, everywhere: dict[ClusterId, Branch], cluster: ClusterId, mix: Mix, seed: str) -> None:
         self._own_branch = everywhere[cluster]

@@ -120,7 +120,10 @@ class Stream:
         return self.pace.drop_before(now_s - self._started_s) if isinstance(self.pace, FixedRate) else 0
 
     def longest_wait_s(self, now_s: float) -> float:
-        """How long the oldest counted operation of an open loop has been due without an answer."""
+        """How long the oldest unanswered operation of a load with a set rate has been due.
+
+        Operations of the warm-up are ignored.
+        """
         assert self.pace is not None
         due_s = [client.scheduled_s for client in self.clients if client.is_counted]
         if self.pace.next is not None:
@@ -242,9 +245,9 @@ class Client:
         stream.on_operation_done(self, now_s)
 
     def _note_uncounted(self, committed: int) -> None:
-        """Count ``committed`` transfers that were paid outside the measurement as part of the warm-up.
+        """Add ``committed`` transfers, which finished outside the measurement, to the count of the warm-up.
 
-        Transfers that began during the measurement and ended after it are not counted.
+        Nothing is added for a transfer that began during the measurement and ended after it.
         """
         if not (self._stream.run.stopping and self.is_counted):
             self._stream.warmup_committed += committed

@@ -44,7 +44,10 @@ IDENTIFYING_PROPERTIES: Final = ("recordcount", "operationcount")
 DISTRIBUTION_PROPERTY: Final = "requestdistribution"
 _USED_PROPERTIES: Final = (*NUMERIC_OPTIONS, *SHARES, DISTRIBUTION_PROPERTY)
 _MISSPELT_FROM: Final = 0.8
-"""The similarity from which an unknown property is taken for a used one. YCSB's others are all below it."""
+"""The similarity (0 to 1) to a supported property from which an unknown name is reported as misspelt.
+
+YCSB's other real properties are all less similar than this, so they are not mistaken for typing errors.
+"""
 _PROPERTY_LINE: Final = re.compile(r"\s*([^\s:=#!]+)\s*(?:[=:]\s*|\s|$)(.*)")
 """Matches ``name=value``, ``name: value`` or ``name value``, but not a comment (``#`` or ``!``)."""
 

@@ -12,7 +12,10 @@ from pathlib import Path
 
 
 class NoTextError(ValueError):
-    """A file cannot be read as text. The message goes on from the file's name, as in "is a PDF"."""
+    """A file cannot be read as text.
+
+    The message is a phrase such as "is a PDF", before which the caller puts the file's name.
+    """
 
 
 def read_start(path: Path, bytes_max: int) -> bytes:

@@ -18,7 +18,9 @@ _THOUSANDS: Final = re.compile(r"(?<![0-9])[1-9][0-9]{0,17}[, ]0[0-9]{2}(?![0-9]
 
 
 def parse(text: str) -> list[tuple[int, int]]:
-    """Ascending ranges of (first, last) that do not overlap. A comma always separates.
+    """Parse a list of accounts such as ``21, 30-40`` into sorted, disjoint ranges (first, last).
+
+    A comma always separates two items, and is never read as a thousands separator.
 
     Raises:
         ValueError: the text is no such list, or seems to have a thousands separator.
@@ -41,7 +43,7 @@ def parse(text: str) -> list[tuple[int, int]]:
 def merged(ranges: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
     """Merge overlapping and adjacent ranges, and sort them.
 
-    Without this, one request would have room to name every account of the bank 300,000 times.
+    Otherwise a request that repeats a large range many times would expand to a huge list of accounts.
     """
     result: list[tuple[int, int]] = []
     for first, last in sorted(ranges):

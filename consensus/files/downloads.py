@@ -10,12 +10,15 @@ FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 """Spreadsheets treat a cell that starts with one of these characters as a formula."""
 _FULL_WIDTH_PREFIXES: Final = tuple("＝＋－＠")
 _BEFORE_FORMULA: Final = re.compile(r"""[,;\t\r\n](?=(?:[^\S\t\r\n]|")*+[-=+@＝＋－＠])""")
-"""Inside a text, a character at which a spreadsheet may begin a new cell, which would be a formula."""
+"""Matches a separator or line break inside a cell, if the text after it looks like a formula.
+
+A spreadsheet that splits the cell there would compute that formula.
+"""
 _NUMBER: Final = re.compile(r"[+-]?[$€£¥]?\d[\d.,'’ \xa0\u202f]*(?:[eE][+-]?\d+)?[$€£¥%]?")
 
 
 class _Echo:
-    """Makes ``writerow`` return its line."""
+    """A file-like object whose ``write`` returns the text, so that ``writerow`` returns its line."""
 
     def write(self, line: str) -> str:
         return line

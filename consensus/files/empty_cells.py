@@ -10,7 +10,7 @@ from functools import partial
 from typing import Final
 
 STANDS_FOR: Final = "standsFor"
-"""The attribute that says how many rows or cells an empty one replaces."""
+"""The name of the XML attribute that says how many empty rows or cells a placeholder element replaces."""
 _EMPTY_CELL: Final = rb"<c(?: [^<>]*+)?(?:/>|(?<=/)>|></c>)"
 _EMPTY_ROW: Final = rb"<row(?: [^<>]*+)?(?:/>|(?<=/)>|>(?:%s)*</row>)" % _EMPTY_CELL
 _RUNS: Final = {
@@ -42,8 +42,8 @@ def shortened(xml: bytes) -> bytes:
 def _stand_in(tag: bytes, run: re.Match[bytes]) -> bytes:
     """The XML that replaces a ``run`` of empty rows or cells.
 
-    It has up to two elements: the run's last one that has its own number, and one that stands for all after
-    it.
+    It has up to two elements. The first is the run's last row or cell that states its own position (the
+    attribute ``r``). The second is a placeholder for all those after it.
     """
     numbered = _UP_TO_LAST_NUMBER[tag].match(run[0])
     following = run[0].count(tag, numbered.end() if numbered else 0)

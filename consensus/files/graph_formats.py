@@ -18,6 +18,6 @@ _SIGNS: Final = {
 
 
 def format_of(start: str) -> str | None:
-    """The name of the format of the file that begins with ``start``, if it is one of these."""
+    """The graph format, such as GraphML, of a file that begins with ``start``; None if unknown."""
     flags = re.IGNORECASE | re.MULTILINE
     return next((name for name, sign in _SIGNS.items() if re.search(sign, start[:START_CHARS], flags)), None)

@@ -21,7 +21,7 @@ from consensus.files import NoTextError, workbooks
 from consensus.files.workbooks import ZIP
 
 START_BYTES: Final = 512
-"""So many of its first bytes show what a file is."""
+"""The number of bytes at the start of a file from which its format is recognised."""
 DAMAGE_ERRORS: Final = (OSError, EOFError, zlib.error, lzma.LZMAError, zipfile.BadZipFile)
 """What reading a packed file raises if it is damaged or incomplete."""
 _OPENERS: Final[dict[bytes, Any]] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zX": lzma.open}
@@ -89,7 +89,9 @@ def refuse_binary(start: bytes) -> None:
 
 @contextmanager
 def unpacked(source: Path | IO[bytes]) -> Iterator[IO[bytes]]:
-    """What a packed file holds, a workbook's table as CSV, and any other file as it is.
+    """Open the content of a file: an archive is unpacked, and a workbook's table is converted to CSV.
+
+    Any other file is opened as it is.
 
     Raises:
         NoTextError: it cannot be read or unpacked, which may also show only while it is read.

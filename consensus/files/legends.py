@@ -57,9 +57,9 @@ In any other position they mean nothing.
 _MAYBE_AN_AMOUNT: Final = (
     "fees?|transfer|stipend|grant|allowance|charge|donation|gift|refund|loan|payout|deposit|commission|share"
 )
-"""Words that mean the amount only as the last of exactly three headings.
+"""Words such as "fee" that mean the amount only in a list of three headings like ``from to fee``.
 
-They are listed because an unknown word in that position might name a time or an id.
+Not every last word can count as the amount, since it might name a time or an id instead.
 """
 _TIME_OF_TWO_WORDS: Final = re.compile(r"\b(?:created|updated|sent|paid|booked|posted) (?:at|on)\W*$")
 _SCALE: Final = re.compile(r"\b(?:amount|value|sum)\W+(?:in\W+)?(?:thousands?|millions?|k|mio)\b")

@@ -17,7 +17,7 @@ PAY: Final = "<still to pay>"
 STOP: Final = "<paid, stopped or not approved>"
 
 OWN_TITLES: Final = ("status", "transfer status")
-"""The headings of the status column that the site adds when a paid file is downloaded.
+"""The possible headings of the status column that the site adds to the download of a paid file.
 
 The second is used if the file already has a column ``status``.
 """
@@ -49,7 +49,8 @@ _STOP: Final = re.compile(
 )
 """Matches a cell that says not to pay its row, such as "draft" or "refused".
 
-The words that it adds to ``_HALTED`` count in a cell, but not in a column's heading.
+It includes the words of ``_HALTED``, such as "paid", which also count in a column's heading. The other words
+count only in a cell.
 """
 _PAY: Final = re.compile(
     rf"(?:(?:(?:to|for|pending|awaiting) (?:pay|send|payment)|(?!no paid)(?:{_NOT}|to be) (?:{_PAID}|sent)"
@@ -72,7 +73,10 @@ _STATUS_TITLE: Final = re.compile(
 _BESIDE_THE_POINT: Final = re.compile(
     rf"^{_BEFORE} ?|{_AFTER}$|\b(?:already|date|payment|for|status|flag|y n|yes no|am|by .*)\b|\?"
 )
-"""What is left of "Date paid", "Paid (Y/N)" and "is_paid" without these words is "paid"."""
+"""Matches the words of a column's heading that do not change its meaning.
+
+Without them, "Date paid", "Paid (Y/N)" and "is_paid" all become "paid".
+"""
 _HARMLESS: Final = re.compile(rf"marital status|\bpaid (?:to|from|for)\b|(?:paid|{_APPROVED}) by(?: name)?$")
 _TEXT_TITLE: Final = re.compile(
     "memo|note|comment|remark|descr|purpose|reason|message|text|detail|subject|name(?!d)|ref|zweck|department"
@@ -87,7 +91,8 @@ _BETWEEN_WORDS: Final = re.compile(r"(?<=[a-z])(?=[A-Z])|[\s!-/:->@\[-`{-~’–
 def words(text: str) -> str:
     """Reduce ``text`` to lower-case words: ``OnHold`` and ``ON_HOLD`` become ``on hold``.
 
-    A lone ``*`` stays, but an accountant's ``$ -`` becomes empty.
+    A text of only symbols, such as ``*``, is kept. A dash with a currency sign (``$ -``), which accountants
+    write for zero, becomes empty.
     """
     return _BETWEEN_WORDS.sub(" ", text[:1_000]).strip().casefold() or text.strip("-–— $€£")
 
@@ -115,8 +120,8 @@ def has_currencies(title: str, values: Collection[str]) -> bool:
 def meanings(header: Sequence[str], place: int, cells: Sequence[str]) -> dict[str, str]:
     """Map each value in the column ``place`` to its meaning for payment: ``PAY``, ``STOP``, or another text.
 
-    Values that are not understood map to the same text if they are equivalent. The result is empty if the
-    column holds neither statuses, nor approvals, nor currencies.
+    A value that is not understood maps to a normalised spelling, so that variants of it count as one. The
+    result is empty if the column holds neither statuses, nor approvals, nor currencies.
     """
     name, values = words(header[place]), Counter(filter(None, cells))
     if not values or (is_only_own(name, values) and set(values) != {"invalid"}):  # which anybody may write

@@ -14,9 +14,12 @@ _COMPARISONS: Final = {
     "=": operator.eq, "<>": operator.ne,
 }  # fmt: skip
 _CHARS_MAX: Final = 255
-"""Excel takes no longer format."""
+"""The most characters in a number format. Excel accepts no longer one."""
 _ALTERING: Final = re.compile(r"%|e[+-]|\[(h+|m+|s+)\]|[ymdhs]", re.IGNORECASE)
-"""Tokens for percentages, powers of ten, durations and dates."""
+"""Matches the parts of a number format that show a number as something else.
+
+These are percentages, powers of ten, durations and dates.
+"""
 _PLACEHOLDER: Final = re.compile(r"[0#?@]|general", re.IGNORECASE)
 # In the outline of a format, _DIGIT stands for a placeholder, and _COMMA and _POINT for its own marks.
 _DIGIT, _COMMA, _POINT = "\x01", "\x02", "\x03"
@@ -61,7 +64,7 @@ def shows_the_number(section: str) -> bool:
 
 @lru_cache(maxsize=256)
 def unit_of(section: str) -> str:
-    """The letters and currency signs that this part of a format shows beside the digits."""
+    """The unit, such as "$" or "kg", that one ``section`` of a number format shows beside the digits."""
     shown = "".join(map(_outline, _TOKEN.findall(section)))
     return "".join(char for char in shown if char.isalpha() or unicodedata.category(char) == "Sc")
 

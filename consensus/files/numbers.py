@@ -22,7 +22,7 @@ _PLAIN_NUMBER: Final = re.compile(r"([+-]?\d{1,18})(?:[.,]0{1,2})?")
 # Groups: the sign and first digit, the digits after the decimal mark, and the exponent.
 _SCIENTIFIC_NUMBER: Final = re.compile(r"([+-]?\d)(?:[.,](\d{1,17}))?E\+?(\d{1,2})", re.IGNORECASE)
 _HEXADECIMAL: Final = re.compile(r"0x[0-9a-fA-F]{1,64}")
-"""Ethereum nodes write amounts in this form."""
+"""Matches a hexadecimal number such as ``0x1f``, the form in which Ethereum nodes write amounts."""
 _CURRENCY_CODE: Final = re.compile(r"^[A-Z]{3}(?=[\s\d.+-])|(?<=[\s\d.])[A-Z]{3}$")
 _GROUPED_BY_THOUSANDS: Final = {
     ".": re.compile(r"(-?\d{1,3}(?:,\d{3})+)(?:\.(\d+))?"),
@@ -32,7 +32,10 @@ _SPACE_OR_APOSTROPHE: Final = re.compile(r"(?<=\d)[ '’](?=\d{3}(?!\d))")
 _FLOAT_NOISE: Final = re.compile(r"(\d*?)(?:0{6,}|9{6,})\d{1,2}")
 """Matches a fraction that ends in a floating-point rounding error, as in 12.300000000000001."""
 NOISE_DIGITS: Final = (15, 18)
-"""Minimum and maximum digit count of a number with such a rounding error."""
+"""The fewest and the most significant digits of a number that may end in a floating-point error.
+
+An example is 12.300000000000001, which is read as 12.3.
+"""
 
 
 class Numbers:
@@ -144,7 +147,7 @@ def whole_number(text: str) -> int | None:
 
 
 def currency_of(cell: str) -> str:
-    """The code or the symbol beside a number, which reading it ignores; "" if it has none."""
+    """The currency code or symbol beside the number in ``cell``, such as "EUR" or "$"; else ""."""
     code = _CURRENCY_CODE.search(cell.strip())
     return code[0] if code else "".join(char for char in cell if unicodedata.category(char) == "Sc")
 

@@ -49,10 +49,10 @@ class _Remarks(msgspec.Struct):
 
 
 def decode(stored: bytes | None, columns: Iterable[Sequence[int]]) -> Sheet:
-    """Decode the stored form of an uploaded file.
+    """Decode the :class:`Sheet` that was stored for an uploaded file of transfers.
 
-    If the transfers came without a file, ``stored`` is None, and a table is built from their three
-    ``columns``.
+    If the transfers came without a file, ``stored`` is None. A sheet is then built from ``columns``, which
+    are the senders, the receivers and the amounts.
     """
     return of_columns(columns) if stored is None else msgspec.msgpack.decode(stored, type=Sheet)
 

@@ -85,7 +85,8 @@ class Question(NamedTuple):
 class Decision(NamedTuple):
     """Which rows of a table to pay, unless the user must first answer a ``question``.
 
-    ``rows`` has their indexes. It leaves out ``paid_before``, the rows marked as committed or unknown.
+    ``rows`` has the indexes of the rows to pay. ``paid_before`` has those of the rows that are left out
+    because an earlier payment has marked them as committed or unknown.
     """
 
     rows: list[int]
@@ -145,7 +146,11 @@ def _name(titles: list[str], place: int) -> str:
 
 
 def _columns_of(table: TransferTable) -> tuple[list[str], list[list[str]]]:
-    """The titles, and the cells of each column."""
+    """Return the titles of the columns of ``table``, and the cells of each column.
+
+    Three columns are added, so that rows can be chosen by them too: the amount's currency, whether the row is
+    hidden or struck out, and whether it is a copy of an earlier row.
+    """
     columns = [[*map(str.strip, cells)] for cells in zip(*table.rows, strict=True)]
     titles = [*map(str.strip, table.header)] or [str(place + 1) for place in range(len(columns))]
     titles += ["amount currency", _LOOKS]
@@ -165,7 +170,7 @@ def _columns_of(table: TransferTable) -> tuple[list[str], list[list[str]]]:
 def _chosen_rows(
     titles: list[str], columns: list[list[str]], choice: Choice
 ) -> tuple[list[int], dict[int, list[str]]]:
-    """The indexes of the rows that ``choice`` selects, and the values that it asks for in each column.
+    """Return the indexes of the rows that ``choice`` selects, and its wanted values by column index.
 
     A value that no row has is refused, as it is probably misspelled.
     """

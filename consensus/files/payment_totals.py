@@ -1,4 +1,4 @@
-"""What a list of transfers would pay, without the rows that are sure to fail."""
+"""Adds up what each account would pay and receive in a list of transfers, for a preview of the payment."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

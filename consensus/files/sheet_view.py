@@ -56,9 +56,10 @@ class View:
         return any(stated) if stated else self._are_other_columns_hidden
 
     def covered_among(self, numbers: list[int], place: int) -> set[int]:
-        """Find the rows whose cell in the column ``place`` lies in one of the ``covered`` areas.
+        """Find the rows whose cell in the column with the index ``place`` may not show its value.
 
-        ``numbers`` are the row numbers to check, in ascending order. Returns indexes into that list.
+        Such a cell lies under a merged cell, or a conditional format may disguise it. ``numbers`` are the row
+        numbers to check, in ascending order. Returns indexes into that list.
         """
         indexes: set[int] = set()
         done = 0  # areas may overlap, and no row is visited twice
@@ -89,7 +90,10 @@ class View:
         return links
 
     def finish(self, parser: Any) -> None:
-        """Take the areas from openpyxl's parser of the sheet."""
+        """Record the sheet's hidden columns, merged cells, conditional formats and links.
+
+        ``parser`` is openpyxl's parser, which knows them only once it has read the whole sheet.
+        """
         default_width = getattr(getattr(parser, "sheet_format", None), "defaultColWidth", None)
         self._are_other_columns_hidden = default_width is not None and default_width < WIDTH_MIN
         self._columns = [

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 LETTERS: Final = "ABCDEFGHIJKLMNOPQRSTUVWXYZabde"
-"""The names of the vertices."""
+"""The letters that name the vertices of a small graph: vertex i is called ``LETTERS[i]``."""
 VERTICES_MIN: Final = 4
 VERTICES_MAX: Final = len(LETTERS)
 NETS_MAX: Final = 120

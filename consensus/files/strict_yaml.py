@@ -29,9 +29,10 @@ class RepeatedKeyError(RefusedError):
 
 
 def load(text: str, alias_chars_max: int = 0) -> tuple[Any, yaml.Node | None]:
-    """The document, and its nodes with their line numbers; None for both if the text is empty.
+    """Parse YAML. Returns the value, and PyYAML's tree of nodes, which has the line numbers.
 
-    All aliases together may stand for ``alias_chars_max`` characters.
+    Both are None if the text is empty. The text is refused if its aliases (``*name``) together expand to more
+    than ``alias_chars_max`` characters.
 
     Raises:
         yaml.MarkedYAMLError: the text is not YAML, or is refused.
@@ -54,7 +55,10 @@ class _Loader(yaml.SafeLoader):
         self._alias_chars_max = alias_chars_max
         self._depth = self._deepest = self._alias_chars = 0
         self._extent_by_anchor: dict[str, tuple[int, int]] = {}
-        """The characters and levels of each anchored value, with its aliases written out."""
+        """For each YAML anchor, the length in characters and the nesting depth of its value.
+
+        Both are measured as if the aliases inside the value were expanded.
+        """
 
     def compose_node(self, parent: yaml.Node | None, index: yaml.Node | int | None) -> yaml.Node:
         event = self.peek_event()  # type: ignore[no-untyped-call]

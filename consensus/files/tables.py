@@ -95,7 +95,9 @@ def split_table(text: str, rank_with: Callable[[str], Rank]) -> tuple[str, Itera
 
 
 def read_rows(lines: Iterable[str], separator: str) -> Iterator[tuple[list[str], int]]:
-    """The cells of each row, and the line on which it ends. For samples: a quote need not be closed.
+    """Split CSV ``lines`` into rows. Yields each row's cells, and the number of the line on which it ends.
+
+    A quote that is never closed is accepted, so the lines may be just the beginning of a file.
 
     Raises:
         NoTextError: a row has more than ``ROW_SEPARATORS_MAX`` separators, or a cell is too long.
@@ -123,10 +125,12 @@ def read_rows(lines: Iterable[str], separator: str) -> Iterator[tuple[list[str],
 
 
 def numbered_rows(text: str, separator: str, lines_before: int = 0) -> Iterator[tuple[list[str], int]]:
-    """The cells of each row, and the line on which it begins. Lines end in LF; an empty one has no cells.
+    """Split CSV ``text`` into rows. Yields each row's cells, and the number of the line where it begins.
+
+    The lines must end in LF. An empty line gives a row without cells.
 
     Raises:
-        QuoteError: see there.
+        QuoteError: the quote that opens a cell is not properly closed.
         NoTextError: see :func:`read_rows`.
     """
     # The empty line at the end becomes part of a cell whose quote is still open.

@@ -19,8 +19,8 @@ BEGINNING_BYTES: Final = 4 << 20
 _ENCODINGS: Final = ("utf-8", "windows-1252", "latin-1")
 """The encodings to try, in order, after the one that a byte-order mark names.
 
-Latin-1 can decode any bytes. So no character is ever replaced, and UnicodeDammit never goes on to guess from
-a declaration in the data, or with chardet or charset-normalizer.
+The last, Latin-1, can decode any bytes. So the detector (Beautiful Soup's ``UnicodeDammit``) never has to
+replace a character, or to guess at further encodings.
 """
 _ZEROS: Final = re.compile(r"\A.{0,3}\0|(?:\0{1,3}[^\0]){3}", re.DOTALL)
 """Matches the zero bytes that reveal binary data, or UTF-16 that is damaged or has no byte-order mark."""
@@ -74,14 +74,20 @@ def plain_forms(text: str) -> str:
 
 
 def decode_file(data: bytes) -> str:
-    """The text of a small file that may not be packed, with LF as line ends. Raises ``NoTextError``."""
+    """Decode the bytes of a small text file, and convert its line ends to LF.
+
+    Raises ``NoTextError`` if the file is an archive or a workbook, or is not text.
+    """
     if data.startswith(kinds.PACKED):
         raise NoTextError("is packed as an archive, or is a workbook; unpack it, or save it as text")
     return read_text(io.BytesIO(data), len(data)).text
 
 
 def read_text(source: Path | IO[bytes], bytes_max: int) -> Decoded:
-    """A whole file, packed or not, with LF as line ends. Raises ``NoTextError``."""
+    """Read a whole file as text, unpacking it if necessary, and convert its line ends to LF.
+
+    Raises ``NoTextError`` if the file is not text, or has more than ``bytes_max`` bytes once unpacked.
+    """
     with kinds.unpacked(source) as content:
         data = content.read(bytes_max + 1)
     if len(data) > bytes_max:

@@ -23,7 +23,8 @@ _LABEL: Final = re.compile(
 )
 """Matches a word for "total", in many languages.
 
-It is needed only in a column of text, such as names. In a column of dates or numbers, any word marks the row.
+Such a word reveals a row of totals in a column of text, such as names. In a column of dates or numbers, any
+word makes the row stand out.
 """
 _NUMBER: Final = re.compile(r"[+-]?\d[\d\s']*(?:[.,]\d{3})*(?:[.,]\d+)?")
 ODDS_MIN: Final = 100_000
@@ -32,9 +33,9 @@ ODDS_MIN: Final = 100_000
 It counts as a row of totals only if the odds against that are at least this to one.
 """
 SUMS_MAX: Final = 100
-"""At most this many rows that equal a sum of other rows are examined.
+"""The most rows that are examined as possible rows of totals, because their amount is the sum of others.
 
-Each such row doubles the running sum, so only a file with negative amounts can have more.
+The running sum doubles at every such row, so only a file with negative amounts can have more of them.
 """
 type _Kind = Literal["empty", "words", "code", "number", "date"]
 
@@ -59,7 +60,8 @@ def row_of_totals(
 def _sums_among(amounts: Sequence[int]) -> Iterator[tuple[int, slice]]:
     """Find the amounts that are sums of others. Yields the index of each, and the slice that it sums.
 
-    An amount may be the sum of all above it. The first may be the sum of all below it.
+    An amount is found if it equals the sum of all amounts above it. The first amount is found if it equals
+    the sum of all below it.
     """
     for index, (total, amount) in enumerate(zip(accumulate(amounts), amounts[1:], strict=False), 1):
         if amount == total > 0:
@@ -74,8 +76,9 @@ def _odds_against(amounts: Sequence[int], accounts: list[tuple[int, Sequence[int
     The row's amount is the sum of ``amounts``. For the sender and the receiver, ``accounts`` has the row's
     own account and those of the summed rows.
 
-    A random number up to n is the sum of k others about once in n · k! tries. Round amounts have fewer values
-    to take, so n counts steps of their common divisor. An amount that merely repeats one other has odds of 1.
+    Among random numbers up to m, one equals the sum of k others about once in m · k! tries. Round amounts
+    match more easily, so m is measured in units of the amounts' greatest common divisor. An amount that just
+    repeats the only other amount thus has odds of 1.
     """
     factorial = math.factorial(min(len(amounts), 20))
     odds = sum(amounts) // (math.gcd(*amounts) or 1) * factorial
@@ -90,8 +93,9 @@ def _is_total(cells: list[list[str]], accounts: list[tuple[int, Sequence[int]]],
     """Whether a row whose amount is the sum of other rows is a row of totals.
 
     ``cells`` has a list for each column other than sender, receiver and amount, with that row's cell first.
-    The row must look different from the others there, for example by a label. Less difference is required if
-    its account numbers are sums too.
+    The row must differ from the others in one of these columns, for example by the label "Total". A smaller
+    difference is enough if its sender and receiver (``accounts``) are sums of the other rows' too.
+    ``is_rare`` says that the sums are unlikely to be chance.
     """
     sums_accounts = all(own == sum(others) and len(others) > 1 for own, others in accounts)
     has_no_new_account = all(own in (sum(others), len(others), *others) for own, others in accounts)
@@ -114,7 +118,7 @@ def _is_total(cells: list[list[str]], accounts: list[tuple[int, Sequence[int]]],
 def _stands_out(finds: Callable[[str], object], own: str, others: list[str]) -> bool:
     """Whether ``finds`` sees a word such as "total" in the cell ``own``, but not in all ``others``.
 
-    Some other names or memos may have such a word too, as "drinks for all" does.
+    Some of the ``others`` may have such a word by chance, as the memo "drinks for all" does.
     """
     return bool(finds(_plain(own))) and not all(finds(_plain(other)) for other in others)
 

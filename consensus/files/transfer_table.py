@@ -33,18 +33,25 @@ TEXT_BYTES_MAX: Final = 16 << 20
 _SHARED_CELLS_MAX: Final = 1 << 14
 
 _OWN_NAMES: Final = {"from": ("sender", "from"), "to": ("receiver", "to"), "amount": ("amount",)}
-"""A column with one of these names counts even if another has a usual name for the same field."""
+"""For each field of a transfer, the column headings that this project itself uses.
+
+A column with such a heading is preferred to one with another usual heading for the field, such as "payer".
+"""
 _FIELDS: Final = tuple(names[0] for names in _OWN_NAMES.values())
 _NUMBER: Final = re.compile(rf"({CURRENCY})?\s*(-?\d(?:[\d.,\s'’]*\d)?)\s*({CURRENCY})?")
-"""Groups: a currency before the number, its digits and marks, a currency after it."""
+"""Matches a number with an optional currency before or after it, such as ``$1,200.50`` or ``12 EUR``.
+
+The groups are the currency before, the number, and the currency after.
+"""
 _PIECE_OF_NUMBER: Final = re.compile(r"\d+(\.\d+)?")
 
 
 class TableError(ValueError):
-    """A file of transfers is refused. Without a ``line``, the message is to follow its name, as "is a PDF".
+    """The error for a file of transfers that is refused.
 
-    ``is_of_transfers`` says that the file's header or first row shows that it was meant as a table of
-    transfers. ``place`` is the index of the faulty cell in its row, if one is at fault.
+    If no ``line`` is at fault, the message is a phrase such as "is a PDF", before which the caller puts the
+    file's name. ``is_of_transfers`` says that the file's header or first row shows that it was meant as a
+    table of transfers. ``place`` is the index of the faulty cell in its row, if one is at fault.
     """
 
     def __init__(self, cause: str, line: int | None = None, place: int | None = None) -> None:

@@ -35,7 +35,10 @@ _DIGITS: Final = 15
 """Excel shows this many digits of a number, and replaces the others with zeros."""
 _WORKBOOK: Final = "xl/workbook.xml"
 _UNCOMPUTED: Final = re.compile(rb"""\b(fullCalcOnLoad=["'](1|true)|calcOnSave=["'](0|false))""")
-"""Programs that cannot compute formulas store 0 for each, and say so with one of these settings."""
+"""Matches the settings with which a workbook says that its formulas have not been computed.
+
+Programs that cannot compute formulas write such a setting, and store 0 as each formula's value.
+"""
 _STRICT_NAMESPACES: Final = {
     b"purl.oclc.org/ooxml/spreadsheetml/": b"schemas.openxmlformats.org/spreadsheetml/2006/",
     b"purl.oclc.org/ooxml/officeDocument/": b"schemas.openxmlformats.org/officeDocument/2006/",
@@ -75,10 +78,10 @@ def is_workbook(file: IO[bytes]) -> bool:
 
 
 def as_csv(file: IO[bytes]) -> str:
-    """The table of :func:`open_table` as CSV, with a line for each row up to the last that has a value.
+    """Convert the table in a workbook to CSV, with a line for each row up to the last that has a value.
 
     Raises:
-        NoTextError: see there.
+        NoTextError: the workbook cannot be read, for one of the reasons that :func:`open_table` lists.
     """
     if apart.is_due(file):
         return apart.call(partial(as_csv, io.BytesIO(file.read())))
@@ -98,10 +101,11 @@ def _csv_of(rows: list[Row]) -> str:
 
 
 def as_csv_with_links(file: IO[bytes]) -> str:
-    """Like :func:`as_csv`, for what people have typed into a form.
+    """Convert a workbook of answers to an online form to CSV, keeping the links that people have entered.
 
-    A cell that shows other words for a link gets the link's target added. A formula without a value stays
-    text, because some programs export an answer that begins with ``=`` as one.
+    If a cell's hyperlink has a fragment (``#…``) and its text has none, the link's target is appended to the
+    text. A formula without a value is kept as text, because some programs export an answer that begins with
+    ``=`` as a formula.
     """
     if apart.is_due(file):
         return apart.call(partial(as_csv_with_links, io.BytesIO(file.read())))
@@ -211,7 +215,8 @@ def _stored_rows(
     This uses openpyxl's private parser. Its public rows do not say whether they are hidden, give either a
     formula or its value, and are padded up to the last cell that has a colour.
 
-    ``counter`` counts the cells and rows that are read, and ``view`` is finished after the last.
+    ``counter`` counts the cells and rows that are read, so that too large a sheet is refused. After the last
+    row, ``view`` is told the sheet's hidden columns, merged cells and links.
     """
     from openpyxl.worksheet._reader import FORMULA_TAG, WorkSheetParser
 

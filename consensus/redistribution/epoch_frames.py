@@ -15,13 +15,13 @@ from consensus.redistribution.picture import DOTS_MAX
 
 TIES_MAX: Final = 400
 ALL_TIES_MAX: Final = 6_000
-"""The most ties (lines between trading accounts) in all epochs together.
+"""The most transfers that the map draws as lines (*ties*), in all epochs of a replay together.
 
-The accounts of each sampled tie get a dot on the map, so that the sample is fair.
+They are a random sample. Both accounts of each sampled transfer get a dot, so that none has to be left out.
 """
 HUBS_MAX: Final = 90
 BUSIEST: Final = 12
-"""So many of the busiest accounts are hubs in any case."""
+"""The number of busiest accounts that the map always treats as hubs."""
 FOLLOWERS_MIN: Final = 12
 """An account outside the ``BUSIEST`` is a hub only if it has at least this many *followers*.
 
@@ -30,7 +30,10 @@ A follower is a less busy account that trades with it more than with anyone else
 
 
 class Cast(TypedDict):
-    """The map's data that is the same in all epochs: the dots, the hubs, and when each dot first appears."""
+    """The part of the map's animation of a replay that is the same in all epochs.
+
+    It says which accounts get a dot, which are hubs, and when each dot first appears.
+    """
 
     accounts: int
     transfers: int

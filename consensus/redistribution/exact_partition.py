@@ -26,9 +26,10 @@ from consensus.redistribution.partitioner.traffic import Sample
 EPSILON: Final = 0.1
 """The fraction by which a cluster's number of accounts may exceed the mean. Load is not balanced."""
 MOVE_PRICE: Final = 1
-"""The cost of moving one account.
+"""The cost of moving one account, in the search for a placement.
 
-Transactions are weighted so that one cross-cluster transaction costs more than moving all accounts.
+One cross-cluster transaction is given a higher cost than moving all accounts. So the number of moves only
+breaks ties.
 """
 
 

@@ -46,9 +46,10 @@ def _sums(index: Ints | Ids, weights: Ints, size: int) -> Ints:
 
 
 def _pieces(groups: Ints, current: Ids, size_max: float) -> Ints:
-    """The number of the piece that each account belongs to.
+    """Number the *pieces*, the sets of accounts that move together, and return each account's piece.
 
-    A piece of more than ``size_max`` accounts fits nowhere, so each of its accounts becomes a piece.
+    A piece is those accounts of one group of partners that are in the same cluster. A piece of more than
+    ``size_max`` accounts would fit nowhere, so it is split into single accounts.
     """
     alone = -1 - np.arange(len(groups))
     keys = np.where(groups < 0, alone, groups * (int(current.max()) + 1) + current)
@@ -65,10 +66,11 @@ def _edge_starts(graph: Ties) -> list[int]:
 
 
 def drained(sample: Sample, groups: Ints, current: Ids, source: int, is_open: Mask) -> Ids:
-    """Empty the block ``source``, which is not open.
+    """Return each account's cluster (*block*) after ``source`` has been emptied into the other clusters.
 
-    The busiest piece goes first, to the block that has most of its partners and has room for it. Accounts
-    without traffic go last, and even out the counts.
+    Only the blocks that ``is_open`` flags receive accounts, and ``source`` must not be one of them. Each
+    group of partners moves together, the busiest first, to the block that has room and that it trades with
+    most. Accounts without traffic go last, and even out the blocks' sizes.
     """
     blocks = _Blocks(sample, current, is_open)
     graph, starts = blocks.graph, _edge_starts(blocks.graph)
@@ -95,9 +97,10 @@ def drained(sample: Sample, groups: Ints, current: Ids, source: int, is_open: Ma
 
 
 def _best_block(blocks: _Blocks, has_room: Mask, partners: Ints) -> int:
-    """Choose the block for a piece: of the blocks with room, the one with the most ``partners``.
+    """Choose the cluster (*block*) for a set of accounts that move together.
 
-    If no block has room, choose the least loaded one.
+    ``partners`` says how much the set trades with each block, and the highest of the blocks with room wins.
+    If no block has room, the least loaded one is chosen.
     """
     accounts, load = blocks.used.T
     fits = has_room.all(axis=1)
@@ -121,7 +124,10 @@ def _even_out(blocks: _Blocks, accounts: Ints) -> None:
 
 
 class _Filling:
-    """Moves pieces to the block ``target``, from the open blocks that have more than their share."""
+    """Fills the cluster ``target`` from the clusters that have more than their share.
+
+    Accounts move in *pieces*: a piece is those accounts of a group of partners that share a cluster.
+    """
 
     def __init__(self, blocks: _Blocks, groups: Ints, target: int) -> None:
         self._target = target
@@ -142,7 +148,7 @@ class _Filling:
         self._giver_size = float(((largest.cumsum() - lacking) / np.arange(1, len(largest) + 1)).max())
 
     def _evens_accounts(self, piece: int) -> bool:
-        """Whether moving ``piece``, a set of accounts, brings both clusters nearer to their final sizes."""
+        """Whether moving ``piece``, a set of accounts, brings both clusters nearer to their fair sizes."""
         half, sizes = self._sizes[piece] / 2, self._block_sizes
         has_room = sizes[self._target] + half < self._mean_accounts
         return bool(has_room and sizes[self.homes[piece]] - half >= self._giver_size)
@@ -185,7 +191,10 @@ class _Filling:
             self._move(piece)
 
     def take_accounts(self) -> None:
-        """Move pieces to even out the blocks' sizes: the least busy first, and of equals the largest."""
+        """Move sets of partners (*pieces*) into the target cluster, to give it its share of the accounts.
+
+        The pieces with the least load per account go first, and among equals the largest.
+        """
         sizes, loads = self._weights.T
         order = np.lexsort((-sizes, loads / sizes))
         for piece in order[self._may_move[order]].tolist():

@@ -13,7 +13,7 @@ from consensus.protocol.types import ClusterId
 QUIET_S: Final = 1.0
 """A bank is idle if no node has been busy for this long."""
 ANSWER_S: Final = 0.25
-"""A bank whose leaders take longer to answer is not idle."""
+"""The time within which the leaders must say whether they are idle. Otherwise the bank counts as busy."""
 REGROWTH: Final = 1.25
 
 type Load = Literal["unknown", "ended", "expected"]
@@ -22,7 +22,7 @@ type Load = Literal["unknown", "ended", "expected"]
 
 class IdlePace:
     def __init__(self, topology: Topology, ask: Ask, load: Load, drained: Collection[ClusterId] = ()) -> None:
-        """The ``drained`` clusters take no part, and may be down."""
+        """Watch the clusters of ``topology``, except the ``drained`` ones, which may be down."""
         self._ask = ask
         self._clusters = [cluster for cluster in topology.clusters if cluster.id not in drained]
         self._load_ended_s = time.monotonic() if load == "ended" else -math.inf
@@ -30,7 +30,10 @@ class IdlePace:
         self._size_max = math.inf
 
     async def size(self) -> int:
-        """The size of the next batches; 0 unless the leader of every cluster says that it is idle."""
+        """The number of accounts that each of the next batches may move on an idle bank.
+
+        It is 0 unless the leader of every cluster says that it is idle.
+        """
         if time.monotonic() < self._next_look_s:
             return 0
         room = await self._room()
@@ -42,8 +45,8 @@ class IdlePace:
     def adjust(self, rolled_back_sizes: list[int]) -> None:
         """Adjust the maximum batch size after a round of batches: halve it if one rolled back, else raise it.
 
-        The stored outcomes of an account's transactions move with it. If a batch had too many of them to copy
-        in time, it would fail again at the same size.
+        The stored outcomes of an account's transactions are copied along with the account. A batch rolls back
+        if that copy takes too long, and it would fail again at the same size.
         """
         if rolled_back_sizes:
             self._size_max = max(1, max(rolled_back_sizes) // 2)

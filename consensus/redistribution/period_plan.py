@@ -23,7 +23,10 @@ UNLIMITED_SLACK: Final = 1e3
 
 
 def periods_of(sample: Sample, length: int) -> list[Sample]:
-    """The newest periods, oldest first. The oldest may be short."""
+    """Cut ``sample`` into periods of ``length`` transactions, counting back from its end.
+
+    Returns the newest ``EPOCHS_KEPT`` periods, oldest first. The oldest may be shorter than ``length``.
+    """
     age = np.arange(sample.count)[::-1] // length
     return [sample.select(age == one) for one in range(min(int(age[0]) + 1, EPOCHS_KEPT))][::-1]
 

@@ -1,6 +1,7 @@
-"""What the map draws: a dot for each account, its owner and its group, and a sample of the ties.
+"""Computes what the map draws: a dot for each account, and lines between some of the trading partners.
 
-A large bank has more accounts than dots. Each dot is then one real account, which stands for several.
+Each dot has the account's cluster and its group of partners. A large bank has more accounts than dots. Each
+dot is then one real account, which stands for several.
 """
 
 import math
@@ -19,14 +20,21 @@ DOTS_MAX: Final = 20_000
 IDLE_DOTS_MAX: Final = 4_000
 TIES_MAX: Final = 1_500
 RUN: Final = 64
-"""Accounts are sampled in runs of this length along their groups, so that small groups stay whole."""
+"""The number of accounts that are drawn or skipped together, if the map has too few dots for all.
+
+The accounts are sorted by group of partners first, so that a small group is mostly drawn whole or not at all.
+This many of the busiest accounts always get a dot.
+"""
 GROUPED_MAX: Final = 3_000_000
-"""Groups are searched in at most so many transactions."""
+"""The most transactions, the newest of a window, that the map uses to find groups of trading partners."""
 HUB_FACTOR: Final = 10
 """Traffic has hubs if the busiest hundredth of its accounts is this many times as busy as the mean."""
 
 type Verdict = Literal["too_little", "few", "no_groups", "hubs", "together", "scattered"]
-"""What the traffic of a window is like."""
+"""The map's classification of a window of traffic, which tells whether a redistribution would help.
+
+It would for ``scattered``, which means that groups of trading partners are spread over several clusters.
+"""
 TOO_LITTLE: Final = "too_little"
 FEW: Final = "few"
 NO_GROUPS: Final = "no_groups"
@@ -229,9 +237,10 @@ def _order(dots: Ints, moves: Sequence[Sequence[int]]) -> list[int]:
 def taken_back(
     picture: dict[str, Any], blocks: Ids, moves: Sequence[Sequence[int]], before: dict[str, Any] | None
 ) -> dict[str, Any]:
-    """The picture for rolling a redistribution back, made from that redistribution's ``picture``.
+    """Build the map's data for undoing a redistribution, from the ``picture`` that was drawn for it.
 
-    The dots, groups and ties stay. The owners are taken from ``blocks``, and the targets from ``moves``.
+    The dots, their groups and the lines between them stay the same. Each account's present cluster is taken
+    from ``blocks``, and the cluster to which it returns from ``moves``.
     """
     dots, owners = np.array(picture["dots"]), np.array(picture["clusters"])[blocks]
     targets = owners.copy()

@@ -99,7 +99,7 @@ class Placement(ShardMap):
 
         super().clear()
         self._marks: dict[NodeId, list[int]] = {}
-        """How far the map of each node has been read."""
+        """For each node, the position up to which its record of opened and moved accounts has been read."""
         self.blocks = np.zeros(0, dtype=np.int32)
         self._add_new_accounts()
 
@@ -294,9 +294,10 @@ async def make_plan(
 
 
 async def adopt(sample: Sample, placement: Placement, blocks: npt.NDArray[np.int32]) -> dict[str, Any]:
-    """The plan, as from :func:`make_plan`, that reaches the partition ``blocks``. It is judged on ``sample``.
+    """Make the plan that moves each account to the cluster that the given partition ``blocks`` has for it.
 
-    Accounts that are too new for ``blocks`` stay where they are.
+    The plan has the same form as one from :func:`make_plan`, and its benefit is measured on ``sample``.
+    Accounts that were opened after ``blocks`` was computed stay where they are.
 
     Raises:
         PlanError: the planner's process failed.

@@ -23,11 +23,14 @@ The account then starts in the cluster whose initial range has that id.
 """
 NAMES: Final = tuple(parameter.name for parameter in PARAMETERS if parameter.group == EPOCHS)
 UNUSED: Final = ("duration", "speed", "warmup", "connections", "generators")
-"""The parameters without effect: epochs send the whole file at full speed, from one process."""
+"""The benchmark parameters that do not apply to a replay in epochs.
+
+Such a replay always sends the whole file at full speed, from one process.
+"""
 
 
 class EpochOptions(msgspec.Struct, frozen=True):
-    """:data:`~consensus.benchmark.parameters.PARAMETERS` explains the fields."""
+    """The options of a replay in epochs. :data:`~consensus.benchmark.parameters.PARAMETERS` explains each."""
 
     epochs: int
     placement: str

@@ -71,7 +71,10 @@ def load(placement: str) -> Partitioner:
 
 
 def checked_call(partitioner: Partitioner, traffic: Traffic) -> Ints:
-    """Raises LoadError unless the partitioner gives one cluster for each account."""
+    """Run ``partitioner`` on ``traffic``, and return the cluster that it chooses for each account.
+
+    Raises LoadError unless its answer has exactly one valid cluster for each account.
+    """
     accounts, clusters = len(traffic.owners), {str(cluster) for cluster in range(traffic.clusters)}
     answer = [str(cluster) for cluster in partitioner(traffic)]
     if len(answer) != accounts:

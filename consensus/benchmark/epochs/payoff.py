@@ -21,7 +21,7 @@ OURS: Final = "ours"
 HASH: Final = "hash"
 HASH_BESIDE: Final = "hash, beside"
 MAY_DIFFER: Final = ("placement", "newcomers", "seed")
-"""Runs are comparable if all their other parameters are equal."""
+"""The parameters in which replays may differ, and still be compared as runs of the same load."""
 NOISE_FACTOR: Final = 1.05
 """Times within this factor count as equal."""
 IN_BULKS: Final = (
@@ -33,8 +33,8 @@ IN_BULKS: Final = (
 class Curve(msgspec.Struct, frozen=True):
     """The elapsed time of a replay under one placement method, against the number of transfers sent.
 
-    Each time is the median of the ``runs``, whereas ``aborted`` is their sum. Each epoch has two points: one
-    after the moves that precede it, and one after its transfers.
+    Each time is the median over the ``runs``. ``aborted`` counts the aborted transfers of all runs together.
+    Each epoch has two points: one after the moves that precede it, and one after its transfers.
     """
 
     name: str
@@ -88,7 +88,10 @@ def name_of(placement: str, newcomers: str) -> str:
 
 
 def comparisons(results: Iterable[Result]) -> list[Comparison]:
-    """A comparison for each load that ran under several placements. Each run must have had a new bank."""
+    """Group the replays in ``results`` by load, and compare the placement methods within each group.
+
+    A load that ran under only one method is left out. Each run must have started on a new bank.
+    """
     loads: dict[frozenset[tuple[str, Any]], dict[str, list[Result]]] = {}
     for result in results:
         parameters = result["parameters"]
@@ -143,7 +146,7 @@ def _verdict(curves: Sequence[Curve]) -> str:
 
 
 def _last_crossing(winner: Curve, rival: Curve) -> float:
-    """The number of transfers from which on ``winner`` has always taken less time in total than ``rival``."""
+    """The break-even point: the number of transfers after which ``winner`` stays ahead of ``rival``."""
     lags = [own - other for own, other in zip(winner.seconds, rival.seconds, strict=True)]
     at = max(at for at, lag in enumerate(lags) if lag >= 0)  # both begin at 0
     start, end = winner.transfers[at : at + 2]

@@ -20,7 +20,10 @@ COLUMNS: Final = (
 
 
 def table(epochs: Sequence[Mapping[str, Any]]) -> tuple[list[str], list[list[str]]]:
-    """The headings and the rows. A column without any value is left out."""
+    """Format the figures of ``epochs`` as a table with a row for each epoch. Returns headings and rows.
+
+    A column without any value is left out.
+    """
     columns = [column for column in COLUMNS if any(epoch[column[0]] is not None for epoch in epochs)]
     return [heading for _, heading, _ in columns], [
         ["–" if epoch[key] is None else form.format(epoch[key], **epoch) for key, _, form in columns]

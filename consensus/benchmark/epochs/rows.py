@@ -16,11 +16,18 @@ from consensus.protocol.types import ACCOUNTS_MAX
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 SPARE: Final = 3
-"""A private bank has up to this many unused accounts for each account that the file names."""
+"""The most spare accounts that a replay's private bank gets for each account that the file names.
+
+A cluster needs spare accounts in case more than an even share of the file's accounts start in it.
+"""
 
 
 class Rows(NamedTuple):
-    """``pairs`` has a row (payer, payee) for each transfer. Epoch i begins at the row ``starts[i]``."""
+    """The transfers of a replayed file, held in memory and divided into epochs.
+
+    ``pairs`` has a row (payer, payee) of indexes into ``names`` for each transfer. Epoch i begins at the row
+    ``starts[i]``.
+    """
 
     names: list[str]
     pairs: Ids
@@ -37,8 +44,8 @@ class Rows(NamedTuple):
     def bank_accounts(self, clusters: int) -> int:
         """The number of accounts that a bank needs to replay these transfers.
 
-        Spare accounts are included, since the file's accounts may spread unevenly. With up to four clusters,
-        any one cluster could hold them all.
+        Each cluster gets up to ``1 + SPARE`` times its even share of the file's accounts, since more of them
+        may start in one cluster than in another.
         """
         per_cluster = min(len(self.names), -(-(1 + SPARE) * len(self.names) // clusters))
         return min(clusters * max(per_cluster, 2), ACCOUNTS_MAX)

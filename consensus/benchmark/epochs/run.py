@@ -39,7 +39,10 @@ BASELINES: Final = (
 )
 LEFT_IN_RANGES: Final = ("placed by number, no moves", "ranges", BY_NUMBER)
 METIS_ROWS_MAX: Final = 500_000
-"""For longer files, the baseline with METIS would take longer than the run."""
+"""The most transfers in a file for which a replay is also compared with a placement by METIS.
+
+For a longer file, computing that comparison would take longer than the replay itself.
+"""
 COMPARED: Final = ("cross_shard_pct", "load_imbalance_pct")
 MEASURED: Final = ("committed", "duration_s", "throughput_tps", "p50_ms", "p99_ms")
 

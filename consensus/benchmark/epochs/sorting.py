@@ -40,7 +40,10 @@ class Sorting:
         self.diverted = 0
         """How many new accounts were put into another cluster, because the one chosen for them was full."""
         self.overloads = 0
-        """How many of another partitioner's plans broke the load limit on the traffic they were made for."""
+        """How many plans of an external partitioner, such as METIS, gave a cluster more load than allowed.
+
+        The load is that of the past traffic from which the plan was made.
+        """
         self._names, self._samples, self._options = rows.names, rows.samples(), options
         self._spare = np.array(spare)
         self._range_ends = self._spare.cumsum()
@@ -94,7 +97,8 @@ class Sorting:
     def plan(self, *, predicts: bool = True) -> Ids:
         """Plan from the epochs so far, and return the new cluster of each account of the file.
 
-        The caller sets :attr:`owners` once the accounts have moved.
+        With ``predicts`` false, an external partitioner is not run a second time to predict the plan's share
+        across. The caller sets :attr:`owners` once the accounts have moved.
         """
         past = self._samples[: self._opened][-EPOCHS_KEPT:]
         if self._options.placement == "ours":
@@ -112,7 +116,7 @@ class Sorting:
 
     @cached_property
     def _homes(self) -> Ids:
-        """The first cluster of each account, by a fixed rule such as hashing.
+        """The cluster in which each account of the file starts, by a fixed rule such as hashing.
 
         This is used unless new accounts are opened in the cluster of their first partner.
         """

@@ -4,8 +4,8 @@ A :class:`Block` holds the bytes of the rows, and a cell is a pair of offsets in
 eight consecutive bytes read as one little-endian 64-bit integer, so one array operation processes eight
 characters of every cell.
 
-Only :mod:`csv` knows the rules for quotes: a block that has one is split by that module first. It does not
-read every block, because a million rows that are parsed cell by cell take more than ten seconds.
+This module does not handle quotes itself: a block with a quote is first split by Python's :mod:`csv`. Other
+blocks bypass :mod:`csv`, because parsing a million rows cell by cell takes more than ten seconds.
 """
 
 import re
@@ -25,7 +25,10 @@ type Flags = NDArray[np.bool_]
 type Words = NDArray[np.uint64]
 
 PADDING: Final = 64
-"""The number of bytes added before and after the text, so that a full word can be read at any cell."""
+"""The number of bytes added before and after the text of a block of rows.
+
+Cells are read eight bytes at a time, and the padding keeps such reads inside the array.
+"""
 NEW_LINE: Final = ord("\n")
 QUOTE: Final = ord('"')
 SPACE: Final = ord(" ")
@@ -35,7 +38,7 @@ DIGITS_MAX: Final = 18
 VALUE_BYTES_MAX: Final = 1 << 16
 """The longest cell that may hold a time, an account or an amount.
 
-Parsing takes one NumPy operation for every few bytes of the longest cell.
+There is a limit because the parser runs one NumPy operation for every few bytes of a column's longest cell.
 """
 
 LOWER_CASE_BITS: Final = np.uint64(0x2020202020202020)
@@ -131,7 +134,7 @@ class Block:
         return int(self._boundaries[self._first_boundaries[row_index]]) + 1
 
     def row_error(self, row_index: int, text: str) -> RowError:
-        """An error in one row, for which the whole file is rejected."""
+        """Build the error with the message ``text`` about one row. It rejects the whole file."""
         error = RowError(text, is_fatal=True)
         error.byte_offset = self.row_offset(row_index)
         return error
@@ -384,7 +387,11 @@ def _scramble(word: Words) -> Words:
 
 
 def _split_with_csv_module(text: str, separator: str, lines_before: int) -> tuple[bytes, IntArray]:
-    """The rows with :data:`DIVIDER` between their cells, and the line on which each row starts."""
+    """Split ``text`` into cells with Python's :mod:`csv`, which handles quotes.
+
+    Returns the rows as lines with :data:`DIVIDER` between their cells, and the line of ``text`` on which each
+    row starts.
+    """
     rows, line_numbers = [], []
     if separator != DIVIDER:
         text = text.replace(DIVIDER, " ")

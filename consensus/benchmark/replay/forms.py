@@ -46,7 +46,10 @@ REASONS: Final = {
     SELF_TRANSFER: "the same payer and payee",
 }
 OWN_TIME_MAX_S: Final = 1e11
-"""The limit for times in the project's own format. Larger values are assumed to be UNIX milliseconds."""
+"""The upper limit, in seconds, for a time in the project's own format (``time,from,to,amount``).
+
+A larger value is refused, since it is probably a UNIX time in milliseconds.
+"""
 UNTIMED_STEP_S: Final = 1e-9
 """The rows of a file without times are this far apart: all are due at once, in their order."""
 DEPOSIT_TYPES: Final = np.array(list(map(packed, ("CASH_IN", "CASH-IN", "PRIJEM"))), np.uint64)
@@ -392,7 +395,11 @@ def is_own_format(table: Table, row: Sequence[str]) -> bool:
 
 
 def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[IntArray, IntArray, Flags]:
-    """Parse a column as (digits, power of ten, is a number). ``numbers`` is the slower parser."""
+    """Parse a column of amounts as digits and powers of ten, so that 12.50 becomes (1250, -2).
+
+    Returns the digits, the powers, and whether each cell is a number. Plain numbers are parsed all at once,
+    and ``numbers`` parses the other cells one by one.
+    """
 
     def split_number(cell: str) -> tuple[int, int]:
         try:
@@ -418,7 +425,10 @@ def amounts(block: Block, cells: Cells, numbers: Numbers) -> tuple[IntArray, Int
 
 
 def seconds(block: Block, cells: Cells, times: Times) -> Seconds:
-    """Parse a column as seconds since a fixed moment, or NaN. ``times`` is the slower parser."""
+    """Parse a column of times as seconds since a fixed moment. The result is NaN for an invalid cell.
+
+    Cells in a simple notation are parsed all at once, and ``times`` parses the others one by one.
+    """
     if times.form == TIME_OF_DAY:
         return times_of_day(block, cells, times)
     if times.unit_s:  # the times are numbers in this unit, not dates

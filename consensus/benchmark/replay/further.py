@@ -19,9 +19,12 @@ from consensus.files.rows import listed, quote_cell
 from consensus.files.where import Where
 
 VALUE_BYTES_MAX: Final = 100
-"""Only this many bytes are read from each cell of these columns, such as a status."""
+"""The most bytes that are read from a cell with a status, a currency or a reference."""
 DISTINCT_MAX: Final = 1_000
-"""A column with more values is no longer counted in full, so that memory does not grow with the file."""
+"""The most distinct values that are counted in one column, so that memory does not grow with the file.
+
+Beyond it, a new value is counted only if it is a known status.
+"""
 _VERB: Final = "replayed"
 
 

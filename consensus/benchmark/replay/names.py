@@ -32,8 +32,8 @@ _SPREADSHEET_ERROR: Final = re.compile(r"#[A-Z/0]+[!?]?")
 _NO_WORD: Final = re.compile("[0-9. \\xa0]*|[ \\xa0]*[-–][ \\xa0]*")
 """Matches a cell that is only a number or a dash, perhaps with spaces around it.
 
-In a file with a legacy encoding, byte 0xA0 may be a letter. In such a cell it is read as a no-break space, as
-it is when a file is paid.
+In other cells of a file that is not Unicode, the byte 0xA0 may be a letter of an unknown code page. In a cell
+that matches, it can be read as a no-break space.
 """
 _ZERO_FRACTION: Final = re.compile(r"(\d+)\.0+")
 _SCIENTIFIC: Final = re.compile(r"(\d)(?:[.,](\d+))?[eE]\+(\d\d)")
@@ -118,7 +118,10 @@ def _keys(block: Block, cells: Cells) -> Words:
 
 
 def _hash_name(name: str) -> int:
-    """The key of one name, computed as for a cell of the file. It is never 0, which is ``NO_ACCOUNT``."""
+    """Hash one account name to the 64-bit number that identifies it, as is done for the cells of a file.
+
+    The result is never 0, since that stands for ``NO_ACCOUNT``.
+    """
     block = Block(f"{name}\n", DIVIDER)
     return int(_keys(block, block.column(0))[0]) or 1
 

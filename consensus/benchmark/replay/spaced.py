@@ -14,7 +14,10 @@ from consensus.files.tables import Rank, find_header
 _NUMBER: Final = r"[+-]?\.?\d[\d.]*(?:[eE][+-]?\d+)?"
 _NUMBERS: Final = re.compile(rf"{_NUMBER}(?:\s+{_NUMBER})++")
 _CELLS_OF_TABS: Final = re.compile(r"(?:(?:\d{1,3}(?:[^\S\t]\d{3})+(?:\.\d+)?|\S*)\t)*+")
-"""Cells that each end in a tab, and have spaces only between thousands."""
+"""Matches a row that its tabs alone divide into cells, once a tab has been appended to it.
+
+A cell may contain a space only as a thousands separator, as in ``1 200``.
+"""
 _OTHER_SYNTAX: Final = re.compile(f'[",;|{DIVIDER}]')
 _KONECT: Final = re.compile(r"\s*%\s*(sym|asym|bip)\b")
 _COMMENT_LINE: Final = re.compile(r"^[%#].*", re.MULTILINE)

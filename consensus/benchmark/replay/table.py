@@ -52,9 +52,13 @@ NAME_SUBSTRINGS: Final[dict[str, tuple[str, ...]]] = {
     "to": ("receiver", "recipient", "benef", "payee", "dest", "target", "counterparty", "creditor"),
     "amount": ("amount", "amt", "value"),
 }
-"""The fallback for ``COMMON_NAMES``. A substring identifies a column if no other column name contains it."""
+"""For each field of a transfer, parts of column names that suggest the field.
+
+They are tried if no column has one of the ``COMMON_NAMES``. A part counts only if just one column's name
+contains it.
+"""
 NO_COLUMN: Final = "none"
-"""``time=none`` leaves the times out."""
+"""The column name in ``--columns time=none``, which makes a replay ignore the file's times."""
 _MAY_NAME_CLOCK: Final = re.compile("time|hour|clock")
 _MAY_NAME_TIMES: Final = re.compile("time|date|created|booked|posted|settled|executed|when")
 
@@ -64,7 +68,7 @@ type _TopRow = tuple[str, int, int, list[str]]
 
 
 class TextSource(Protocol):
-    """An open file, or :class:`.text.ObjectRows`."""
+    """The text of a table: an open file, or JSON Lines that :class:`.text.ObjectRows` presents as rows."""
 
     def readline(self, size: int = ..., /) -> str: ...
 
@@ -265,7 +269,7 @@ def with_time_of_day(table: Table, rows: Sequence[Sequence[str]]) -> Table:
 
 
 def without_times(table: Table) -> Table:
-    """Apply ``time=none``: return ``table`` without a time column.
+    """Return ``table`` without a time column, as the option ``--columns time=none`` asks.
 
     If the file has a column that is called "none", that column becomes the time column instead.
     """
@@ -386,15 +390,18 @@ def _is_mere_comment(table: Table, row: Sequence[str], lines: Sequence[str]) -> 
 
 
 def mark_stands_alone(cell: str) -> bool:
-    """True for ``# note`` and ``## note``, but not for ``#1001``."""
+    """Whether the comment signs (``#``, ``%``) that begin ``cell`` are followed by a space or by nothing.
+
+    That is true of ``# note`` and ``## note``, but not of ``#1001``, which may be an account's name.
+    """
     return not cell.strip().lstrip("#%")[:1].strip()
 
 
 def _may_belong_to_table(table: Table, lines: Sequence[str]) -> bool:
-    """Whether the line that was taken for the header of ``table`` may really be one.
+    """Whether the line that was guessed to be the header of ``table`` fits the rows below it.
 
-    It may if it has two known column names, or no rows follow. Otherwise a row below must have as many cells,
-    and the next row must not look more like a header.
+    It fits if it has two known column names, or if no rows follow. Otherwise some row below must have as many
+    cells as the line, and the next row must not have two known column names itself.
     """
     rows = _data_rows(table, lines)
     if len(find_columns(table.names, {})) >= 2 or not rows:

@@ -20,7 +20,10 @@ from consensus.files.text import open_text
 
 BLOCK_CHARS: Final = 1 << 20
 UNPACKED_BYTES_MIN: Final = 256 << 20
-"""Any file may unpack to this much, and a larger one to ``UNPACKED_RATIO_MAX`` times its size."""
+"""The size to which any compressed trace may unpack, however small the file is.
+
+A file may exceed it only up to ``UNPACKED_RATIO_MAX`` times its own size.
+"""
 UNPACKED_RATIO_MAX: Final = 100
 
 

@@ -67,15 +67,24 @@ PREVIEW_TRANSFERS: Final = 3
 SAMPLED_NAMES: Final = 100
 SAMPLED_TRANSFERS: Final = 1_500
 QUOTED_LINES_MAX: Final = 1_000
-"""Maximum number of extra lines read to complete a quoted cell at the end of a block."""
+"""The most lines that are added to a block of rows in search of the end of an open quote.
+
+A file is read in blocks of lines, and a quoted cell may continue beyond a block's last line.
+"""
 
 type Progress = Callable[[int], None]
 Numbering = Callable[[list[str]], Sequence[int]]
-"""Gives an account to each of a file's names, which are in order of first appearance."""
+"""A function that chooses the bank's account id for each account name in a replayed file.
+
+It gets the names in the order of their first appearance.
+"""
 
 
 class ParseOptions(msgspec.Struct, frozen=True):
-    """The options that say how to read a file, such as ``--columns``. What is empty is detected."""
+    """The options that say how to read a file of transfers, such as ``--columns``.
+
+    If the columns, the format of times or the decimal mark are not given, they are detected from the file.
+    """
 
     columns: str = ""
     times: str = ""
@@ -172,7 +181,8 @@ def prepare(
             ``accounts``, the accounts keep their numbers.
         on_progress: called about once a second with the number of transfers read so far.
         numbering: numbers the accounts if they do not keep their numbers. Without it, they count from 1.
-        spare: the bank may have this many more accounts for each of the file's, with the same balance.
+        spare: how many unused accounts the bank may have for each account of the file. They hold money
+            too, so they count when amounts are scaled to fit the bank's limits.
 
     Raises:
         LoadError: the file cannot be read or replayed; the message gives the line, the value and a remedy.

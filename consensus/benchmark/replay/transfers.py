@@ -26,12 +26,18 @@ RECORD: Final = np.dtype(
 In the finished file that a replay reads, the amounts are scaled so that ``power`` is always 0.
 """
 SAMPLE_EVERY: Final = 1 << 10
-"""Every ``SAMPLE_EVERY``-th timestamp is kept in memory, so finding a time in a run takes one disk read."""
+"""The number of transfers between two timestamps that are kept in memory, for each sorted run on disk.
+
+These timestamps are an index, with which a given time is found in a run by a single disk read.
+"""
 SUFFIX: Final = ".transfers"
 BLOCK_SIZE: Final = 1 << 17
 READ_BATCH_SIZE: Final = 1 << 12
 DECIMALS_MIN: Final = 2
-"""If a trace has fractional amounts, its unit has at least this many decimal places."""
+"""The fewest decimal places that are kept if a trace has fractional amounts.
+
+The bank's amounts are integers, so 12.5 is replayed as 1250, like an amount in cents.
+"""
 STEPS_S: Final = (86_400.0, 3_600.0, 60.0, 1.0)
 """Time resolutions (day, hour, minute, second) to try if the trace's format does not define one."""
 _POWERS_OF_TEN: Final = 10 ** np.arange(19, dtype=np.int64)
@@ -183,7 +189,11 @@ class Writer:
         return min(exact_power, int(np.floor(np.log10(factor_max))))
 
     def sort(self, path: Path, power: int, numbers: NDArray[np.int64] | None) -> Summary:
-        """Write the transfers in order of time, the first at 0 s. ``numbers`` maps indexes to accounts."""
+        """Write all transfers to ``path`` in order of time, with the first at 0 s.
+
+        The amounts are multiplied by ``10**power``. ``numbers``, if given, has the account id for each
+        account index.
+        """
         account_numbers = None if numbers is None else numbers.astype(np.int32)
         first_at_s, length_s, rounded_count = math.nan, 0.0, 0
         with path.open("wb") as file:

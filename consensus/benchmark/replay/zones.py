@@ -57,7 +57,10 @@ class Zones:
 
     @property
     def ignored(self) -> str:
-        """The file's only time zone, if it is unknown and may have daylight saving time; else ""."""
+        """The name of the time zone whose daylight saving time had to be ignored; "" if there is none.
+
+        That happens if the file has only one zone, which is unknown and is no fixed abbreviation such as CET.
+        """
         return "" if _FIXED_ZONE.fullmatch(self._unknown) else self._unknown
 
     def offset_s(self, zone: str, local_s: float | None = None) -> int:

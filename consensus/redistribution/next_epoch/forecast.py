@@ -17,9 +17,15 @@ from consensus.redistribution.partitioner.traffic import Ints, Sample
 type Floats = npt.NDArray[np.float64]
 
 SCALE: Final = 256
-"""The integer weight of one expected transaction."""
+"""The weight of one transaction in a forecast.
+
+Weights are integers, so this scale lets a forecast expect a fraction of a transaction.
+"""
 HORIZON_EPOCHS: Final = 3
-"""A move has to pay within this many epochs."""
+"""The number of future epochs that a forecast covers.
+
+An account is moved only if what it saves in these epochs exceeds the price of the move.
+"""
 SIGHTINGS_MAX: Final = 4
 """The forecast groups accounts by the number of half epochs in which they appeared, counting up to this many.
 
@@ -32,9 +38,10 @@ PASSING_USES: Final = 4
 The forecast then expects a similar new account to take its place.
 """
 PRIOR_ACCESSES: Final = 5.0
-"""The prior of each estimate of how much traffic continues: this many accesses, all of which did continue.
+"""The number of imaginary accesses that are added to each estimate of how much past traffic continues.
 
-It dominates the estimate while there is little traffic.
+They count as traffic that did continue. So the estimate stays near 100 % until there is enough real traffic
+to say otherwise.
 """
 
 
@@ -98,7 +105,8 @@ def _heirs(firsts: Ints, others: Ints, rate: Floats, is_passing: np.ndarray) -> 
 def return_rates(epochs: Sequence[Sample], fade: float) -> Floats:
     """Estimate, for each account, which fraction of its past traffic will continue in future epochs.
 
-    Accounts that were seen equally often get the same estimate: how much such accounts have returned so far.
+    Accounts are grouped by how often they have appeared. All accounts of a group get the same estimate: the
+    share of such accounts' traffic that has continued in the past ``epochs``.
     """
     vertices, kinds = epochs[0].vertices, SIGHTINGS_MAX + 2
     sightings, all_uses, kind = np.zeros((3, vertices), dtype=np.intp)

@@ -31,12 +31,13 @@ HELD_OUT_SHARE: Final = 1 / 3
 OVERLOAD_PRICE: Final = 0.75
 """The cost of each access beyond a cluster's load limit, where a cross-cluster transaction costs 1.
 
-Since it is below 1, a hub stays with its partners even if that overloads their cluster.
+Moving a hub's partner to another cluster saves one access for each transaction that it makes cross. Since
+this price is below 1, the partners stay with the hub even if that overloads their cluster.
 """
 BINDING_PRICE: Final = 4.0
-"""Replaces ``OVERLOAD_PRICE`` if a user has set the load limit on a live bank.
+"""The cost of each access beyond a cluster's load limit, if a user has set that limit on a live bank.
 
-Since it is above 2, keeping to the limit outweighs keeping any account with its partners.
+A cross-cluster transaction costs only 1, so a plan would rather separate partners than exceed the limit.
 """
 DRIFT_POINTS: Final = 10.0
 """Older epochs are dropped if a plan from the newest epoch alone is better by this many percentage points.
@@ -118,7 +119,7 @@ class EpochPlan(NamedTuple):
 
 
 type Place = Callable[[Sequence[Sample], Ids], Ids]
-"""A planner: from past epochs and present owners to new owners."""
+"""A function that plans: given the past epochs and each account's cluster, it returns the new clusters."""
 
 
 def plan_epoch(
@@ -135,7 +136,8 @@ def plan_epoch(
         epochs: at least one, oldest first, each in order of time.
         owners: the block of each vertex. It may be ``UNPLACED`` for those that are in no epoch.
         locked: vertices that must stay.
-        misses: by how many points earlier predictions were off. They widen the range.
+        misses: the errors, in percentage points, of earlier predictions of the share across. They widen the
+            range of this plan's prediction.
         room: the limit on accounts of a live bank. A replay has none.
     """
     epochs = epochs[-EPOCHS_KEPT:]
@@ -267,8 +269,9 @@ def _restricted(problem: Problem, part: Ints, is_free: np.ndarray) -> Problem:
 
 
 class _Trial(NamedTuple):
-    """The result of a trial on the held-out transactions, with its moves and (``_unmoved``) without them.
+    """How a trial plan does on the newest transactions, which were held out when it was made.
 
+    The fields that end in ``_unmoved`` have the same measurements for the case that no account moves.
     ``crosses`` says for each transaction whether it spans several blocks. ``load`` counts the accesses to
     each block, and ``shifted`` the accesses that the moves send to another block.
     """
@@ -312,9 +315,10 @@ class _Trial(NamedTuple):
         return saved > STANDARD_ERRORS_MIN * math.sqrt(changed)
 
     def evens_load(self, slack: float) -> bool:
-        """Whether the busiest block is overloaded, and the moves relieve it by more than chance.
+        """Whether the busiest cluster is overloaded, and the trial's moves relieve it by more than chance.
 
-        This is a sign test too. Of the shifted accesses, a share of 2 / k enters or leaves a given block.
+        Random moves would take a share of 2 / k of the moved accesses into or out of a given one of k
+        clusters. The square root of that number of accesses is the standard error of the relief.
         """
         is_overloaded = self.load_unmoved.max() > (1 + slack) * self.load_unmoved.mean()
         relief = self.load_unmoved.max() - self.load.max()

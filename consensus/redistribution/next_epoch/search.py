@@ -26,7 +26,10 @@ SETBACK: Final = 0.25
 The loss may be up to this share of the weight of its edges within its present block.
 """
 WORK: Final = 300_000
-"""The budget for searches from scratch, in edges."""
+"""Limits how often a search starts again from scratch: this number divided by the graph's edges.
+
+A large graph thus gets fewer searches, but always at least one.
+"""
 
 
 class Effort(NamedTuple):
@@ -68,9 +71,10 @@ class Problem(NamedTuple):
         return float(self.ties.cut(part) - self.pull[np.arange(len(part)), part].sum() + overload)
 
     def worth(self, part: Ints) -> Floats:
-        """For each vertex and block, the weight of the vertex's edges into that block, plus its ``pull``.
+        """For each vertex and block, how much is gained by having the vertex in that block.
 
-        The gain of a move is the value for the new block minus the value for the old one.
+        That is the weight of the vertex's edges into the block, plus the reward in ``pull``. The gain of a
+        move is the value for the new block minus the value for the old one.
         """
         cells = self.ties.tails * len(self.room) + part[self.ties.heads]
         return self.pull + np.bincount(cells, self.ties.weights, self.pull.size).reshape(self.pull.shape)
@@ -158,7 +162,10 @@ def _improved(problem: Problem, part: Ints, may_move: np.ndarray) -> Ints:
 
 
 def _relieved(problem: Problem, part: Ints) -> Ints:
-    """Move vertices out of overloaded blocks, least loss per unit first, while that lowers the cost."""
+    """Move vertices out of overloaded blocks, if the overload costs more than the moves do.
+
+    The moves that cost least for each unit of overload that they remove go first.
+    """
     free = problem.room - problem.used(part)
     excess = np.maximum(-free, 0)
     if not excess.any():

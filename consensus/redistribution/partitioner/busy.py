@@ -25,14 +25,20 @@ from consensus.redistribution.partitioner.packing import Floats, Packing, sums
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 GROUPED_MAX: Final = 50_000
-"""With more busy accounts, finding their groups would take about as long as the search."""
-CHANCE_GAIN: Final = 0.5
-"""Estimates how much a search saves by overfitting alone.
+"""The most accounts with traffic among which the planner looks for groups of trading partners.
 
-Even in a random graph, it saves about this many times the square root of each vertex's degree.
+With more accounts, finding the groups would take about as long as the partitioner's whole search.
+"""
+CHANCE_GAIN: Final = 0.5
+"""The factor in the estimate of how many cross-cluster transactions a search saves by overfitting alone.
+
+Even in a random graph, a search saves about this many times the square root of each vertex's degree.
 """
 LOAD_ERROR_MAX: Final = 0.2
-"""The cap on the estimated sampling error of a group's load, as a fraction of that load."""
+"""The upper limit for the estimated error in the load of a group of partners, as a fraction of that load.
+
+The load has an error because it is measured on a sample of the traffic.
+"""
 
 type Refine = Callable[[Ints, float, Floats | None], Ints]
 """A planner's function that improves a partition.
@@ -137,8 +143,8 @@ class Busy:
     ) -> Placed:
         """Choose between the result of ``search`` and a placement that keeps each group of partners whole.
 
-        ``tried`` is what this method chose for the trial plan. If that was whole groups, ``search`` is
-        usually not called.
+        ``tried`` is what this method chose for the trial plan. If it kept the groups whole then, it does so
+        again without calling ``search``, unless that now leaves the load much less even.
         """
         if flat_only or self.groups is None:
             return self._priced(Placed(search(), self.slack.aimed, is_grouped=False), refine)
@@ -191,9 +197,9 @@ class Busy:
         return placed._replace(part=part) if self._cost(part) < self._cost(placed.part) else placed
 
     def _whole_groups(self, groups: Ints, refine: Refine) -> Placed:
-        """Pack whole groups into the blocks, and refine the result.
+        """Assign each group of partners as a whole to one cluster (*block*), and refine that placement.
 
-        The limit on load may split a group only if the user has set that limit.
+        The refinement may split a group to meet the limit on load only if the user has set that limit.
         """
         k, count = self.room.k, int(groups.max()) + 1
         # A fixed account that is left behind by its group loses its ties.
@@ -232,7 +238,7 @@ class Busy:
         return bool(saved + relief - by_chance > self.price * more_moves)
 
     def _transactions(self, weight: npt.ArrayLike) -> Floats:
-        """Convert a weight of ties to a number of transactions of the window."""
+        """Convert a weight of edges in the graph ``ties`` to the number of transactions it stands for."""
         pairs = len(self.window.accounts) - self.window.count
         return np.asarray(weight, np.float64) * (2 * pairs / max(int(self.ties.weights.sum()), 1))
 
@@ -248,7 +254,7 @@ class Busy:
         return 0.0 if self.slack.is_set else LOAD_WEIGHT * self.window.count * self._overload(part)
 
     def _overload(self, part: Ints) -> float:
-        """By what fraction of the mean load the busiest block exceeds what is tolerated."""
+        """How far the load of the busiest cluster exceeds the tolerated load, as a fraction of the mean."""
         imbalance = np.bincount(part, self.load).max() * self.room.k / max(self.load.sum(), 1) - 1
         return max(float(imbalance) - self.slack.tolerated, 0.0)
 

@@ -40,9 +40,10 @@ def compiled[**P, R](function: Callable[P, R]) -> Callable[P, R]:
 
 
 def compiled_in_place[**P, R](function: Callable[P, R]) -> Callable[P, R]:
-    """Like :func:`compiled`, for a function of an inner loop that neither makes nor returns an array.
+    """Compile ``function`` like :func:`compiled`, but without Numba's reference counting.
 
-    Otherwise each call would count references, atomically, to every array in its arguments.
+    That speeds up inner loops, in which each call would otherwise update an atomic counter for every array
+    that it is passed. The function must neither create nor return an array.
     """
     return _compile(function, _nrt=False)
 

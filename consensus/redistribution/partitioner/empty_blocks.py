@@ -16,7 +16,10 @@ def empty_blocks(part: Ids, k: int) -> list[int]:
 
 
 def filled(graph: Hypergraph, part: Ids, k: int) -> Ids:
-    """For each empty block, split the heaviest block that has several pieces. No block gets heavier."""
+    """Return ``part`` with its empty blocks filled, as far as that adds no cost.
+
+    For each empty block, it splits the heaviest block whose vertices form several unconnected sets.
+    """
     if not (empty := empty_blocks(part, k)):
         return part
     part = part.copy()
@@ -36,7 +39,10 @@ def filled(graph: Hypergraph, part: Ids, k: int) -> Ids:
 
 @compiled
 def _pieces(net_start: Ints, pins: Ids, part: Ids, k: int) -> Ints:
-    """For each vertex, the lowest vertex of its piece, by union-find."""
+    """For each vertex, the lowest vertex that nets connect it to within its block, directly or indirectly.
+
+    That vertex identifies the connected component (*piece*). The method is union-find.
+    """
     parent = np.arange(len(part))
     last_net_by_block = np.full(k, -1, dtype=np.int64)
     root_by_block = np.zeros(k, dtype=np.int64)

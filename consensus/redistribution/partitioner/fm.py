@@ -49,7 +49,7 @@ FIT_TRIES_MAX: Final = 64
 SWAP_TRIES_PER_VERTEX: Final = 40
 """If single moves cannot remove the overload, this many swaps between blocks are tried per vertex."""
 _SWAP_LOG_ROWS: Final = 6
-"""A swap is tried only if the log of moves has this many free rows."""
+"""The number of free rows that the array of recorded moves must have before a swap of vertices is tried."""
 
 
 class Pass(NamedTuple):

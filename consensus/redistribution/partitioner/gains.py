@@ -99,7 +99,10 @@ def make_terms(
     budget: int | None = None,
     locked: Flags | None = None,
 ) -> Terms:
-    """Build :class:`Terms` with empty arrays for omitted arguments. ``home`` counts only with ``budget``."""
+    """Build the :class:`Terms` (constraints and rewards) of a search. Omitted arrays become empty ones.
+
+    ``home`` is ignored unless a ``budget`` of moves is given.
+    """
     return Terms(
         limit,
         np.zeros((0, k), dtype=np.int64) if pull is None else pull,

@@ -15,15 +15,26 @@ import numpy as np
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 SWEEPS: Final = 24
-"""A sweep updates a random part of the vertices: if all changed at once, pairs would swap labels for ever."""
+"""The number of rounds (*sweeps*) of label propagation on one graph.
+
+Each sweep updates only a random part of the vertices. If all changed at once, two neighbours could swap their
+labels for ever.
+"""
 UPDATED_SHARE: Final = 0.7
 COHESION: Final = 0.4
-"""A piece joins another only if the weight between them exceeds this share of the weight inside it."""
+"""How strongly a set of merged accounts resists joining another set in label propagation.
+
+It joins only if the weight of the edges between the two exceeds this share of the weight inside it.
+"""
 JOINING_ERRORS: Final = 3.0
 SHRINK_MIN: Final = 0.02
 HELD_OUT_SHARE: Final = 0.1
 INSIDE_MIN: Final = 0.25
-"""Groups are real if the share of held-out ties inside them exceeds chance by this much."""
+"""The threshold above which the groups that were found count as real, and not as noise.
+
+It is tested on transactions that were not used to find the groups. The share of these that stay inside a
+group must exceed the share for random pairs of accounts by more than this.
+"""
 
 
 class Ties(NamedTuple):
@@ -33,14 +44,14 @@ class Ties(NamedTuple):
     heads: Ints
     weights: Ints
     inner: Ints
-    """For each vertex, the weight of the edges that were contracted into it."""
+    """For each vertex that was merged from several, the total weight of the edges between those; else 0."""
 
     @property
     def vertices(self) -> int:
         return len(self.inner)
 
     def contracted(self, onto: Ints) -> Ties:
-        """The graph in which vertex v has become ``onto[v]``."""
+        """The smaller graph that results if each vertex v is merged into the vertex ``onto[v]``."""
         once = self.tails < self.heads
         inner = np.bincount(onto, self.inner).astype(np.int64)
         return _ties(onto[self.tails[once]], onto[self.heads[once]], self.weights[once], inner)
@@ -50,7 +61,10 @@ class Ties(NamedTuple):
 
 
 def pairs_of(sample: Sample) -> tuple[Ints, Ints]:
-    """The first account of each transaction, paired with each of its others."""
+    """Turn the transactions into pairs of accounts: each one's first account with each of its others.
+
+    Returns two arrays, with the first and the second account of each pair.
+    """
     is_other = np.ones(len(sample.accounts), dtype=np.bool_)
     is_other[sample.start[:-1]] = False
     firsts = np.repeat(sample.accounts[sample.start[:-1]], np.diff(sample.start) - 1)
@@ -58,7 +72,7 @@ def pairs_of(sample: Sample) -> tuple[Ints, Ints]:
 
 
 def ties_of(sample: Sample, vertices: Ints) -> Ties:
-    """The graph of ``sample``, in which vertex i is the account ``vertices[i]``."""
+    """Build the graph of who trades with whom in ``sample``. Its vertex i is the account ``vertices[i]``."""
     index = np.zeros(sample.vertices, dtype=np.int64)
     index[vertices] = np.arange(len(vertices))
     firsts, others = pairs_of(sample)
@@ -88,7 +102,10 @@ def _sums_by_key(keys: Ints, weights: np.ndarray) -> tuple[Ints, np.ndarray]:
 
 
 def _propagate(graph: Ties, labels: Ints, rng: np.random.Generator, sweeps: int = SWEEPS) -> Ints:
-    """Improve ``labels``, and number them from 0 without gaps."""
+    """Run label propagation: each vertex repeatedly takes the label to which it is most strongly connected.
+
+    It starts from ``labels``. The labels in the result are numbered from 0 without gaps.
+    """
     size, everyone = graph.vertices, np.arange(graph.vertices)
     volume = np.bincount(graph.tails, graph.weights, size) + 2 * graph.inner
     tails, heads = np.r_[graph.tails, everyone], np.r_[graph.heads, everyone]
@@ -138,10 +155,10 @@ def labels_of(vertices: int, levels: list[tuple[Ints, Ties]]) -> Ints:
 
 
 def find_groups(sample: Sample, seed: int = 0) -> Ints:
-    """The group of each account, the largest being 0; -1 for an account in none.
+    """Find the groups of accounts that trade among themselves, and return each account's group, or -1.
 
-    Label propagation finds groups even in random traffic. They count only if they also hold on transactions
-    that it has not seen.
+    The groups are numbered from 0, largest first. Label propagation finds groups even in random traffic, so
+    they are tested on transactions that it has not seen. If they fail that test, every account gets -1.
     """
     rng = np.random.default_rng(seed)
     active = np.flatnonzero(sample.uses())
@@ -158,7 +175,7 @@ def find_groups(sample: Sample, seed: int = 0) -> Ints:
 
 
 def connected_groups(sample: Sample) -> Ints:
-    """Like :func:`find_groups` for a few transactions: accounts are in one group if any chain joins them."""
+    """Group the accounts of a few transactions by connected component, numbered as by :func:`find_groups`."""
     labels = np.where(sample.uses() > 0, np.arange(sample.vertices), -1)
     return _by_size(_chained(labels, *pairs_of(sample)))
 
@@ -202,7 +219,7 @@ def newer_groups(groups: Ints | Ids, earlier: Ints | Ids | None) -> Ids:
 
 
 def _by_size(labels: Ints) -> Ints:
-    """Renumber the groups, largest first. An account on its own is in no group."""
+    """Renumber the groups in ``labels`` from 0, largest first. An account alone in its group gets -1."""
     sizes = np.bincount(labels[labels >= 0], minlength=1)
     rank = np.argsort(np.argsort(-sizes, kind="stable"))
     return np.where((labels >= 0) & (sizes[labels] > 1), rank[labels], -1)

@@ -29,7 +29,10 @@ from consensus.files.text import read_text
 from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 VERTICES_MAX: Final = 10_000_000
-"""As many as a bank can have accounts. A header may announce them in a few bytes, and each takes memory."""
+"""The most vertices that a file may declare, which is the most accounts that a bank can have.
+
+Without a limit, a header of a few bytes could make the parser allocate any amount of memory.
+"""
 NETS_MAX: Final = 2**31 - 1
 TEXT_BYTES_MAX: Final = 512 << 20
 WEIGHT_MAX: Final = 2**40
@@ -44,7 +47,10 @@ _ADVICE: Final = "convert it to a METIS graph or an hMETIS hypergraph"
 _SAMPLE_LINES: Final = 30
 _COMMENT: Final = re.compile(rb"^[ \t]*%[^\n]*", re.MULTILINE)
 _BLANKED_COMMENT: Final = b"\f"
-"""White space that marks where a comment was: in a graph, an empty line is a vertex without neighbours."""
+"""The white space character (a form feed) that replaces each comment line before a file is parsed.
+
+The line cannot just be emptied, because in a METIS graph an empty line is a vertex without neighbours.
+"""
 _SPACE, _DIGIT, _OTHER = 0, 1, 2
 _KIND_OF_BYTE: Final = np.full(256, _OTHER, dtype=np.uint8)
 _KIND_OF_BYTE[list(b" \t\n\r\v\f")] = _SPACE
@@ -199,10 +205,10 @@ def _refuse_numbers(
 
 
 def _is_list_of_edges(rows: _Rows) -> bool:
-    """Whether the file looks like a plain list of edges, which is neither of the supported formats.
+    """Whether the file looks like a plain list of edges, and not like a METIS graph or an hMETIS hypergraph.
 
-    Each row must have two vertices and perhaps a weight. The first row must not be an hMETIS header that
-    announces just so many nets.
+    Each row after the first must have two vertices and perhaps a weight. The file's first number must differ
+    from the number of those rows, since it would otherwise be a valid hMETIS header.
     """
     widths = np.diff(rows.start)
     if len(widths) < 4 or widths[0] < 2 or set(widths[1:].tolist()) not in ({2}, {3}):
@@ -312,9 +318,10 @@ def parse_partition(
 
 
 def text_of(sample: Sample, *, vertex_weights: bool = False) -> str:
-    """The file of ``sample``: vertex n is account n, and a net weighs as much as it has transactions.
+    """Write the traffic ``sample`` as the text of an hMETIS file, in which vertex n is account n.
 
-    A vertex weighs as much as it has accesses, but at least 1, since many partitioners refuse 0.
+    Transactions on the same accounts form one net, whose weight is their number. With ``vertex_weights``, a
+    vertex weighs its number of accesses, but at least 1, since many partitioners refuse 0.
     """
     nets = Counter(tuple(sorted(set(accounts))) for accounts in sample.transactions())
     rows = [f"{weight} {' '.join(map(str, pins))}\n" for pins, weight in nets.items() if len(pins) > 1]

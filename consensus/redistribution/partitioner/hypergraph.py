@@ -24,7 +24,7 @@ UNSORTED_PINS_MAX: Final = 1 << 20
 """Above this many pins, a hypergraph does not fit in the CPU cache, so its nets are sorted for locality."""
 ACCOUNTS: Final = 0
 LOAD: Final = 1
-"""Columns of ``vertex_weight``."""
+"""The column of ``vertex_weight`` with each vertex's load. Column ``ACCOUNTS`` has its number of accounts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,7 +229,11 @@ def _costs(net_start: Ints, pins: Ids, net_weight: Ints, part: Ids, k: int) -> t
 
 
 def costs(graph: Hypergraph, part: Ids, k: int) -> tuple[int, int]:
-    """Return the costs (km1, cut) of the partition ``part``."""
+    """Return two measures of how much the nets span the blocks of the partition ``part``.
+
+    The first (*km1*) counts a net's weight once for each block that it touches beyond the first. The second
+    is the total weight of the nets that touch more than one block.
+    """
     km1, cut = _costs(graph.net_start, graph.pins, graph.net_weight, part, k)
     return int(km1), int(cut)
 

@@ -66,7 +66,10 @@ class Room:
         return room
 
     def displaced(self, target: Ids) -> Ints:
-        """How many idle accounts must leave each block."""
+        """For each cluster, how many accounts without traffic must leave it to make room for ``target``.
+
+        ``target`` has the planned cluster of each account.
+        """
         return self._displaced_at(self._sizes(target))
 
     def _displaced_at(self, sizes: Ints) -> Ints:
@@ -91,7 +94,10 @@ class Room:
         return order[: counts[is_affordable].max(initial=0)]
 
     def made(self, target: Ids) -> Ids:
-        """The final placement: ``target``, with the displaced idle accounts moved to the emptiest blocks."""
+        """Complete the planned placement ``target``, so that it keeps to the limit on the clusters' sizes.
+
+        Accounts without traffic are moved from the clusters that would be too full to the emptiest ones.
+        """
         target = self._fitting(target)
         leaving = self._in_turn(np.flatnonzero(self._may_yield))
         displaced, homes = self.displaced(target), self.current[leaving]
@@ -103,9 +109,11 @@ class Room:
         return placement
 
     def _fitting(self, target: Ids) -> Ids:
-        """A copy of ``target`` without the moves that would overfill a cluster. The least busy accounts stay.
+        """A copy of the planned placement ``target``, without the moves that would overfill a cluster.
 
-        A cluster can be overfull after a plan has been shortened to its maximum number of moves.
+        Of the accounts that would enter such a cluster, the least busy stay where they are. A cluster can be
+        overfilled when a plan is cut down to its maximum number of moves, and so loses moves out of that
+        cluster.
         """
         target = target.copy()
         size_max = np.maximum(self._size_max + self._yielding, self._sizes(self.current))
@@ -116,17 +124,19 @@ class Room:
         return target
 
     def _in_turn(self, idle: Ints) -> Ints:
-        """Sort ``idle`` accounts into the order in which they leave: ungrouped ones, then group by group.
+        """Sort accounts without traffic into the order in which they leave a cluster that is too full.
 
-        The highest numbers go first, since users fill a bank from the lowest.
+        Accounts in no known group of partners go first, and then one group after another. Among equals, the
+        highest ids go first, since people tend to use the lowest ids.
         """
         idle = idle[::-1]
         return idle if self._groups is None else idle[np.argsort(self._groups[idle], kind="stable")]
 
     def interleaved(self, order: Ints, placement: Ids) -> Ints:
-        """List all accounts that move: those with traffic in their ``order``, and idle ones spread between.
+        """Merge the moves of accounts without traffic evenly into ``order``, the moves of those with traffic.
 
-        Idle accounts then leave a cluster at the pace at which the others arrive, so its size stays steady.
+        Returns all accounts that move, in order. Accounts without traffic then leave a cluster at the pace at
+        which the others arrive, so its size stays steady.
         """
         idle = self._in_turn(np.flatnonzero((placement != self.current) & ~self.is_busy))
         route = self.current[idle].astype(np.int64) * self.k + placement[idle]

@@ -28,9 +28,15 @@ from consensus.redistribution.partitioner.gains import GraphArrays, Terms
 from consensus.redistribution.partitioner.refine import Stall, refine
 
 GROW_MAX: Final = 6_000
-"""Growing is used only up to this many vertices, because each of its steps scans every free vertex."""
+"""The most vertices for which an initial partition is grown greedily. Larger graphs get random ones.
+
+Greedy growing is slow on a large graph, because each of its steps scans all unassigned vertices.
+"""
 WORK: Final = 400_000
-"""Budget of vertex visits for all tries together."""
+"""Limits the number of initial partitions that are tried, so that a large hypergraph gets fewer.
+
+Each try uses up ten units of this budget for each vertex.
+"""
 TRIES_MAX: Final = 24
 TRIES_MIN: Final = 4
 

@@ -9,14 +9,16 @@ from consensus.redistribution.partitioner.request import Limit
 from consensus.redistribution.partitioner.traffic import Sample
 
 STANDARD_ERRORS: Final = 4.0
-"""The default load limit is widened by this many standard errors, to allow for sampling noise.
+"""The number of standard errors by which a cluster's load in a sample may exceed the default limit.
 
-It is more than the usual three, since transactions are not independent: a payment may bring its refund.
+This allows for sampling noise. It is more than the usual three, because transactions are not independent,
+which adds noise: for example, a payment may be followed by its refund.
 """
 LOAD_WEIGHT: Final = 0.35
-"""If no load limit is set, one percentage point of imbalance costs this many points of cross-cluster share.
+"""The cost of one percentage point of load imbalance, in percentage points of the share across.
 
-This applies only if the traffic has groups. On uniform traffic, it would leave a new cluster empty.
+A plan trades the two at this rate if the user has set no limit on load, and the traffic has groups of
+partners. On uniform traffic, the rate would keep a new cluster empty, since using it raises the share across.
 """
 
 
@@ -32,9 +34,10 @@ class LoadSlack(NamedTuple):
 
     @classmethod
     def of(cls, limit: Limit | None, window: Sample, k: int) -> LoadSlack:
-        """The slack for ``limit``; with None, the load is ignored.
+        """Compute how far the load of one of ``k`` clusters may exceed the mean, under ``limit``.
 
-        If the user has set the limit, nothing beyond it is tolerated.
+        The default limit is widened to allow for chance in ``window``, but a limit that the user has set is
+        not. If ``limit`` is None, any load is allowed.
         """
         if limit is None:
             return cls(k, k, is_set=True)  # as a set limit of more than the whole load

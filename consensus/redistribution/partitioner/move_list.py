@@ -6,9 +6,9 @@ from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 
 
 def group_by_group(sample: Sample, current: Ids, target: Ids, groups: Ints) -> Ints:
-    """The accounts that move, in an order that completes one group after another, the busiest first.
+    """List the accounts that move, so that each group of partners moves in one go, the busiest group first.
 
-    All blocks receive at the same pace, so that they stay nearly balanced meanwhile.
+    The moves into different clusters are interleaved, so that the clusters stay nearly balanced meanwhile.
     """
     moving = np.flatnonzero(current != target)
     uses, group = sample.uses()[moving], np.unique(groups[moving], return_inverse=True)[1]

@@ -22,7 +22,7 @@ from consensus.redistribution.partitioner.compiled import Ids, Ints, compiled
 from consensus.redistribution.partitioner.gains import GraphArrays, Terms, compute_state, fits, gain_of, move
 
 _SCAN_MAX: Final = 64
-"""Maximum number of moves per block that are examined in search of one that fits."""
+"""The most moves into one cluster that are examined in search of one that keeps it within its limits."""
 
 
 @compiled

@@ -1,4 +1,7 @@
-"""Packs whole groups into blocks, so that the load is even and few accounts move. It ignores their ties."""
+"""Assigns whole groups of trading partners to clusters, so that the load is even and few accounts move.
+
+Transactions between different groups are ignored.
+"""
 
 from typing import Final, NamedTuple
 
@@ -10,9 +13,10 @@ from consensus.redistribution.partitioner.traffic import Ids, Ints
 type Floats = npt.NDArray[np.float64]
 
 SWAPPED_MAX: Final = 40
-"""At most this many groups, of all sizes, are tried for swaps between blocks.
+"""The most groups of accounts that are considered for swaps between two clusters.
 
-With more groups than that, moving single groups evens the load well enough.
+They are picked evenly from the least busy group to the busiest. With more groups than that, moving single
+groups evens the load well enough.
 """
 STEPS_MAX: Final = 50
 EXCESS_PRICE: Final = 1e9
@@ -40,7 +44,7 @@ class Packing(NamedTuple):
     beside_idle: Ints
 
     def solved(self) -> Ints:
-        """The block of each group."""
+        """Solve the packing problem, and return the cluster (*block*) of each group."""
         part = self._largest_first()
         for _ in range(STEPS_MAX):
             if not self._improve(part):

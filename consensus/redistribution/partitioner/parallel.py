@@ -43,7 +43,7 @@ class Parallel[T]:
 
     @property
     def second(self) -> Observer | None:
-        """The callback for the events of the second search, or None if there is no observer."""
+        """The callback to which the caller's own search reports its events; None if there is no observer."""
         return None if self._observer is None else self._buffer_second_event
 
     def _buffer_second_event(self, event: dict[str, Any]) -> None:

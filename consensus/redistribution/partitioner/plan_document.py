@@ -16,7 +16,7 @@ from consensus.redistribution.partitioner.window import Window, window
 
 VERTICES_SHOWN: Final = 1_000
 NETS_SHOWN: Final = 1_500
-"""The maximum numbers of vertices and of nets in a :func:`snapshot`."""
+"""The most nets that the site draws for a plan (:func:`snapshot`). ``VERTICES_SHOWN`` limits the vertices."""
 CURVE_POINTS: Final = 120
 """The number of points at which :func:`cost_curve` measures a plan."""
 EXPLAINED_MAX: Final = 10_000

@@ -54,18 +54,30 @@ from consensus.redistribution.partitioner.window import Window, cross_shard_pct,
 GAIN_MIN_POINTS: Final = 2.0
 """Percentage points by which a plan must lower the cross-shard share on held-out traffic."""
 LOAD_GAIN_MIN_POINTS: Final = 5.0
-"""A plan is also accepted if it lowers the load imbalance by this many percentage points."""
+"""The drop in load imbalance, in percentage points, that makes a plan worthwhile on its own.
+
+Such a plan is accepted even if it does not lower the share across.
+"""
 SCALE: Final = 8
-"""The integer weight of one transaction. The integer price of a move can thus be a fraction of one."""
+"""The weight of one transaction in the search, whose costs are integers.
+
+It is above 1 so that the price of a move can be a fraction of a transaction.
+"""
 STANDARD_ERRORS_MIN: Final = 3.0
-"""The drop in the cross-shard share must also exceed this many standard errors, to rule out noise."""
+"""The number of standard errors by which a plan must lower the share across, to rule out chance."""
 HELD_OUT_SHARE: Final = (0.2, 0.5)
 """The smallest and the largest fraction of the window that may be held out."""
 HELD_OUT: Final = 2_500
-"""The number of transactions to hold out, within the bounds of ``HELD_OUT_SHARE``."""
+"""The preferred number of the newest transactions that are kept back from a trial plan, to evaluate it.
+
+``HELD_OUT_SHARE`` bounds their share of the window.
+"""
 OVERFITTING_EXPONENT: Final = 2
-"""The final plan uses the whole window, so it overfits less. The estimate is the trial's overfitting times
-this power of the fraction of the window that the trial used. The exponent was measured (ADR 52)."""
+"""The exponent with which the overfitting of a trial plan is scaled down to that of the final plan.
+
+The final plan overfits less, because it is made from the whole window. If the trial used the fraction f of
+the window, its overfitting is multiplied by f to this power. The value was measured (ADR 52).
+"""
 BALANCE_PRICE: Final = 1e6
 """A price per move that no saving can justify.
 
@@ -216,9 +228,10 @@ class Trial(NamedTuple):
         return self.pct_before - self.pct_after >= self.min_gain_points
 
     def refusal(self, before: Figures, options: Options, window: Sample | None = None) -> Plan | None:
-        """Return a refused plan if the trial improves neither the share across nor the load; else None.
+        """Decide whether to refuse a plan, because the trial improves neither the share across nor the load.
 
-        ``before`` has the figures of the current placement, measured on ``window``.
+        Returns a plan with the status ``refused`` and the reason, or None if planning may go on. ``before``
+        has the figures of the current placement, measured on ``window``.
         """
         load_gain_points = before.load_imbalance_pct - self.figures.load_imbalance_pct
         improves_load = options.load_epsilon is not None and load_gain_points >= LOAD_GAIN_MIN_POINTS
@@ -243,10 +256,11 @@ class Trial(NamedTuple):
         return refused_plan(reason, before, before._replace(cross_shard_pct=round(self.pct_after, 3)))
 
     def net_refusal(self, before: Figures, sample: Sample, room: Room, target: Ids) -> Plan | None:
-        """Return a refused plan if the placement ``target`` is no clear gain overall; else None.
+        """Decide whether to refuse the placement ``target``, because it is no clear gain overall.
 
-        The measure is the share across plus ``LOAD_WEIGHT`` times the load imbalance on ``sample``. This
-        check is for windows that show groups of partners, when the user has set no limit on load.
+        Returns a plan with the status ``refused``, or None if the gain is clear. The gain is the drop in the
+        share across, plus ``LOAD_WEIGHT`` times the drop in load imbalance on ``sample``. This check is made
+        if the traffic has groups of partners, and the user has set no limit on load.
         """
         loads = sample.load(room.current, room.k), sample.load(target, room.k)
         was, will_be = (max(100 * float(load.max() / load.mean() - 1), 100 * DEFAULT_LIMIT) for load in loads)
@@ -264,7 +278,8 @@ class Trial(NamedTuple):
     def balance_only(self, options: Options) -> Options | None:
         """The options for a second plan that moves accounts only to balance the load.
 
-        Returns None if the trial also lowers the share across, or if ``options`` are such options already.
+        Returns None if no such plan is needed: the trial lowers the share across, or ``options`` already
+        allow only the moves that balance requires.
         """
         if self.lowers_share or options.price == BALANCE_PRICE:
             return None
@@ -273,7 +288,7 @@ class Trial(NamedTuple):
     def is_matched_by(self, other: Plan) -> bool:
         """Whether ``other``, a plan that only balances load, has about as low a share across as the trial.
 
-        It may not: if many accounts must leave a cluster, such a plan separates trading partners.
+        Such a plan can be worse: if many accounts must leave a cluster, it separates trading partners.
         """
         to_match_pct = self.pct_before if self.pct_before < SETTLED_PCT else self.pct_after
         loss_points = other.predicted.cross_shard_pct - to_match_pct
@@ -282,8 +297,9 @@ class Trial(NamedTuple):
     def prediction(self, on_window: Figures, forgone_points: float = 0.0) -> Figures:
         """Predict the final plan's figures on new traffic, from its figures ``on_window``.
 
-        The share across is raised by the overfitting that the trial has shown. If the plan has kept groups
-        whole, it has given up ``forgone_points`` of that overfitting already, so these are not added.
+        The share across is raised by the overfitting that the trial has shown. A plan that keeps groups of
+        partners whole overfits less. So the raise is reduced by ``forgone_points``, the percentage points by
+        which that plan is worse on the window than the search's own result.
         """
         overfitting_points = self.pct_after - self.training_pct
         correction = overfitting_points * (1 - self.held_out_share) ** OVERFITTING_EXPONENT
@@ -312,14 +328,18 @@ class Planner(Protocol):
     def trial(self, training: Busy, options: Options) -> Found: ...
 
     def final(self, busy: Busy, options: Options, tried: Found) -> tuple[Plan, Placed]:
-        """The plan for the whole window, with its moves in order, and its figures on that window."""
+        """Make the real plan from the whole window, after a trial has found the placement ``tried``.
+
+        Returns the plan, with its moves in order and its figures on the window, and how its placement was
+        chosen.
+        """
 
 
 def choose_plan(planner: Planner, window: Sample, room: Room, options: Options) -> Plan:
     """Make a plan from ``window``, or refuse to if it would not help on new traffic.
 
-    A trial plan is first made without the newest transactions, and evaluated on them. Only if it is a gain
-    there is the real plan made, from the whole window.
+    A trial plan is first made without the newest transactions, and evaluated on them. The real plan is made,
+    from the whole window, only if the trial plan does well on those transactions.
     """
     window_coverage = coverage(window.count, window.uses())
     if not window_coverage.is_enough:
@@ -436,7 +456,10 @@ class _Compiled:
 
 
 class _Search:
-    """The search for a placement that respects ``options``. ``graph`` has all accounts."""
+    """Searches for a placement of the accounts with traffic (``busy``) that respects ``options``.
+
+    ``graph`` is the hypergraph of the traffic, with a vertex for every account of the bank.
+    """
 
     def __init__(self, graph: Hypergraph, busy: Busy, options: Options, observer: Observer | None) -> None:
         self._whole_graph, self._graph = graph, _among(graph, busy.accounts)
@@ -548,7 +571,10 @@ def _sample_of(seen: Window) -> Sample:
 
 
 def _among(graph: Hypergraph, accounts: Ints) -> Hypergraph:
-    """The hypergraph in which vertex i is ``accounts[i]``. No other account may be in a net."""
+    """Reduce ``graph`` to the vertices ``accounts``, so that the new vertex i is ``accounts[i]``.
+
+    The vertices that are left out must be in no net.
+    """
     if len(accounts) == graph.vertices:
         return graph
     index = np.zeros(graph.vertices, dtype=np.int32)
@@ -562,7 +588,11 @@ def _among(graph: Hypergraph, accounts: Ints) -> Hypergraph:
 
 
 def _naming_accounts(observer: Observer, accounts: Ints, price: int) -> Observer:
-    """Wrap ``observer`` so that moves on the finest level name accounts, not indexes into ``accounts``."""
+    """Wrap ``observer`` so that the moves in its events name the bank's accounts.
+
+    The search numbers its vertices by their index in ``accounts``. Moves of merged vertices are left as they
+    are.
+    """
     account_of = accounts.tolist()
 
     def observe(event: dict[str, Any]) -> None:

@@ -64,14 +64,17 @@ class Effort(NamedTuple):
 
 
 THOROUGH: Final = Effort(repeats=6, cycles=3, tries=TRIES, stall=PATIENT)
-"""The setting for comparisons with other partitioners."""
+"""The high search effort that is used when this partitioner is compared with others."""
 QUICK: Final = Effort(
     repeats=1,
     cycles=2,
     tries=Tries(most=8, stall=Stall(share=0.25, fewest=0)),
     stall=Stall(share=0.08, most=2_000, least=0.01, few=0.002),
 )
-"""The setting for plans. On bank traffic it is as good as ``THOROUGH``, in a quarter of the time."""
+"""The search effort for redistribution plans.
+
+On a bank's traffic, it finds partitions as good as those of ``THOROUGH``, in a quarter of the time.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,10 +175,11 @@ def partition(
 
 
 def rounds(graph: Hypergraph, effort: Effort = THOROUGH, *, again: bool = False) -> tuple[int, int]:
-    """The number of runs from scratch and the number of V-cycles in a search of ``graph``.
+    """How many multilevel runs from scratch, and how many V-cycles, a search of ``graph`` will make.
 
-    Each run and each V-cycle sends one quality event to the observer. Set ``again`` if the search starts from
-    a good partition.
+    A *V-cycle* is a multilevel run that starts from the best partition so far. Each run of either kind
+    reports its quality to the search's observer once. Set ``again`` if the search starts from a good
+    partition.
     """
     affordable_cycles = WORK // max(len(graph.pins), 1)
     if again:
@@ -258,7 +262,7 @@ def _multilevel_search(
 
 
 def result_sort_key(result: Result, price: int) -> tuple[float, int]:
-    """The sort key of a result. The best result has the lowest key."""
+    """Sorts partitions best first: by overload, then by cost plus ``price`` per moved account."""
     return result.overload, result.km1 + price * result.moved
 
 

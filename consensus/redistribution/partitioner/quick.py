@@ -1,8 +1,8 @@
-"""Plans without compiled code: label propagation finds groups, and Fiduccia-Mattheyses places them.
+"""A planner that needs no compiled code, for use while Numba has not yet compiled the main partitioner.
 
-Compiling the partitioner takes half a minute, and this module plans until it is done. It follows
-:func:`.planner.choose_plan`. It searches a graph, in which a transaction ties its first account to each of
-the others.
+Compiling takes half a minute. This planner takes the same steps (:func:`.planner.choose_plan`), but searches
+a plain graph, in which a transaction joins its first account to each of the others. Label propagation finds
+groups of accounts, and the Fiduccia-Mattheyses method assigns them to clusters.
 """
 
 from heapq import heapify, heappop, heappush
@@ -24,7 +24,7 @@ from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 METHOD: Final = "label propagation + FM"
 PASSES_MAX: Final = 8
 STALL_MOVES: Final = 200
-"""A pass ends after this many moves without a new best."""
+"""The number of moves without a new best partition after which a Fiduccia-Mattheyses pass ends."""
 LOCKED_PULL: Final = 1 << 40
 
 
@@ -44,7 +44,10 @@ class Refinement:
         used = np.column_stack([np.bincount(part, column, k) for column in weight.T]).astype(np.int64)
         self.part: list[int] = part.tolist()
         self._worth: list[list[int]] = (pull + SCALE * shared.reshape(size, k)).tolist()
-        """What each block is worth to each vertex. A gain is the difference of two of these."""
+        """For each vertex and block, the weight of the vertex's edges into the block, plus its ``pull``.
+
+        The gain of a move is the value for the new block minus the value for the old one.
+        """
         self._free: list[list[int]] = (room - used).tolist()
         self._units: list[float] = np.maximum(weight.mean(axis=0), 1).tolist()
         self._weight: list[list[int]] = weight.tolist()
@@ -52,7 +55,7 @@ class Refinement:
         self._edges = list(zip(graph.heads.tolist(), (SCALE * graph.weights).tolist(), strict=True))
 
     def _excess(self, block: int, accounts: float = 0, load: float = 0) -> float:
-        """How far ``block`` would be over its limits with so many more accounts and so much more load."""
+        """How far ``block`` would exceed its limits if ``accounts`` accounts and ``load`` were added."""
         free_accounts, free_load = self._free[block]
         return max(0, accounts - free_accounts) / self._units[0] + max(0, load - free_load) / self._units[1]
 
@@ -68,7 +71,10 @@ class Refinement:
         return after < self._excess(target) + self._excess(source) - 1e-9
 
     def _move(self, vertex: int, target: int) -> list[tuple[int, int]]:
-        """Move ``vertex``, and return its edges."""
+        """Move ``vertex`` to the block ``target``, and update the gains of its neighbours.
+
+        Returns the vertex's edges, as (neighbour, weight).
+        """
         source, self.part[vertex] = self.part[vertex], target
         for column, weight in enumerate(self._weight[vertex]):
             self._free[source][column] += weight
@@ -139,7 +145,11 @@ class _Search:
         self._levels: list[tuple[Ints, Ties]] = []
 
     def run(self, trial: Found | None = None) -> tuple[Ints, Ids, Placed]:
-        """The accounts that move, in order and within the budget, and the placement afterwards."""
+        """Search for a placement that needs no more moves than the options allow.
+
+        Returns the accounts that move, in order, the new cluster of every account, and how that placement was
+        chosen. ``trial`` is the result of the trial's search, if there was one.
+        """
         busy, room = self._busy, self._busy.room
         earlier, tried = (trial.placement, trial.placed) if trial else (None, None)
         placed = busy.placed(
@@ -157,10 +167,10 @@ class _Search:
         return room.interleaved(order, placement), placement, placed
 
     def _best(self, earlier: Ids | None) -> Ints:
-        """Search from scratch, and return that partition unless refining an existing one does better.
+        """Partition from scratch, also refine an existing placement, and return the better result.
 
-        The existing one is ``earlier``. Without it, the current placement is tried, if the search from
-        scratch has left many transactions across clusters.
+        The existing placement is ``earlier``, the trial's. If there is none, the current placement is
+        refined, but only if partitioning from scratch has left many transactions across clusters.
         """
         busy, slack = self._busy, self._busy.slack.aimed
         if not self._options.flat_only:
@@ -186,7 +196,10 @@ class _Search:
         slack: float,
         extra_moves: Ints | int = 0,
     ) -> tuple[float, int, Ints]:
-        """Refine from the coarsest level down. Returns the overload, the cost and the partition."""
+        """Improve a partition on each of the ``levels``, from the coarsest graph to that of single accounts.
+
+        Returns by how much the result exceeds the clusters' limits, its cost, and the partition.
+        """
         busy, price = self._busy, self._options.price_in_scale
         room = np.ceil(busy.limits(slack)).astype(np.int64)
         graphs, weights, homes = [busy.ties], [self._weight], [self._homes]
@@ -227,7 +240,10 @@ def plan(
     observer: Observer = lambda event: None,
     groups: Ids | None = None,
 ) -> Plan:
-    """Like :func:`.planner.plan`; ``locked`` lists the accounts that must not move."""
+    """Make a redistribution plan like :func:`.planner.plan`, but without compiled code.
+
+    ``locked`` lists the accounts that must not move.
+    """
     options.check()
     room = options.room(sample, current, locked, groups)
     return planner.choose_plan(_Quick(observer), sample, room, options)

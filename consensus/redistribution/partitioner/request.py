@@ -17,18 +17,27 @@ from consensus.redistribution.partitioner.traffic import Ids, Ints, Sample
 TRANSFERS_PER_ACCOUNT_MIN: Final = 2.0
 """With fewer transactions for each account that appears in it, a window is mostly noise."""
 SETTLED_PCT: Final = 25.0
-"""Below this cross-shard share, partners already share a cluster: a random placement has 50 % or more."""
+"""The share across, in percent, below which trading partners are assumed to share a cluster already.
+
+For comparison, a random placement has a share across of 50 % or more.
+"""
 PRICE: Final = 0.5
 """The default price of a move, in transactions across clusters."""
 TOO_THIN: Final = "window too thin"
 NO_STRUCTURE: Final = "no structure"
 NOTHING_TO_GAIN: Final = "nothing to gain"
-"""The reason for a refused plan begins with one of these three prefixes, followed by a colon."""
+"""How the reason for a refused plan begins if the plan would be no clear gain.
+
+Every reason begins with this text, ``TOO_THIN`` or ``NO_STRUCTURE``, followed by a colon.
+"""
 MORE_TRAFFIC: Final = "more traffic may show groups"
 TRANSFERS_PER_ACCOUNT_THIN: Final = 5.0
-"""With fewer transactions for each account, a window can hide groups that trade much with outsiders."""
+"""The number of transactions per active account below which a window counts as thin.
+
+A thin window may fail to reveal groups of partners whose members also trade much with other accounts.
+"""
 DEFAULT_LIMIT: Final = 0.03
-"""For ``epsilon`` and ``load_epsilon``, unless they are set."""
+"""The default for the fraction by which a cluster's number of accounts, or its load, may exceed the mean."""
 
 
 class Limit(NamedTuple):
@@ -121,13 +130,16 @@ class Request(msgspec.Struct):
     locked: list[int] = []
     """Vertices that must stay in their block."""
     quick: bool = False
-    """Plan with :mod:`.quick`."""
+    """Whether to use the planner that needs no compiled code (:mod:`.quick`)."""
     given: bytes = b""
     """A partition, encoded like ``current``, that becomes the plan in place of a search."""
     period: int = 0
-    """If not 0, plan by periods of so many transactions."""
+    """The number of transactions in each period, if the window is to be cut into periods; else 0.
+
+    The plan is then made for a forecast of the next periods (:mod:`consensus.redistribution.period_plan`).
+    """
     misses: list[float] = []
-    """By how many points earlier predictions were off."""
+    """The errors, in percentage points, of earlier plans' predictions of the share across."""
     groups: bytes = b""
     """For each vertex, the group in which an earlier plan found it, or -1. It is encoded like ``current``."""
 

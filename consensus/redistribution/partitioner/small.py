@@ -40,7 +40,10 @@ class Position(msgspec.Struct):
 
 
 class Pass(msgspec.Struct):
-    """One FM pass. ``kept`` is the length of its best prefix, so the pass ends at ``positions[kept]``."""
+    """The recorded states of one Fiduccia-Mattheyses pass, move by move.
+
+    Only the first ``kept`` moves (the best prefix) are kept, so the pass's result is ``positions[kept]``.
+    """
 
     positions: list[Position]
     kept: int
@@ -70,7 +73,10 @@ class Steps(msgspec.Struct):
 
 
 def step(graphs: Sequence[SmallGraph]) -> list[Steps]:
-    """Run :mod:`.stepped` on each graph."""
+    """Partition each of the small ``graphs``, and return the partitioner's recorded steps.
+
+    The work is done by :mod:`.stepped`, in another process.
+    """
     finished = subprocess.run(
         [sys.executable, "-m", f"{__package__}.stepped"],
         input=b"".join(msgspec.json.encode(graph) + b"\n" for graph in graphs),

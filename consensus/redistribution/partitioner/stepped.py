@@ -35,7 +35,10 @@ from consensus.redistribution.partitioner.refine import refine
 from consensus.redistribution.partitioner.small import Level, Pass, Position, Steps
 
 COARSEST_VERTICES_PER_BLOCK: Final = 2
-"""The planner stops coarsening at 40, which would leave a small graph as it is."""
+"""The number of vertices per block at which the coarsening of a small graph stops.
+
+The real planner stops at 40 per block, which would leave a small graph without any coarser level.
+"""
 
 
 @np.errstate(over="ignore")  # the random number generator wraps around on purpose
@@ -82,7 +85,8 @@ def steps_of(small: SmallGraph) -> Steps:
 def steps_json(request: str) -> bytes:
     """The partitioner's steps on a small graph, as JSON, for the playground.
 
-    ``request`` is JSON with the fields ``nets``, ``sides`` and ``limit`` of a link to that graph.
+    ``request`` is a JSON object that describes the graph by the same fields as its URL does: ``nets``,
+    ``sides`` and ``limit``.
     """
     fields = msgspec.json.decode(request)
     return msgspec.json.encode(

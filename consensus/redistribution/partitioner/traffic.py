@@ -62,7 +62,7 @@ class Sample:
 
     @classmethod
     def of(cls, vertices: int, transactions: Iterable[Sequence[int]]) -> Sample:
-        """The reverse of :meth:`transactions`."""
+        """Build a sample without reads from ``transactions``, each given as its account ids (from 1)."""
         rows = list(transactions)
         start = np.cumsum([0, *map(len, rows)], dtype=np.intp)
         accounts = np.array([account - 1 for row in rows for account in row], dtype=np.int32)
@@ -85,7 +85,10 @@ class Sample:
         return np.bincount(self.accounts, minlength=self.vertices)
 
     def select(self, is_selected: npt.NDArray[np.bool_]) -> Sample:
-        """A sample with only the selected transactions, and a random share of the reads of the same size."""
+        """A sample with only the transactions that ``is_selected`` flags.
+
+        The reads are thinned out at random, in the same proportion as the transactions.
+        """
         lengths = np.diff(self.start)
         start = np.concatenate(([0], np.cumsum(lengths[is_selected])))
         reads = self.reads
@@ -137,7 +140,10 @@ class Sample:
         return float(100.0 * self.crosses(part).mean()) if self.count else 0.0
 
     def figures(self, part: Ids, k: int) -> dict[str, Any]:
-        """The fields of :class:`.planner.Figures`."""
+        """Measure the placement ``part`` on this traffic: its share across, and its imbalances.
+
+        The result has the fields of :class:`.planner.Figures`.
+        """
         return {
             "cross_shard_pct": round(self.cross_shard_pct(part), 3),
             "load_imbalance_pct": _imbalance_pct(self.load(part, k)),
@@ -246,10 +252,10 @@ class _RecentEntries:
 
 @dataclass(slots=True)
 class Traffic:
-    """The traffic of a bank with accounts 1 … ``accounts``.
+    """The recent transactions and reads (*entries*) of a bank with the accounts 1 … ``accounts``.
 
-    One thread adds entries, and other threads may read concurrently. That thread may also change
-    ``accounts``. An entry is left out for as long as one of its accounts is higher.
+    One thread adds entries and may change ``accounts``, while other threads may read. An entry that names an
+    account above ``accounts`` is stored, but is left out of results until the bank has that account.
 
     Attributes:
         missed: the number of entries that nodes dropped before they could be fetched.
@@ -259,11 +265,15 @@ class Traffic:
     missed: int = 0
     _sources: dict[NodeId, _Cursors] = field(default_factory=dict)
     _sets: _RecentEntries = field(default_factory=_RecentEntries)
-    """All transactions, from both ``pairs`` and ``sets``."""
+    """The recent transactions of all nodes, whether they have two accounts or more."""
     _reads: _RecentEntries = field(default_factory=_RecentEntries)
 
     def cursors(self, node: NodeId) -> dict[str, int]:
-        """The arguments of the next ``access`` command to ``node``."""
+        """The positions from which to fetch the entries of ``node`` that have not been fetched yet.
+
+        They are the arguments of the node's ``access`` command, which returns its recent transactions and
+        reads.
+        """
         cursors = self._sources.get(node)
         if cursors is None:
             return {}
@@ -319,8 +329,9 @@ class Traffic:
         The chance of an entry halves with every ``half_life_s`` of its age; with 0, all entries are taken.
         ``in_order`` sorts the transactions by time, which more than doubles the work.
 
-        With ``held_back`` true, only the newest transactions are returned, and with false only the others
-        (see :meth:`Sample.shown_and_held_back`).
+        ``held_back`` splits the sample, so that a partition can be tested on traffic that it was not made
+        from. If it is true, only the newest transactions are returned, and if it is false, only the older
+        ones (see :meth:`Sample.shown_and_held_back`).
         """
         rng, vertices = np.random.default_rng(seed), self.accounts
         starts: list[Ints] = [np.zeros(1, dtype=np.int64)]
@@ -394,9 +405,10 @@ class Traffic:
         return Sample(vertices, np.concatenate(starts), all_accounts, np.zeros(vertices, dtype=np.int64))
 
     def newest_times(self, since_ms: float, is_wanted: npt.NDArray[np.bool_], enough: int) -> Times:
-        """The unsorted times of the transactions since ``since_ms`` on accounts that ``is_wanted`` flags.
+        """The times of the transactions since ``since_ms`` that touch an account which ``is_wanted`` flags.
 
-        The search begins with the newest transactions, and stops once it has found at least ``enough``.
+        The times are not sorted. The search begins with the newest transactions, and stops once it has found
+        at least ``enough``.
         """
         times = np.zeros(0)
         for chunk in reversed(self._sets.chunks(len(is_wanted), since_ms)):
@@ -449,7 +461,10 @@ def _spread(at_ms: Times) -> Times:
 def _sampled_by_age(
     rng: np.random.Generator, at_ms: Times, now_ms: float, half_life_s: float
 ) -> npt.NDArray[np.bool_]:
-    """Decide at random, for each entry, whether it is included in the window."""
+    """Choose at random which of the entries with the times ``at_ms`` go into a sample of the traffic.
+
+    An entry's chance halves with every ``half_life_s`` of its age. With a half-life of 0, all are chosen.
+    """
     if not half_life_s:
         return np.ones(len(at_ms), dtype=np.bool_)
     ages_s = np.maximum(now_ms - at_ms, 0.0) / 1_000
