@@ -14,9 +14,11 @@ FAR_US: Final = 1 << 62
 LEASE_SHARE: Final = 0.6
 """Lease duration as a fraction of the minimum election timeout; the rest is a margin for clock drift."""
 HELD_BACK_MAX: Final = 32
-"""An unfinished transaction or migration at one cluster keeps all clusters from deleting newer records.
+"""How many slots or batches one unfinished transaction or migration may delay other clusters' cleanup.
 
-After this many further slots or batches, each cluster is told separately what it may delete.
+A leader normally tells all other clusters the same number, below which they may delete their records of its
+transactions or batches. An unfinished one keeps that number from rising. Once the number lags by this much,
+the leader computes a separate one for each cluster.
 """
 _MASK_64 = (1 << 64) - 1
 
@@ -39,28 +41,35 @@ class Context:
         self.resend_us = int(timings.resend_ms * 1000)
         self.vote_timeout_us = int(timings.twopc_ms * 1000)
         self.silence_us = 2 * self.vote_timeout_us
-        """After so long a silence, another cluster counts as down."""
+        """How long another cluster must have been silent before this leader treats it as down."""
         self.deaf_since_us: dict[ClusterId, int] = {}
-        """The clusters that have missed a vote and acknowledged nothing since.
+        """The clusters whose vote has timed out, and that have acknowledged no decision since.
 
-        Each comes with the time of the missed vote, on the clock :attr:`awake_us`.
+        Each maps to the time at which its silence began, on the clock :attr:`awake_us`.
         """
         self.limits = topology.limits
         self.lease_us = int(timings.election_min_ms * 1000 * LEASE_SHARE) if topology.lease else 0
         """Duration of a lease, counted from when its heartbeat was sent; 0 if leases are off."""
         self.held_back_max = HELD_BACK_MAX
         self.slow_sync_us = self.heartbeat_us
-        """If a leader's disk sync takes longer, its timeouts are extended, as after a late heartbeat."""
+        """The time above which a leader's disk sync counts as slow.
+
+        A slow sync is a sign of a busy machine, so it extends the node's timeouts (``Leeway`` in
+        ``timers.py``).
+        """
         self.now_us = 0
         self.stalled_us = 0
-        """For how long this process has stood still while it led, for example in a paused machine."""
+        """The total time for which this process was stalled while it led, for example in a paused machine."""
         self.unchosen_since_us = FAR_US
-        """The time since which this leader has had proposals in flight without applying any.
+        """Since when this leader has had proposals in flight without applying any; ``FAR_US`` if it has not.
 
-        It is on the clock :attr:`awake_us`.
+        The time is on the clock :attr:`awake_us`.
         """
         self.buffered_us = 0
-        """How long the current message was buffered before this step. Timeouts count from its arrival."""
+        """How long the message that is being handled has waited in a buffer before this step.
+
+        Timeouts count from the message's arrival, so this time is subtracted from ``now_us``.
+        """
         self.out = Outputs()
         self.position: Position = 0
         """Journal position of the last appended record."""

@@ -62,8 +62,9 @@ class Receive(msgspec.Struct, frozen=True, gc=False):
 class Requests(msgspec.Struct, frozen=True, gc=False):
     """The messages of one network frame from a client. ``connection`` is the id of its connection.
 
-    ``bank_level`` is the feature level of the entries that the replica may propose. The default allows no
-    convoys, so that a bank that is stepped by hand, like the sandbox, shows plain two-phase commit.
+    ``bank_level`` is the highest feature level (docs/upgrading.md) of the entries that the replica may
+    propose. The default is too low for convoys, so that a simulated bank such as the sandbox shows plain
+    two-phase commit.
     """
 
     connection: int
@@ -97,7 +98,7 @@ class Freeze(msgspec.Struct, frozen=True, gc=False):
     """Simulate a failure (a test set's command ``F``): ignore messages and timers, but keep the state."""
 
     is_fault: bool = True
-    """False if the node is sealed, which the trace does not show as a failure."""
+    """Whether the trace reports this as a failure. It is False if the node is stopped by a seal."""
 
 
 class Thaw(msgspec.Struct, frozen=True, gc=False):

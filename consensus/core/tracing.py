@@ -49,13 +49,16 @@ from consensus.protocol.types import (
 from consensus.protocol.vocabulary import ENTRIES, NO_OP
 
 SAMPLE_RUN: Final = 4
-"""This many consecutive transactions of a session are sampled together. A power of two."""
+"""The trace samples a session's transactions in runs of this many. It must be a power of two."""
 _SAMPLE_RUN_BITS: Final = SAMPLE_RUN.bit_length() - 1
 _SAMPLE_PERIOD_MAX: Final = 1 << 20
 TRACED_MAX: Final = 256
-"""When this many traced slots wait to be applied, all are forgotten: a state transfer has skipped them."""
+"""The most traced slots that are remembered between their acceptance and their application.
+
+At this limit, all are forgotten. So many pile up only if a state transfer has skipped them.
+"""
 TRACED_SLOTS_MAX: Final = 32
-"""How many of the slots that a new leader proposes again its event lists."""
+"""The most slots that a new leader's trace event lists as proposed again."""
 ACCOUNTS_MAX: Final = 64
 """How many accounts the event of an applied slot describes."""
 _PHASE_NAMES: Final = {Phase.MIGRATING: "frozen", Phase.FLIPPED: "flipped", Phase.ROLLED_BACK: "rolled back"}
@@ -130,22 +133,28 @@ class Tracer:
         self._cluster = cluster
         self._emit = emit
         self.level = 0
-        """The highest level among the node's watchers; -1 if there are none."""
+        """The highest trace level that a subscriber to this node has asked for; -1 without subscribers.
+
+        Level 0 has the kept transactions, and level 1 adds a sample of the others.
+        """
         self.sample_every = 1
-        """One transaction in so many is sampled; 0 for none."""
+        """The sampling rate: one in ``sample_every`` transactions is traced, or none if this is 0."""
         self.all_slots = True
         self.all_aborts = True
         self.outcomes_applied = 0
-        """Counted since the process started. The node adapts ``sample_every`` to it."""
+        """How many outcomes this replica has applied since its process started.
+
+        The node measures its load by this count, and adapts ``sample_every`` to that load.
+        """
         self.holder: Holder | None = None
         self._last_held: Slot = 0
-        """The highest slot whose events are held back in ``holder``; 0 once that slot is applied."""
+        """The highest slot that ``holder`` was told of, to note for later tracing; 0 once it is applied."""
         self._slots: set[Slot] = set()
         """The traced slots that are accepted and not yet applied."""
         self._highest_unchosen: Slot = 0
         """The highest traced slot that is not chosen yet; 0 if there is none."""
         self._convoys: list[tuple[Prepared, entries.DecideRow]] = []
-        """The convoys that the slot which is being applied decides."""
+        """The convoys that are decided in the slot that is being applied, each with its decision."""
 
     # --- the decision ------------------------------------------------------------------
 
@@ -270,7 +279,7 @@ class Tracer:
     # --- slots -----------------------------------------------------------------------------
 
     def accepted(self, slot: Slot, ballot: Ballot, value: bytes, flagged: int) -> None:
-        """Trace the acceptance of a slot. ``flagged`` is the leader's result of :meth:`includes_proposal`."""
+        """Trace the acceptance of a slot. ``flagged`` has the trace flags from the leader's Accept."""
         if flagged & HELD and self.holder:
             self._last_held = max(self._last_held, slot)
             self.holder.accepted(slot, ballot, value)
@@ -303,7 +312,11 @@ class Tracer:
         return bool(self._slots) and max(self._slots) > applied
 
     def ignores(self, slot: Slot, value: bytes) -> bool:
-        """Whether applying the slot is sure to emit no event. Calling :meth:`note_results` then suffices."""
+        """Whether applying the slot is sure to emit no trace event.
+
+        If so, the caller may skip :meth:`before_apply` and :meth:`applied`, and call only
+        :meth:`note_results`.
+        """
         return self.level <= 0 and slot not in self._slots and KEPT_PREFIX not in value
 
     def note_results(self, slot: Slot, value: bytes, results: list[Result]) -> None:
@@ -395,7 +408,8 @@ class Tracer:
     def _member_locks(self, state: BankState, txs: list[TxId]) -> Iterator[_TxEvent]:
         """A ``tx.lock`` event for each traced member of the prepared convoys among ``txs``.
 
-        From these events, ``trace/convoys.py`` learns who shares a convoy's steps at the participant.
+        A participant's events name only the convoy. From the events made here, ``trace/convoys.py`` learns
+        which transactions those belong to.
         """
         for convoy in filter(None, map(state.cross.prepared.get, txs)):
             for member, _, item in members_of(convoy):
@@ -414,7 +428,8 @@ class Tracer:
     ) -> None:
         """If ``convoy`` is traced, add its outcome to ``events``, and name it in the events of its members.
 
-        The events of two-phase commit belong to the convoy, and not to its members.
+        The steps of two-phase commit are traced under the convoy's id, so a member's events need that id to
+        be linked with them.
         """
         if not self.includes(*convoy.tx):
             return

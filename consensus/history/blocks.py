@@ -36,7 +36,10 @@ class Change(msgspec.Struct, array_like=True, gc=False):
     number: int
     lines: list[tuple[AccountId, int]]
     legs: int | None = None
-    """The number of legs of the transaction behind each line; None if a node of release 0.7 has answered."""
+    """How many legs the transaction has, or 2 for the transfers of a bulk.
+
+    It is None in an answer from a node of release 0.7.
+    """
 
     @property
     def balance_before(self) -> int:
@@ -57,7 +60,7 @@ def _view(packed: bytes) -> NDArray[np.signedinteger]:
 
 
 class Column(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """Integers as packed distances from ``base``, which takes few bytes if they are close together."""
+    """A column of integers, packed as differences from ``base`` so that close values take few bytes."""
 
     base: int
     packed: bytes
@@ -140,7 +143,11 @@ class Singles(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
 
 class BulkCommit(msgspec.Struct, array_like=True, frozen=True, gc=False):
-    """The committed transfers of a bulk, in the packed columns of its entry and of its outcome."""
+    """The committed transfers of one bulk in the history, as packed columns.
+
+    ``pairs`` and ``amounts`` describe the transfers. ``versions`` and ``balances`` are those of the
+    ``accounts`` after the commit.
+    """
 
     slot: Slot
     time_ms: int
@@ -199,7 +206,7 @@ class Block(msgspec.Struct, array_like=True, frozen=True, gc=False):
         return heapq.merge(self.singles.transfers(), of_bulks, key=attrgetter("slot"))
 
     def outer_times_ms(self) -> tuple[int, int] | None:
-        """The earliest and the latest time of its commits."""
+        """The times of the block's earliest and latest commit; None if it has no commits."""
         times_ms = [*self.singles.times_ms.values.tolist(), *(bulk.time_ms for bulk in self.bulks)]
         return (min(times_ms), max(times_ms)) if times_ms else None
 

@@ -19,11 +19,15 @@ CAUSES: Final[dict[Cause, str]] = {
     "lost": "every copy of this history was lost or damaged",
     "unreachable": "the nodes that may have this history cannot be reached",
 }
-"""Of several causes that may explain one gap, the last in this order is named."""
-LINES_MAX: Final = 1_000
-"""The most statement lines to ask a node for.
+"""The reasons why a history can have a gap, each with the words that explain it to a user.
 
-Its reply fits one frame even if a whole bulk is added to them.
+If a statement has a gap that several of them could explain, it names the one that comes last here.
+"""
+LINES_MAX: Final = 1_000
+"""The most lines of a statement that a client may ask a node for in one request.
+
+A node never splits the lines of one bulk, so its reply can exceed the request by up to a bulk's transfers.
+This limit is low enough that the reply still fits into one frame.
 """
 BUSY: Final = "too many queries of the history are waiting; try again later"
 
@@ -39,9 +43,9 @@ class Span(NamedTuple):
 class Holdings(msgspec.Struct, frozen=True):
     """Which slots a node has in its history: the reply to ``history_holdings``.
 
-    If the node ``leads``, it has applied every slot that a client saw. ``aside`` lists missing slots for
-    which the node has files that it does not trust, because they may predate a rollback of its folder. It
-    uses these files only if all its peers lack the slots too.
+    If the node ``leads``, it has applied every slot that a client has seen. ``aside`` lists missing slots for
+    which the node has history files that it does not trust, because they may be left over from before an old
+    copy was put over its folder. It uses these files only if all its peers lack the slots too.
     """
 
     spans: list[Span]
@@ -56,7 +60,7 @@ class Holdings(msgspec.Struct, frozen=True):
 
 
 def joined(spans: Iterable[Span]) -> list[Span]:
-    """The same slots in ascending spans that do not touch."""
+    """Sort ``spans``, and merge those that overlap or are adjacent."""
     result: list[Span] = []
     for span in sorted(spans):
         if result and span.first <= result[-1].last + 1:
@@ -76,7 +80,7 @@ def without(whole: Span, spans: Iterable[Span]) -> list[Span]:
 
 
 def common(spans: Iterable[Span], others: Iterable[Span]) -> list[Span]:
-    """The slots that are in both."""
+    """The slots that are in both ``spans`` and ``others``, as spans."""
     pairs = product(joined(spans), joined(others))
     parts = (Span(max(a.first, b.first), min(a.last, b.last)) for a, b in pairs)
     return [part for part in parts if part.first <= part.last]
@@ -95,12 +99,15 @@ def widest(*all_excuses: Excuses) -> Excuses:
 
 
 def is_filled(excuses: Excuses, last_slot: Slot) -> bool:
-    """Whether an heir has finished copying a retired cluster's history: what it lacks is gone for good."""
+    """Whether an heir has finished copying the history of a retired cluster, whose log ends at ``last_slot``.
+
+    That is so once ``excuses`` marks all slots that the copy still lacks as gone for good.
+    """
     return max(excuses.get("lost", 0), excuses.get("restore", 0)) >= last_slot
 
 
 def explained(gap: Span, excuses: Excuses) -> list[tuple[Span, Cause]]:
-    """The parts of ``gap``, each with its cause."""
+    """Split a gap in the history into spans of slots, each with the reason why it is missing."""
     parts: list[tuple[Span, Cause]] = []
     first, limits = gap.first, widest(excuses, {"lost": gap.last})
     for cause in CAUSES:

@@ -18,8 +18,9 @@ class Times(msgspec.Struct, frozen=True):
     release 0.7, which stored none.
 
     * ``stamps``: (slot, time in ms) pairs. The methods need them sorted, as :func:`merged` leaves them.
-    * ``restored_bulks_ms``: a bulk that was prepared when a backup was taken commits after the restore, but
-      its transfers are missing although its slot is no gap. This is the time of the last such commit.
+    * ``restored_bulks_ms``: when the last bulk committed that was prepared before a restore without
+      history; 0 if none did. Such a bulk's transfers are missing, although the slot of its commit is
+      in the history.
     * ``began_with_bank``: whether the history goes back to the bank's first incarnation, through restores
       only and no reset.
     """

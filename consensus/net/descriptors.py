@@ -4,7 +4,7 @@ import resource
 from typing import Final
 
 _MACOS_MAX: Final = 10_240
-"""The actual maximum on macOS, which reports an infinite hard limit."""
+"""The highest limit on file descriptors that macOS allows, although it reports an infinite hard limit."""
 _UNLIMITED: Final = 1 << 30
 
 

@@ -26,13 +26,13 @@ _MASK_KEYS_PER_BATCH: Final = 1_024
 type FrameBounds = tuple[int, int, int]
 """The value of a frame's first byte, and the start and end offsets of its payload.
 
-In a masked frame, the four bytes before the payload are the mask key. A negative first value marks the two
-special results below.
+In a masked frame, the four bytes before the payload are the mask key. The first value is negative in the two
+special results, :data:`INCOMPLETE` and :data:`INVALID`.
 """
 INCOMPLETE: Final[FrameBounds] = (-2, 0, 0)
-"""The buffer does not contain the whole frame yet."""
+"""The result for a frame that has not arrived in full yet."""
 INVALID: Final[FrameBounds] = (-1, 0, 0)
-"""The frame violates the protocol; ``websockets`` has to generate the error."""
+"""The result for a frame that violates the protocol. The ``websockets`` library then reports the error."""
 
 
 def find_frame(data: bytes, offset: int, masked: bool, length_max: int) -> FrameBounds:

@@ -23,10 +23,16 @@ from consensus.net.wire import (
 from consensus.protocol.messages.control import Role
 
 DIAL_TIMEOUT_S: Final = 1.0
-"""For the first attempt. It doubles with each attempt that times out, since the machine may only be busy."""
+"""The timeout of the first attempt to connect.
+
+It doubles after each attempt that times out, since the other machine may only be busy.
+"""
 DIAL_TIMEOUT_MAX_S: Final = 16.0
 HANDSHAKE_TIMEOUT_S: Final = DIAL_TIMEOUT_MAX_S + 2
-"""How long the accepting end waits. If it gave up first, the longer attempts would be of no use."""
+"""How long a listening node waits for a new connection to complete its handshake.
+
+It exceeds the dialling side's longest timeout, so that the listener does not cut a slow attempt short.
+"""
 REFUSED_WAIT_S: Final = 1.0
 """Minimum back-off after a refused handshake or ``Hello``.
 

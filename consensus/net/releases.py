@@ -29,7 +29,11 @@ def refusal_of(frame: bytes, receiver: str) -> str:
 
 
 def mismatch(other: str, version: int, me: str) -> str:
-    """A sentence that names the releases of both sides, short enough for a websocket's close frame."""
+    """The error message for two processes whose protocol versions differ. It names both their releases.
+
+    ``other`` names the process that speaks ``version``, and ``me`` this one. The message is short enough for
+    a websocket's close frame.
+    """
     earlier = _RELEASE_BY_VERSION.get(version, "release 0.10 or earlier")
     release = earlier if version < PROTOCOL_VERSION else "a later release"
     return f"{other} of {release}{_CANNOT}{me} of release {_own_release()}; upgrade the older"

@@ -17,7 +17,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 CONNECT_EVERY_S: Final = 0.2
-"""While no attempt to connect has finished, a further parallel attempt starts at this interval."""
+"""The interval at which further parallel attempts to connect are started, while none has finished."""
 ATTEMPTS_MAX: Final = 5
 """The most parallel attempts to connect, since each holds a file descriptor.
 

@@ -21,9 +21,9 @@ MAKE_CERTIFICATES: Final = f"`{project.command('certificates')}`"
 _EXPIRED_CODE: Final = 10
 _NOT_YET_VALID_CODE: Final = 9
 _UNTRUSTED_CHAIN_CODES: Final = frozenset((2, 18, 19, 20, 21, 24))
-"""The codes for a certificate chain that does not lead to the bank's CA."""
+"""OpenSSL's error codes for a certificate chain that does not lead to the bank's CA."""
 _HOST_MISMATCH_CODES: Final = frozenset((62, 64))
-"""The codes for a certificate that was issued for another host name or IP address."""
+"""OpenSSL's error codes for a certificate that was issued for another host name or IP address."""
 
 
 class CertificateError(OSError):

@@ -31,15 +31,15 @@ GOING_AWAY: Final = 1001
 TOO_LARGE: Final = 1009
 MALFORMED: Final = 4400
 UNKNOWN_VERSION: Final = 4401
-"""The first message has another protocol version, or names a node that is not a peer."""
+"""The close code for a first message that has another protocol version, or names a node that is no peer."""
 SETTINGS_DIFFER: Final = 4402
-"""The two nodes disagree on a setting that must be the same throughout their cluster."""
+"""The close code for two nodes that disagree on a setting that must be the same throughout their cluster."""
 REPLACED: Final = 4403
-"""The connecting node was replaced: a process with a higher life now has its node id."""
+"""The close code that tells a connecting node that a process with a higher life now has its node id."""
 OTHER_BANK: Final = 4404
-"""The two ends are not known to be of the same bank."""
+"""The close code for a connection whose two ends are not known to belong to the same bank."""
 OVERLOADED: Final = 4408
-"""The queue of unsent messages is full, because the other end reads too slowly."""
+"""The close code for a full queue of unsent messages, which means that the other end reads too slowly."""
 
 QUEUE_BYTES_MAX: Final = 8 << 20  # a connection with more unsent bytes is closed
 REASON_BYTES_MAX: Final = 100
@@ -51,7 +51,10 @@ _SILENT_CHECKS_MAX: Final = 3  # consecutive calls of Wire.check_alive with noth
 NETWORK_CHECK_S: Final = 0.5
 """Interval between checks for TCP acknowledgements while messages are being sent."""
 _CHECKS_AFTER_SEND_MAX: Final = 10
-"""The checks stop this many intervals after the last send, since no acknowledgement is outstanding."""
+"""How many more checks for TCP acknowledgements are made after the last message was sent.
+
+After these, nothing can still await an acknowledgement, so the checks pause until the next message.
+"""
 _CLOSE_TIMEOUT_S: Final = 1.0
 _TLS_HELLO: Final = b"\x16\x03"
 """The first bytes of a TLS connection. No HTTP request or response starts with them."""
@@ -120,7 +123,10 @@ class Wire(asyncio.Protocol):
         self.life = 0
         """The life of the node at the other end."""
         self.takes_pongs = False
-        """Whether the other end accepts idle messages inside pongs, as a peer does after its Welcome."""
+        """Whether heartbeats and other idle messages may be sent to the other end inside websocket pongs.
+
+        It is set once a peer has sent its Welcome.
+        """
         self.sent = 0
         self.received = 0
         self.close_code = 0
@@ -195,7 +201,8 @@ class Wire(asyncio.Protocol):
     def send_idle(self, message: bytes) -> None:
         """Send a message that the other end may process late (see :meth:`process_idle`).
 
-        The dialling side sends it immediately in a pong, if the other end reads pongs and nothing is queued.
+        The message is sent at once inside a websocket pong, if this end has dialled, the other end accepts
+        such pongs, and nothing is queued. Otherwise it is sent like an urgent message.
         """
         if not self.takes_pongs or self._masker is None or not self.open or self._queue or self._is_paused:
             self.send_urgent(message)
@@ -382,7 +389,10 @@ class Wire(asyncio.Protocol):
         self._feed_protocol(data[offset:] if offset else data)
 
     def _can_buffer_idle(self) -> bool:
-        """Whether to buffer a pong as an idle message. Only the dialling node sends idle messages."""
+        """Whether an incoming pong may be buffered as an idle message, to be processed later.
+
+        Only the node that has dialled sends idle messages, so only the listening end buffers them.
+        """
         return (
             self._masker is None and self.clock is not None and len(self._idle_messages) < _IDLE_MESSAGES_MAX
         )
@@ -390,8 +400,9 @@ class Wire(asyncio.Protocol):
     def process_idle(self) -> bool:
         """Process the buffered idle messages. Returns whether there were any.
 
-        They wait until an ordinary message arrives or this method is called. A process wakes up with cold
-        CPU caches, so handling several messages per wakeup saves most of an idle cluster's CPU time.
+        Idle messages are the heartbeats and acknowledgements of a cluster without traffic. They wait until an
+        ordinary message arrives or this method is called. Each wakeup of a process is costly, because its CPU
+        caches are cold, so handling several messages at once saves most of an idle cluster's CPU time.
         """
         if not self._idle_messages:
             return False

@@ -1,7 +1,8 @@
 """The accounts of one cluster, in columns.
 
-Each account has a *place*, its index in every column, for as long as the cluster owns it. A bulk can so
-change thousands of balances in one array operation. Code that is not in a hurry uses :class:`Account`.
+Each account has a *place*, its index in every column, for as long as the cluster owns it. With columns, a
+bulk can change thousands of balances in one array operation. Where speed does not matter, code uses
+:class:`Account`, a view of one account.
 """
 
 import math
@@ -30,9 +31,12 @@ class Accounts(Mapping[AccountId, "Account"]):
         self.is_touched = bytearray([True]) * len(ids)
         """Whether the account has changed since :meth:`take_touched`."""
         self.is_held = bytearray(len(ids))
-        """Whether a prepared packed bulk has locked the account."""
+        """For each account, 1 if a prepared bulk (a ``PackedBulk`` entry) has locked it, and otherwise 0."""
         self.place_table: Any = None
-        """``places`` as ``bulk_arrays.py`` has cached it; None after an account has come or gone."""
+        """The lookup table from account id to column index that ``bulk_arrays.py`` builds and caches here.
+
+        It is reset to None whenever an account is added or removed.
+        """
         self._places_by_id: array[int] | None = None
         self._vacant = array("q")
         self._removed = array("q")

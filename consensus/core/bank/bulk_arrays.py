@@ -23,7 +23,10 @@ from consensus.protocol.types import AMOUNT_MAX, ClusterId
 ELSEWHERE: Final = -1
 """The place of an account that the cluster does not own."""
 TABLE_FACTOR_MAX: Final = 8
-"""The table of places may have this many entries for each account that the cluster owns."""
+"""Limits the size of the array that maps account ids to column indexes.
+
+If the cluster's ids span a range of more than this many ids per account, a dict is used instead.
+"""
 
 
 def is_well_formed(bulk: PackedBulk) -> bool:

@@ -1,7 +1,8 @@
-"""Shows the prepared packed bulks as locks and undo records, beside those of the other transactions.
+"""Makes the accounts of prepared bulks appear in the tables of locks and undo records.
 
-Such a bulk stores neither. Its legs say which accounts it holds and what an abort undoes, and the column
-``Accounts.is_held`` says at once whether any bulk holds an account.
+A prepared ``PackedBulk`` entry stores no locks or undo records, so they are derived from its legs. The legs
+say which accounts the bulk has locked, and which changes an abort must undo. The column ``Accounts.is_held``
+tells quickly whether any bulk has locked an account.
 """
 
 from bisect import bisect_left
@@ -23,7 +24,8 @@ class HeldLegs(NamedTuple):
 class WithBulks[V](Mapping[AccountId, V]):
     """A read-only view of the mapping ``others``, extended by the accounts that ``bulks`` have locked.
 
-    Such an account maps to ``value(tx, delta)``, with the bulk's id and its change to the account.
+    The value of such an account is ``value(tx, delta)``, where ``tx`` is the id of the bulk that has locked
+    it, and ``delta`` is the bulk's change to its balance.
     """
 
     def __init__(

@@ -77,9 +77,10 @@ def run(
 def run_transfers(
     bulk: PackedBulk, last_possible: int, can_pay: list[bool], can_receive: list[bool], balances: list[int]
 ) -> bytes:
-    """Move the money within ``balances``, in order, and return the statuses.
+    """Run the bulk's transfers in order on the list ``balances``, and return a status byte for each.
 
-    The lists follow ``bulk.accounts``. For an account of another cluster, ``balances`` adds up the credits.
+    The three lists have one element for each account in ``bulk.accounts``. For an account of another cluster,
+    the element of ``balances`` starts at 0, and so ends as the total that the account receives.
     """
     ids, insufficient_funds = bulk.accounts, int(Status.INSUFFICIENT_FUNDS)
     statuses = bytearray(len(bulk.amounts))  # 0 is COMMITTED
@@ -120,9 +121,10 @@ def are_free(state: BankState, legs: Pairs) -> bool:
 
 
 def apply(accounts: Accounts, legs: Pairs, *, commit: bool, hold: bool = False) -> Pairs:
-    """Add the deltas of ``legs`` to the balances: as a ``commit``, or else provisionally for a prepare.
+    """Add the deltas of ``legs`` to the balances, for good if ``commit`` is set, or else provisionally.
 
-    ``hold`` locks the accounts. Returns the version and balance that each account has once it has committed.
+    If ``hold`` is set, the accounts are also locked. Returns the version and balance that each account has
+    once the bulk has committed.
     """
     values: list[int] = []
     for id, delta in zip(unpack(legs.firsts), unpack(legs.seconds), strict=True):
@@ -149,7 +151,10 @@ def join(parts: Sequence[Pairs]) -> Pairs:
 
 
 def in_account_order(legs: Sequence[Pairs], values: Sequence[Pairs]) -> Pairs:
-    """The values of several clusters' legs, merged into ascending order of the accounts."""
+    """Merge the (version, balance) pairs of several clusters into one sequence, sorted by account id.
+
+    ``legs`` and ``values`` have one element for each cluster. The legs say which account each pair is for.
+    """
     all_values = join(values)
     rows = sorted(zip(join(legs)[::2], all_values[::2], all_values[1::2], strict=True))
     return Pairs.of([value for _, *pair in rows for value in pair])

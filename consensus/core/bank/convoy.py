@@ -48,17 +48,17 @@ _PLAIN_SHAPE: Final = (2,)
 _PART_INTEGERS: Final = 5
 _LEVELS: Final = {PlainConvoy: CONVOY_LEVEL, Convoy: SHAPES_LEVEL, MixedConvoy: MIXED_LEVEL}
 FOR_ITS_VALUES: Final = (Status.INSUFFICIENT_FUNDS, Status.CONDITION_FAILED)
-"""The reasons to abort that lie in the versions and balances of a transaction's accounts."""
+"""The abort statuses that are caused by an account's balance or version, and not by a lock or a failure."""
 
 type Values = tuple[int, int]
 """An account's version and balance."""
 
 
 class Disbanded(Struct):
-    """What remains of a convoy that failed: the ``transactions`` that must run again.
+    """The result of a convoy that has failed. ``transactions`` are those of its members that must run again.
 
     If the convoy timed out, ``locked`` has the accounts whose locks it waited for. If a participant voted no
-    because of funds or a condition, ``sound`` has the transactions that were not the cause.
+    because of insufficient funds or a condition, ``sound`` has the members that did not cause that vote.
     """
 
     convoy: TxId
@@ -143,14 +143,18 @@ def _split(
 
 
 def members_of(convoy: Prepared) -> Iterator[tuple[Member, int, CrossItem]]:
-    """For each transaction in the convoy: its ``Member`` record, its offset in ``all_legs``, and itself."""
+    """For each transaction in the convoy, yield (``Member`` record, offset in ``all_legs``, transaction)."""
     return _split(convoy.members, convoy.shapes, convoy.all_legs, convoy.homes)
 
 
 def prepare(
     rules: TwoPhase, slot: Slot, index: int, ballot: Ballot, convoy: Convoy
 ) -> CrossPrepared | Disbanded:
-    """Prepare all members or none: the participants have already been asked for exactly these legs."""
+    """Apply a convoy's entry at the coordinator: prepare all its transactions, or none if one cannot be.
+
+    Preparing only some is not possible, because the participants have already been asked to prepare the legs
+    of all of them.
+    """
     state, members, (whole,) = rules.state, convoy.members, convoy.items
     is_plain = type(convoy) is PlainConvoy
     state.level = max(state.level, _LEVELS[type(convoy)])
@@ -229,14 +233,18 @@ def answer_members(
 
 
 type _Share = tuple[int, Member, CrossItem, int, Flat, tuple[int, ...]]
-"""A member's index, the member, its transaction, and ``status``, ``legs`` and ``parts`` of its outcome."""
+"""The data from which the outcome of one transaction in a convoy is built.
+
+The fields are the transaction's index in the convoy, its ``Member`` record, the transaction itself, and then
+the outcome's status, (version, balance) pairs, and log positions at the participants.
+"""
 
 
 def _commits(convoy: Prepared, decision: DecideRow) -> Iterator[_Share]:
     """For each transaction in a committed convoy, yield the fields from which its outcome is built.
 
-    An outcome names only the participants of its own transaction, each with the log position of that
-    transaction's first leg in the cluster.
+    The outcome lists only the participants in which this transaction has legs. For each of them, it gives the
+    position that the transaction's first leg there has in that participant's log.
     """
     starts = range(0, len(decision.parts), _PART_INTEGERS)
     positions = [list(decision.parts[start : start + _PART_INTEGERS]) for start in starts]

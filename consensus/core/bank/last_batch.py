@@ -33,9 +33,9 @@ Sessions can still be opened, because a client needs one before it is told where
 
 
 def obstacle(state: BankState) -> str:
-    """Why the cluster cannot start its last batch now; "" if it can.
+    """Why the cluster cannot start the last batch, with which it retires; "" if it can.
 
-    From then on the cluster takes no further steps, so no transaction or migration may still depend on it.
+    Once that batch has started, the cluster runs no more transactions or migrations, so all must have ended.
     """
     if state.accounts:
         return "it owns accounts"
@@ -88,9 +88,10 @@ def merge_forwards(state: BankState, claims: tuple[int, ...]) -> None:
 
 
 def bequest(state: BankState, retired: Cluster) -> Bequest:
-    """The records of added and retired clusters, including this one, that the heir takes over.
+    """What a retiring cluster hands to its heir: its records of added and retired clusters.
 
-    ``retired`` is this cluster's own row in the bank's list of clusters, as it will be after retiring.
+    The result includes a record of this cluster's own retirement. ``retired`` is this cluster's row in the
+    bank's list of clusters, as it will be after retiring.
     """
     assert state.moves.last_batch is not None
     own = Retired(retired.id, retired.retired_into, state.moves.last_batch.slot, state.origin.encode())

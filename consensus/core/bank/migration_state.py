@@ -35,7 +35,8 @@ class Leaving(msgspec.Struct, array_like=True, gc=False):
     """A batch at its source, stored until its destination has activated or dropped it.
 
     ``slot`` is the log slot in which the batch was started. ``money`` is the sum of the balances at the flip,
-    or 0 before the flip. Only a last batch has no ``accounts``. Once flipped, it is stored for good.
+    or 0 before the flip. ``accounts`` is empty only in the last batch of a retiring cluster. If that last
+    batch flips, its record is never deleted.
     """
 
     part: Part
@@ -73,7 +74,7 @@ class Forward(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 _shared_forward = lru_cache(maxsize=1_024)(Forward)
-"""Many accounts have equal forwards, and one object serves them all."""
+"""Makes a :class:`Forward`, but reuses an equal one from a cache, since many accounts have equal forwards."""
 
 
 class MigrationState:
@@ -93,10 +94,14 @@ class MigrationState:
         self.next_number = 1
         """Number of the next outgoing batch.
 
-        Derived from ``parts``, which always includes the latest batch.
+        It is not stored. After a restart it is computed from ``parts``, which always includes the latest
+        batch.
         """
         self.last_batch: Leaving | None = None
-        """The batch by which this cluster retires, unless it is rolled back. Derived from ``batches``."""
+        """The batch with which this cluster is retiring or has retired; otherwise None.
+
+        It is derived from ``batches``. A batch that was rolled back does not count.
+        """
         self.touched: set[tuple[str, int | bytes]] = set()
         """(table, key) of the rows, other than forwards, that have changed since the last state hash."""
         self.hashed_forwards: dict[AccountId, Forward | None] = {}
@@ -236,7 +241,7 @@ def migration_row_keys(moves: MigrationState) -> Iterator[tuple[str, int | bytes
 
 
 def migration_row(moves: MigrationState, table: str, key: int | bytes) -> Row:
-    """A row of any migration table but "forwards", for which there is :func:`forward_row`."""
+    """The checkpoint row for ``key`` in a migration table. For "forwards", use :func:`forward_row`."""
     values: tuple[int | bytes, ...] | None = None
     if isinstance(key, bytes):  # the table is "parts" or "incoming"
         if table == "parts":

@@ -42,7 +42,7 @@ class Origin(msgspec.Struct, frozen=True):
 
     @classmethod
     def decode(cls, value: object) -> Origin:
-        """Raises ValueError if ``value`` is damaged."""
+        """Inverse of :meth:`encode`. Raises ValueError if ``value`` is damaged."""
         if not isinstance(value, bytes) or zlib.crc32(value[4:]).to_bytes(4) != value[:4]:
             raise ValueError("wrong checksum")
         return msgspec.msgpack.decode(value[4:], type=cls)

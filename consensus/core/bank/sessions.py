@@ -14,14 +14,15 @@ from consensus.protocol.messages.client import Outcome, Status
 from consensus.protocol.types import CONVOY_SUFFIX, OPEN_NUMBERS_MAX, SessionId, Slot
 
 FORGETFUL: Final = b"forgetful " + CONVOY_SUFFIX
-"""A pseudo-session that migrates with accounts to say that some of their sessions may have been lost.
+"""The id of a pseudo-session that marks a cluster as one that may lack outcomes.
 
-No client can open a session with this id.
+A cluster that may have evicted sessions sends it with migrating accounts, since some outcomes of those
+accounts may be lost. No client can open a session with this id.
 """
 NEVER: Final = 0
-"""The ``used_slot`` of a session that was never used here, and so is not open either.
+"""The ``used_slot`` of a session that a migration has brought, and that was never used in this cluster.
 
-Real slots begin at 1.
+No real use has this value, because slots with entries begin at 1.
 """
 
 _encoder = msgspec.msgpack.Encoder()
@@ -118,9 +119,9 @@ def may_have_forgotten(sessions: Collection[SessionId], sessions_max: int) -> bo
     That is so if its session table is at least half full, or if it has received accounts from a cluster that
     may have lost outcomes.
 
-    Testing for a full table would not do, because an eviction can be chosen without the Open that it made
-    room for. But a table that has evicted stays at least half full: a leader evicts only when its queued
-    entries could fill the table.
+    Testing for a full table would not do: an eviction may be chosen while the entry that opens the new
+    session is lost, and the table then shrinks. But it stays at least half full, because a leader evicts only
+    when the sessions in its queue could fill the table.
     """
     return len(sessions) >= sessions_max // 2 or FORGETFUL in sessions
 

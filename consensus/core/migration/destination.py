@@ -1,7 +1,7 @@
 """Migration at the leader of the destination cluster: it logs what the source asks for, and reports back.
 
-It never decides. A message's ``below`` says that the source has finished all its batches for this
-cluster with lower numbers.
+The destination never decides whether a batch moves; only the source does. The field ``below`` of the source's
+messages is a batch number: the source has finished all its batches for this cluster with lower numbers.
 """
 
 from collections.abc import Callable
@@ -58,7 +58,7 @@ class Destination:
         It is ``NO_CHUNK`` unless the entry installs a chunk.
         """
         self._early_chunks: dict[BatchId, int] = {}
-        """For each batch whose first chunk was proposed right behind the reservation, the chunk number."""
+        """For each batch, the number of a chunk that was proposed before its reservation was applied."""
         self._query_at_us: dict[BatchId, int] = {}
         """When to ask the source about each open batch."""
 

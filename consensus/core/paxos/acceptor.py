@@ -36,7 +36,11 @@ class Acceptor:
         self.proposed: dict[Slot, tuple[Ballot, bytes]] = {}
         """Values proposed to this node while it is a learner. They enter the log only when chosen."""
         self.durable_watermark: Slot = log.watermark
-        """The watermark to write to the journal. It does not advance while :attr:`installing` is set."""
+        """The watermark that may be written to the journal.
+
+        It stands still while a state from another node is not yet saved in a checkpoint, because a restart
+        would otherwise count on slots that are not on disk.
+        """
         self.installing = False
         """Whether this node has received a state transfer and has not yet saved it in a checkpoint."""
         self.no_promise_before_us = 0
@@ -219,7 +223,8 @@ class Acceptor:
     def record_watermark(self, checkpoint: Slot = 0) -> None:
         """Record the watermark in the journal if it has advanced since the last record.
 
-        After a state transfer, ``checkpoint`` is the slot of the checkpoint on which the watermark depends.
+        ``checkpoint`` is given after a state transfer. It is the slot of the checkpoint that holds the
+        received state, without which the recorded watermark is not valid.
         """
         if self.durable_watermark > self._recorded_watermark:
             self._recorded_watermark = self.durable_watermark

@@ -15,13 +15,15 @@ So it follows the log as a learner, and does not vote until three conditions hol
 
    Anything that the node accepted before it lost its disk is at or below the goal, and so is now decided.
    This is why the heartbeat must follow the answer: an older heartbeat could report too low a slot.
-   The goal of any such leader will do, so the lowest counts: a leader's last proposals may die with it.
+   If several leaders meet condition 2, the lowest of their goals counts. Each goal is safe, and a higher one
+   might not be reached, since a failed leader's last proposals may never be chosen.
 
 Queries carry a random nonce that changes at each restart, so answers to an earlier process are ignored.
 
-The answers come at different times, and a member may lose its disk right after its own. So a replacement asks
-everybody again, until two rounds in a row have the same processes in the same roles. Then all members knew
-its life at one moment, between these rounds, and none can forget it for good.
+A node that replaces another must also be sure that all members know its new life. Their answers come at
+different times, and a member may lose its disk just after answering. So the replacement repeats its query
+until two rounds in a row show that no member has restarted, or has changed between voter and learner. All
+members then knew the life at one moment, and one that loses its disk later learns it from the others.
 """
 
 from collections.abc import Mapping
@@ -66,7 +68,7 @@ class Learner:
         self._has_adopted_promise = False
         self._goal: Slot | None = None
         self.checkpoint_damaged = checkpoint_damaged
-        """Whether the checkpoint on disk is damaged. It is replaced once the node reaches the goal."""
+        """Whether the checkpoint on disk is damaged. It is replaced once this learner has caught up."""
 
     def start(self) -> None:
         self.ctx.persist(LearnerMark(True))  # or a restart would take the new disk for a complete one
@@ -186,9 +188,9 @@ class Learner:
 
 
 class Lives:
-    """The highest known life of each member, which fences off the old process of a replaced one.
+    """The highest known life of each member, by which a node ignores a process that has been replaced.
 
-    That process may still run, or return with its disk, and its votes must not count beside those of its
+    The old process may still run, or return with its disk, and its votes must not count beside those of its
     replacement. Each member writes the new life to disk before it answers the replacement's query, and from
     then on ignores lower lives. By the time the replacement votes, every member has answered.
     """

@@ -8,7 +8,10 @@ from consensus.protocol.messages.paxos import Heartbeat, IndexQuery, IndexReply
 from consensus.protocol.types import BALLOT_NONE, NodeId, Slot
 
 HISTORY_MAX: Final = 512
-"""How many marks and heartbeats are remembered. Older ones would only give weaker bounds."""
+"""How many of its recent acknowledgements, and of unconfirmed heartbeats, a follower remembers.
+
+It uses them to bound the age of its state (:class:`Freshness`). Older ones would only give weaker bounds.
+"""
 
 
 class ReadIndex:
@@ -43,7 +46,10 @@ class ReadIndex:
             self.waiting = []
 
     def ready(self, confirmed: int, applied: Slot) -> list[Any]:
-        """Remove and return the reads that can be answered."""
+        """Remove and return the reads that can be answered, a whole heartbeat round at a time.
+
+        Their round must be at most ``confirmed``, and the slots that they wait for at most ``applied``.
+        """
         ready_reads: list[Any] = []
         rounds = self._rounds
         while rounds:
@@ -89,7 +95,7 @@ class IndexQueries:
         self._awaiting_reply: list[PendingRead] = []
         """Reads that the outstanding query covers."""
         self._awaiting_apply: deque[tuple[Slot, list[PendingRead]]] = deque()
-        """Reads whose index has arrived, in groups of (index, reads)."""
+        """Reads for which the leader has named the slot to apply first (the *index*), as (index, reads)."""
         self._first_expiry_us = FAR_US
         """No read expires before this time."""
 

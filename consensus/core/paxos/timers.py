@@ -18,11 +18,14 @@ MAJORITY_LOST_TIMEOUTS: Final = 3
 """The majority counts as lost once it has been unreachable for this many maximum election timeouts."""
 DELAY_FACTOR: Final = 2
 WINDOW_US: Final = 30_000_000
-"""Length of a measurement window. A delay affects the current window and the next one."""
-EXTENSION_TIMEOUTS_MAX: Final = 3
-"""Cap on the extra time, as a multiple of the maximum election timeout.
+"""Length of the periods in which :class:`Leeway` records the longest delay of a message.
 
-A delay longer than the cap counts as an outage, and is ignored.
+A delay extends the timeouts for the rest of its own period, and for the next one.
+"""
+EXTENSION_TIMEOUTS_MAX: Final = 3
+"""The most that timeouts are extended on a busy machine, as a multiple of the maximum election timeout.
+
+A message that is delayed by more than this indicates an outage, and does not extend the timeouts.
 """
 
 
@@ -82,8 +85,8 @@ class ElectionTimer:
     def on_leader_resigned(self) -> None:
         """Wait at most one election timeout from now, because the leader has given up its term.
 
-        The extra time for a slow leader is pointless once that leader campaigns again or has become a
-        learner.
+        The timeout may have been extended, to be patient with a slow leader. That is pointless once the
+        leader is campaigning again, or has become a learner.
         """
         self.deadline_us = max(min(self.deadline_us, self._ctx.now_us + self.timeout_us), self.held_until_us)
 
@@ -129,18 +132,19 @@ class Heartbeats:
         self.round = 0
         self.confirmed = 0
         self.confirmed_us: int | None = None
-        """When the confirmed round was sent."""
+        """When the latest heartbeat round that a majority has acknowledged was sent, or None."""
         self.confirmed_slot: Slot = 0
         """The leader's watermark when it sent the latest heartbeat round that a majority has confirmed."""
         self._unconfirmed: deque[tuple[int, int, Slot]] = deque(maxlen=UNCONFIRMED_ROUNDS_MAX)
-        """(round, when it was sent, the watermark at that time)"""
+        """Heartbeat rounds that await a majority, each as (round, send time, watermark at that time)."""
         self.due_us = ctx.now_us
         self._ask_us = ctx.now_us
         """When a heartbeat must next ask for acknowledgements."""
         self.upkeep_us = ctx.now_us
         """When the leader must next check whether to step down, and resend Accepts.
 
-        This cannot wait for ``due_us``, which reads and proposals postpone.
+        This is separate from ``due_us``, the time of the next heartbeat, because a steady stream of reads or
+        proposals keeps postponing that time.
         """
         self._was_excused = False
 

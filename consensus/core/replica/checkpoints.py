@@ -32,11 +32,12 @@ class Checkpoints:
         """Slot of the last state that came from another node."""
 
     def on_start(self) -> None:
-        """At startup, record in the journal that it depends on the current checkpoint.
+        """At startup, record in the journal that it is valid only together with the current checkpoint.
 
         A crash can lose the journal's last records, so the checkpoint can be ahead of the journal. For the
-        slots in between, the journal may hold values that were never chosen. If the checkpoint were lost
-        later, a higher watermark would make these values look chosen. This record lets recovery notice that.
+        slots in between, the journal may hold values that were accepted but never chosen. If the checkpoint
+        were lost later, recovery would take them as chosen, since they lie below the watermark. With this
+        record, recovery notices that the checkpoint is missing.
         """
         if slot := self._state().slot:
             self._ctx.persist(Watermark(slot, checkpoint=slot))

@@ -41,7 +41,11 @@ class Convoys:
         self._queue = queue
         self._formed = 0
         self.doomed: set[tuple[SessionId, int]] = set()
-        """Queued transactions that are expected to abort. Votes are asked for only if one gets prepared."""
+        """The queued transactions that are expected to abort when their prepare entry is applied.
+
+        To save work, the participants are asked to vote on such a transaction only if it gets prepared after
+        all.
+        """
         self.giving_way: dict[TxId, CrossItem] = {}
         """Transactions outside convoys whose attempt is being cancelled, so that they can run again."""
         self._arrivals: dict[TxId, dict[TxId, int]] = {}
@@ -53,7 +57,10 @@ class Convoys:
         transactions.
         """
         self._reruns: set[AccountId] = set()
-        """An account of each transaction that was queued to run again since :meth:`form` last looked."""
+        """The first account of each transaction that was queued to run again since the last :meth:`form`.
+
+        That method tries to form convoys on these accounts, as well as on those with waiters.
+        """
 
     def form(self, state: BankState, scheduler: WoundWait) -> None:
         """Replace queued prepares by convoys, where other transactions wait for their accounts.
@@ -76,7 +83,7 @@ class Convoys:
         self._reruns.add(request.accounts[0])
 
     def _gather(self, state: BankState, scheduler: WoundWait, first: Transaction) -> list[Transaction]:
-        """``first``, the transactions that wait for its accounts, those that wait for theirs, and so on."""
+        """The candidates for a convoy: ``first``, the waiters for its accounts, for theirs, and so on."""
         limits, trial = self._ctx.limits, self._trial(state, scheduler)
         members = [first] if _can_run(state, trial, first) else []
         room = convoy_integers_max(limits) - member_integers(_item(first))

@@ -370,8 +370,9 @@ def batches(replica: Replica) -> dict[str, Any]:
 def shard_map(replica: Replica, after: int, limit: int, since: tuple[int, int] = (0, 0)) -> dict[str, Any]:
     """One page of the accounts that this node knows to have moved, as (account, cluster, epoch) rows.
 
-    ``moved`` is the number of rows on all pages. To get the next page, pass ``next`` as ``after``.
-    With an earlier ``mark`` as ``since``, most unchanged rows are left out, unless the node has restarted.
+    In the result, ``moved`` is the total number of such accounts. To get the next page, pass the result's
+    ``next`` as ``after``. To get only recent changes, pass an earlier result's ``mark`` as ``since``. Most
+    unchanged rows are then left out, unless the node has restarted meanwhile.
     """
     shards, nonce = replica.shards, replica.ctx.first_nonce
     rows = list(islice(shards.rows(after, since[1] if since[0] == nonce else 0), limit))

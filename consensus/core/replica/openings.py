@@ -50,7 +50,10 @@ class Openings:
 
     def clear(self) -> None:
         self._confirmed: dict[ClusterId, tuple[ClusterId, ...]] = {}
-        """The clusters that have said in this term that openings have begun, and the clusters they know."""
+        """The clusters that have confirmed to this leader that they know that accounts are being opened.
+
+        Each maps to the list of clusters that it knows of.
+        """
         self._ask_at_us = 0
 
     def request(self, entry: OpenAccounts) -> Refusal | None:
@@ -75,9 +78,10 @@ class Openings:
         return clusters - {self._ctx.cluster.id, *self._confirmed, *retired}
 
     def _known_clusters(self) -> set[ClusterId]:
-        """Those of this node's list and, until the first opening, those that the log has moves with.
+        """The ids of the clusters that this node knows of.
 
-        An earlier leader may have moved accounts to a cluster that is not yet on this node's list.
+        Until the first opening, these include any cluster that accounts have migrated to or from, even if
+        this node's topology does not list it yet. An earlier leader may have had a newer topology.
         """
         state, clusters = self._state(), set(self._ctx.topology.cluster_by_id)
         if state.accounts_total == state.last_initial:

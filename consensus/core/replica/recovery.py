@@ -105,9 +105,9 @@ def restore_watermark(log: Log, watermark: int) -> None:
 def genesis(topology: Topology, cluster: Cluster, incarnation: int = 1) -> BankState:
     """The state of ``cluster`` at slot 0 of ``incarnation``.
 
-    An heir also begins with the ranges of the clusters that have retired in earlier incarnations. Clusters
-    that retired in this incarnation do not count: their accounts came through the log, which a learner may
-    replay.
+    An heir also begins with the initial accounts of the clusters that retired into it in earlier
+    incarnations. The accounts of a cluster that retired in this incarnation are not included: they arrive
+    through migration entries in the log, which a learner may replay from this state.
     """
     balance = topology.initial_balance
     state = BankState.genesis(topology.accounts, cluster.first_account, cluster.last_account, balance)

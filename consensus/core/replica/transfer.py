@@ -26,13 +26,16 @@ SEND_IDLE_US = 5_000_000
 TRIES_MAX = 10
 """After this many unanswered requests for a chunk, the transfer restarts from another node."""
 LATE_CHUNKS_PER_DOUBLING = 4
-"""A slow sender's first chunk may arrive after the receiver has given up and asked another node.
+"""The receiver of a state transfer doubles its timeout each time this many chunks have come too late.
 
-Each time this many chunks have come too late, the receiver doubles its timeout.
+A chunk is too late if the receiver has already given up on its sender and asked another node.
 """
 DOUBLINGS_MAX = 5
 COSTLY_ITEMS = 20_000
-"""Capturing a state with more accounts, sessions and outcomes may take longer than the receiver waits."""
+"""The number of accounts, sessions and outcomes above which a state counts as slow to capture.
+
+The capture may take longer than the receiver waits, so a repeated request reuses it instead of starting anew.
+"""
 
 
 class OutgoingTransfer:

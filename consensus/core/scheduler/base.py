@@ -33,7 +33,11 @@ class Participating(Protocol):
 
 class Scheduler(LockTable):
     has_convoys: ClassVar[bool]
-    """Whether transactions also claim accounts of other clusters, and so queue here and form convoys."""
+    """Whether this scheduler forms convoys.
+
+    If so, a transaction that this cluster coordinates also claims its accounts of other clusters in this
+    scheduler. Transactions that share such an account then queue here, where they can join a convoy.
+    """
     participant: Participating
     """The participant is created after the scheduler, and sets this field."""
 
@@ -47,7 +51,7 @@ class Scheduler(LockTable):
     def clear(self) -> None:
         super().clear()
         self.bulk_slot: Slot = 0
-        """The slot of the bulks in flight, or 0."""
+        """The slot that holds bulks and is proposed but not yet applied; 0 if there is none."""
         self.paused: frozenset[AccountId] = frozenset()
         self._postponed: dict[TxId, Request] = {}
         self._turns: dict[TxId, TurnRequest] = {}
@@ -119,7 +123,8 @@ class Scheduler(LockTable):
     def is_log_clear(self) -> bool:
         """Whether an entry that is queued now will find no account locked.
 
-        That is so if only packed bulks hold accounts, and their decisions are already ahead of that entry.
+        That is so if no request waits or has claimed an account, and the only locks are those of
+        ``PackedBulk`` entries whose decisions will be applied before that entry.
         """
         cross = self._state().cross
         if cross.single_locks or self.claims or self.waiters:
@@ -129,7 +134,10 @@ class Scheduler(LockTable):
         return all(not is_open(bulk.tx) if bulk.coordinates else is_decided(bulk) for bulk in bulks)
 
     def request(self, request: Request, is_bulk: bool = False) -> bool:
-        """Start or queue ``request``. Returns False if too many wait, or its transaction already waits."""
+        """Start ``request`` if its accounts are free, or else queue it.
+
+        Returns False if it cannot be queued, because too many requests wait or the same transaction does.
+        """
         if (is_bulk and self.is_log_clear()) or self.is_free(request.accounts):
             self._start(request)
             return True
@@ -159,7 +167,10 @@ class Scheduler(LockTable):
             self.release(tx, request.accounts)
 
     def pause(self, accounts: frozenset[AccountId]) -> None:
-        """Postpone prepares on ``accounts``, so that a read finds them unlocked. An empty set ends this."""
+        """Postpone prepares on ``accounts``, so that a waiting read can see them all unlocked.
+
+        Passing an empty set ends the pause.
+        """
         self.paused = accounts
         if not accounts:
             postponed, self._postponed = self._postponed, {}
@@ -169,10 +180,10 @@ class Scheduler(LockTable):
     # --- turns -------------------------------------------------------------------------------
 
     def take_turn(self, name: TxId, account: AccountId, start: Callable[[], object]) -> None:
-        """Claim ``account`` before all who wait for it, then call ``start``. A timeout calls ``start`` too.
+        """Take a turn: claim ``account`` ahead of its waiters as soon as it is free, and then call ``start``.
 
-        ``name`` identifies the turn, and must differ from all transaction ids. The claim lasts until
-        :meth:`end_turn`.
+        If the wait times out, ``start`` is called without the claim. ``name`` identifies the turn, and must
+        differ from all transaction ids. The claim lasts until :meth:`end_turn`.
         """
         request = TurnRequest(
             name, [account], 0, 0, 0, self._ctx.now_us, lambda _: start(), lambda *_: start()
@@ -190,7 +201,7 @@ class Scheduler(LockTable):
         return [turn.accounts[0] for name, turn in self._turns.items() if name != besides]
 
     def _is_too_early_for_a_turn(self, account: AccountId) -> bool:
-        """Whether a turn must wait although ``account`` seems free, since its log entry might meet a lock.
+        """Whether a turn must wait although ``account`` seems free, as its entry might find it locked.
 
         That can happen in two ways. A bulk that is being proposed may lock the account without claiming it
         first. Or the decision that will unlock the account is proposed, but not applied yet.

@@ -13,10 +13,11 @@ from consensus.core.scheduler.requests import Age, TurnRequest, Waiter
 from consensus.protocol.types import AccountId
 
 LOCAL, TURN, LOCKING = KINDS = range(3)
-"""An account has a line for each kind of waiter, and serves them in this order.
+"""The kinds of waiter. An account has a separate lock queue for each, and serves them in this order.
 
-LOCAL is a transaction within the cluster, which takes no lock and so delays nobody. LOCKING is one across
-clusters. In a shared line, a stream of the other two kinds could keep it from ever reaching the front.
+LOCAL is a transaction within the cluster, which takes no lock and so delays nobody. TURN is the turn of a
+bulk or a migration. LOCKING is a transaction across clusters. If all shared one queue, a stream of the first
+two kinds could keep a LOCKING waiter from ever reaching the front.
 """
 
 type LineName = tuple[int, AccountId]
@@ -101,7 +102,10 @@ class Lines:
                 self.changed.add((kind_of(first), first.waits_at))
 
     def take_changed(self) -> list[LineName]:
-        """Return and clear the changed lines, sorted by kind and then by the age of their first waiter."""
+        """The lock queues whose first waiter may be able to start, and which are then no longer marked so.
+
+        They are sorted by the kind of their waiters, and then by the age of their first waiter.
+        """
         changed, self.changed = self.changed, set()
         ranked = [(name[0], first.age, name) for name in changed if (first := self.first(name))]
         return [name for _, _, name in sorted(ranked)]

@@ -36,8 +36,8 @@ class HandOver(NamedTuple):
 class LockTable(ABC):
     """The claims and locks on this cluster's accounts, and the requests that wait for them.
 
-    The public fields are read-only for other classes. The ``_on_…`` hooks of a subclass are told of accounts
-    only while some request waits.
+    Other classes may read the public fields, but not change them. A subclass is notified of changes through
+    its ``_on_…`` methods, but can rely on that only while some request waits.
     """
 
     def __init__(self, state: Callable[[], BankState]) -> None:

@@ -14,9 +14,9 @@ from consensus.protocol.types import AccountId, ClusterId, TxId
 
 ROWS_MAX: Final = 512
 RESERVATION_REPEATS: Final = 4
-"""A cluster keeps resending its reservations.
+"""How many resend intervals another cluster's reservations of accounts stay valid here.
 
-They expire after this many resend intervals without a message.
+That cluster keeps resending them for as long as it needs them.
 """
 
 
@@ -29,7 +29,7 @@ class Notices:
         self.reserved: dict[AccountId, Age] = {}
         """The accounts that other clusters have reserved here, each with the oldest reservation's age."""
         self._heard: dict[ClusterId, tuple[int, list[Reservation]]] = {}
-        """Each cluster's reservations, with the time at which they lapse."""
+        """For each other cluster, (expiry time, reservations) of the accounts that it has reserved here."""
         self._told: dict[ClusterId, list[Reservation]] = {}
         self._waiting: dict[ClusterId, dict[TxId, None]] = {}
         self._wounds: dict[ClusterId, dict[TxId, Age]] = {}
@@ -59,8 +59,8 @@ class Notices:
     def send_reservations(self, firsts: Iterable[Request], clock_us: int, to_all: bool, audit: int) -> None:
         """Ask each other cluster to reserve the accounts that ``firsts`` need there.
 
-        ``firsts`` are the first waiters of lock queues. A cluster is told only if these accounts have
-        changed, unless ``to_all`` is set.
+        ``firsts`` are the requests at the front of lock queues. A cluster gets a message only if its
+        reservations have changed since the last one, or if ``to_all`` is set.
         """
         own = self._ctx.cluster.id
         rows: dict[ClusterId, list[Reservation]] = {}
@@ -87,7 +87,7 @@ class Notices:
     def drop_lapsed(self) -> list[AccountId]:
         """Drop other clusters' reservations that have expired.
 
-        Returns all accounts that were reserved before.
+        Returns all accounts that were reserved before this call, so that their waiters can be checked again.
         """
         before, self.reserved = list(self.reserved), {}
         self._heard = {cluster: each for cluster, each in self._heard.items() if each[0] > self._ctx.now_us}

@@ -30,10 +30,11 @@ class Request(Struct, eq=False):
 
 
 class Transaction(Request):
-    """A client's transaction. It shares a convoy only with transactions of the same ``band``.
+    """A client's transaction, as a request for its accounts.
 
-    The band is None at first. Transactions from a failed convoy may get a band of their own, so that a new
-    transaction cannot join their next convoy and make it fail too.
+    It shares a convoy only with transactions that have the same ``band``, a grouping key that is None at
+    first. Transactions from a failed convoy may get a band of their own, so that a new transaction cannot
+    join their next convoy and make it fail too.
     """
 
     item: Item | CrossItem
@@ -43,7 +44,10 @@ class Transaction(Request):
 
 
 class Prepare(Request):
-    """Another cluster's request for a vote. The transaction holds locks in that cluster."""
+    """A coordinator's request that this cluster lock accounts and vote on a transaction.
+
+    While the request waits here, the transaction already holds locks at the coordinator.
+    """
 
     row: PrepareRow
 
@@ -71,6 +75,6 @@ class Waiter(Struct, eq=False):
     """The request's accounts, without duplicates."""
     age: Age
     waits_at: AccountId = 0
-    """The account in whose line it stands, if the policy has lines."""
+    """The account in whose lock queue this waiter stands, if the scheduler has a queue for each account."""
     first_since_us: int = 0
-    """When it first came to the head of a line."""
+    """When this waiter first reached the front of a lock queue; 0 if it has not yet."""

@@ -31,13 +31,16 @@ from consensus.protocol.messages.txn import TxReserve
 from consensus.protocol.types import AccountId, Slot, TxId
 
 PREPARED_PER_WAITER_MAX: Final = 4
-"""Waiters get accounts early, before the holder's decision is applied, only under heavy contention.
+"""The most prepared transactions per waiter at which the leader still hands accounts over.
 
-That is when there is a waiter for every so many prepared transactions. Rarer waiters would need slots of
-their own, and so add slots.
+To *hand over* is to let a waiter start before the decision that frees its accounts is applied. That is
+worthwhile only under heavy contention, when many transactions wait.
 """
 LONG_LINE: Final = 4
-"""From this length on, a line's first waiter also reserves accounts in other clusters, by a message."""
+"""The length from which a lock queue's first waiter also reserves its accounts in other clusters.
+
+A reservation keeps younger transactions from taking an account, and costs a message to its cluster.
+"""
 
 
 class WoundWait(Scheduler):
@@ -82,8 +85,9 @@ class WoundWait(Scheduler):
     ) -> AccountId | None:
         """The first of ``accounts`` that blocks ``waiter``, or None.
 
-        A held account blocks everybody. An older transaction's reservation blocks only waiters that take
-        locks. ``age``, if given, is used instead of the waiter's age.
+        A locked or claimed account blocks every waiter. An account that an older transaction has reserved
+        blocks only transactions across clusters, since only they take locks. A turn is also blocked if its
+        entry might still find the account locked. ``age``, if given, is used instead of the waiter's age.
         """
         kind, age, from_afar = kind_of(waiter), age or waiter.age, self._notices.reserved
         for account in accounts:
@@ -135,9 +139,9 @@ class WoundWait(Scheduler):
                 self._advance(name)
 
     def _advance(self, name: LineName) -> None:
-        """Work through the lock queue ``name`` from its front, until the queue's account blocks a waiter.
+        """Start the waiters at the front of the lock queue ``name``, until its account blocks the first one.
 
-        Each waiter before that one starts, or moves to the queue of another account that blocks it.
+        A waiter that is blocked only by another account moves to that account's queue.
         """
         while first := self._lines.first(name):
             first.first_since_us = first.first_since_us or self._ctx.now_us
@@ -179,8 +183,9 @@ class WoundWait(Scheduler):
     def _wound_for(self, first: Waiter, trusts_ages: bool = True) -> None:
         """Wound the younger transactions that hold accounts which the waiter ``first`` needs.
 
-        A lock may carry the age of an earlier attempt, so the holder's coordinator compares the ages again.
-        If ``trusts_ages`` is false, holders that seem older are reported too, and their coordinators decide.
+        The age stored with a lock may be that of an earlier attempt, and so be out of date. The holder's
+        coordinator therefore compares the ages again. If ``trusts_ages`` is false, even holders that seem
+        older are reported to their coordinators, for them to compare.
         """
         if kind_of(first) == TURN:  # a turn times out, so it cannot stay in a deadlock
             return
@@ -194,9 +199,10 @@ class WoundWait(Scheduler):
                     self._notices.wound(holder, first.age)
 
     def flush(self) -> None:
-        """Send the waits, wounds and reservations to other clusters.
+        """Tell other clusters which of their prepares wait here, which are wounded, and what to reserve.
 
-        This follows the step's prepares, so that a prepare arrives before its reservation is withdrawn.
+        Call this after the step's prepares are sent. A transaction's prepare then reaches a participant
+        before the message that withdraws its reservation there.
         """
         if self._ctx.is_log_stuck:
             return
@@ -212,7 +218,7 @@ class WoundWait(Scheduler):
 
     @property
     def awaited(self) -> KeysView[AccountId]:
-        """The accounts whose queues have a transaction that will take locks; see :meth:`line_at`."""
+        """The accounts for which a transaction across clusters is waiting in a lock queue."""
         return self._lines.by_kind[LOCKING].keys()
 
     def line_at(self, account: AccountId) -> Sequence[Waiter]:
@@ -220,10 +226,10 @@ class WoundWait(Scheduler):
         return self._lines.by_kind[LOCKING].get(account, ())
 
     def hand_over(self, slot: Slot, ends: Iterable[tuple[TxId, bool]], being_read: set[AccountId]) -> None:
-        """Let waiters have the accounts of the transactions ``ends``, whose decisions ``slot`` will hold.
+        """Let waiters start on the accounts that the decisions in ``slot`` will free, before it is applied.
 
-        A transaction is skipped if one of its accounts is in ``being_read``, since a read waits to see that
-        account unlocked.
+        ``ends`` has (id, whether it commits) for each of those decisions. A transaction is skipped if one of
+        its accounts is in ``being_read``, since a read waits to see that account unlocked.
         """
         cross = self._state().cross
         if PREPARED_PER_WAITER_MAX * len(self.waiters) < len(cross.prepared):
