@@ -21,7 +21,10 @@ ELECTION_S: Final = 1.0
 """How long one statement waits in all for a cluster to have a leader."""
 PAUSE_S: Final = 0.05
 TIMES_HEDGE_S: Final = 0.2
-"""Replaces ``HEDGE_S`` when asking for timestamps. It is shorter, since a statement is valid without them."""
+"""How long to wait for a node to say when its history began, before the next node is asked too.
+
+This is shorter than ``HEDGE_S``, since a statement is valid without that time.
+"""
 
 
 class AccountChanges:
@@ -137,7 +140,7 @@ class AccountChanges:
         return (low, high) if low <= high else None
 
     async def _ask_in_turn(self, lines: int) -> None:
-        """Ask one replica of each cluster, and the next ones only for what is still missing."""
+        """Fetch the missing changes from one replica of each cluster, and from further ones if needed."""
         candidates = [(cluster, cluster.candidates) for cluster in self._clusters]
         asking: dict[asyncio.Task[list[Change]], tuple[Replicas, NodeId]] = {}
         try:

@@ -34,9 +34,10 @@ class Host(Protocol):
 
 
 async def count_accounts(host: Host, at_least: AccountId, timeout_s: float) -> AccountId:
-    """The bank's highest account id, or a lower one as soon as that is known to reach ``at_least``.
+    """Ask the clusters how many accounts the bank has.
 
-    Raises ReadError or SecretError.
+    Returns early, with a count that may be too low, once ``at_least`` accounts are known to exist. Raises
+    ReadError or SecretError.
     """
     now, failures = host.now(), list[ReadValues]()
 

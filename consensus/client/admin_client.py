@@ -33,7 +33,10 @@ RESET_TIMEOUT_S: Final = 15.0
 ASK_TIMEOUT_S: Final = 1.0
 CLAIM_TIMEOUT_S: Final = 2.0
 SLOW_TIMEOUT_S: Final = 20.0
-"""Time for three attempts to connect, each of which waits twice as long as the one before."""
+"""How long to wait for the first answer from nodes that are slow to connect, as on a busy machine.
+
+It allows three attempts to connect, each of which waits twice as long as the one before.
+"""
 
 Status = dict[str, Any]
 """A node's reply to the ``status`` command."""

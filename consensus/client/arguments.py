@@ -31,7 +31,7 @@ The limit catches iterators that never end.
 """
 REFERENCE_MAX: Final = 140
 _NOT_IN_A_REFERENCE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
-"""Control characters, and the surrogates that no encoding can hold."""
+"""Matches what a payment's reference must not contain: control characters, and unencodable surrogates."""
 _LEVELS: Final[dict[object, Level]] = {key: level for level in Level for key in (level, level.name.lower())}
 
 

@@ -191,8 +191,9 @@ class BankClient:
         """How many accounts the bank has, including all whose opening was acknowledged before the call.
 
         Args:
-            at_least: return any count from this one on, as soon as it is certain. So the account ``id``
-                exists if ``id <= await count_accounts(id)``, and usually no node has to be asked.
+            at_least: return as soon as this many accounts are known to exist, even if the bank has more.
+                ``id <= await count_accounts(id)`` thus tests whether the account ``id`` exists, usually
+                without asking a node.
 
         Raises:
             ReadError, SecretError: no cluster that can tell has answered by the deadline.
@@ -479,7 +480,7 @@ class BankClient:
         Args:
             keep: mark the id so that nodes always trace the transaction (``types.KEPT_PREFIX``).
             ambient: an id for a zero transfer of the site's own traffic (``types.ZERO_PREFIX``).
-            mark: only for a site, such as ``types.KEYED_MARK``.
+            mark: bytes to put into the session's id, such as ``types.KEYED_MARK``. Only a site uses it.
         """
         if keep:
             prefix = KEPT_PREFIX
@@ -589,7 +590,7 @@ class BankClient:
         return checks.require_answered(values) if self._raises else values
 
     async def _refusal(self, accounts: Sequence[AccountId], deadline_s: float | None) -> ReadValues | None:
-        """Why a read of ``accounts`` fails; None if they all exist."""
+        """Check that ``accounts`` exist. Returns None if so, and otherwise the result of a failed read."""
         try:
             await self._require_accounts(accounts, deadline_s)
         except UnknownAccountError as error:

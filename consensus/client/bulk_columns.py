@@ -12,7 +12,11 @@ from consensus.protocol.types import AMOUNT_MAX
 
 
 def check_transfers(senders: object, receivers: object, amounts: object) -> Transfers:
-    """Copy the columns. Only what is not plainly valid goes through the slower :func:`check_columns`."""
+    """Check the three arguments of ``transfer_many``, and copy them into arrays.
+
+    Valid columns of integers take a fast path. All others go through :func:`check_columns`, which names the
+    bad value.
+    """
     columns = senders, receivers, amounts
     if all(map(_has_only_integers, columns)):
         with suppress(OverflowError, ValueError):  # too large, empty, or of different lengths

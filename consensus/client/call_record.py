@@ -37,10 +37,10 @@ class Transfers(msgspec.Struct, dict=True, eq=False):
 
 
 class Answer(msgspec.Struct, dict=True):
-    """The logged outcome of one bulk or single transfer of the call.
+    """The logged outcome of one bulk or single transfer of a ``transfer_many``.
 
-    ``sent`` is the bulk that was sent. For a single transfer, it has only the receiver's cluster. It is empty
-    if the transaction was sent before the call was resumed.
+    For a bulk, ``sent`` is the bulk itself. For a single transfer, ``sent`` holds only the receiver's
+    cluster. It is empty if the transaction was sent before the call was resumed.
     """
 
     flight: Flight

@@ -21,11 +21,17 @@ from consensus.protocol.messages.client import Open
 from consensus.protocol.types import SESSION_BYTES, ClusterId, SessionId
 
 RENEW_S: Final = 60.0
-"""A client's calls share a canary for this long. One for each call would soon fill the table of sessions."""
+"""How long a client's calls share one canary before the client opens a new one.
+
+A canary for each call would soon fill a cluster's table of sessions.
+"""
 _OPEN_TIMEOUT_S: Final = 10.0
 _SUFFIX: Final = b"::canary"
 _STEM_BYTES: Final = SESSION_BYTES - len(_SUFFIX)
-"""Resumes of a call compete in a special session, whose id begins with this many bytes of its canary's id."""
+"""The length of a canary's *stem*: the random first bytes of its session id.
+
+The session that stores a call's bids has an id with the same stem, so a resume can find the canary.
+"""
 
 
 class Host(Protocol):
@@ -68,7 +74,7 @@ class Canaries:
         return canary if canary is not None and canary.incarnation == self._host.incarnation else None
 
     async def wait(self, cluster: ClusterId, timeout_s: float) -> None:
-        """Give ``cluster`` this long to confirm a canary that it is opening."""
+        """If a canary is being opened in ``cluster``, wait up to ``timeout_s`` for the confirmation."""
         if cluster in self._opening:
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._opening[cluster].wait(), timeout_s)
@@ -89,10 +95,10 @@ class Canaries:
 
 
 def place_of(bids: bytes, home: ClusterId) -> tuple[SessionId, ClusterId]:
-    """Split a result of ``Canaries.new_bids`` into a session id, and the cluster in which resumes compete.
+    """Split a result of ``Canaries.new_bids`` into a session id, and the cluster that stores the bids.
 
-    That cluster is ``home``, unless another cluster's id is appended. An older client, which would always use
-    ``home``, is refused because of the longer id.
+    That cluster is ``home``, unless another cluster's id is appended. A client of an older release would
+    always bid in ``home``. It sends all the bytes as the session id, which is then too long and is refused.
     """
     return bids[:SESSION_BYTES], int.from_bytes(bids[SESSION_BYTES:]) or home
 
@@ -100,10 +106,11 @@ def place_of(bids: bytes, home: ClusterId) -> tuple[SessionId, ClusterId]:
 async def open_bids(
     session: SessionId, send: Callable[[Open], Awaitable[TxResult | None]]
 ) -> TxResult | None:
-    """Open the session in which resumes of a call compete, unless the cluster may have evicted it.
+    """Open the session that stores the bids of a call's resumes, unless the cluster may have evicted it.
 
-    If the cluster may have evicted some session, a second try names the session's canary. Returns None on
-    success, and otherwise the failure that ``send`` has returned.
+    The first try fails if the cluster may have evicted any session at all. The second try succeeds if the
+    cluster still has this session's canary. Returns None on success, and otherwise the failure that ``send``
+    has returned.
     """
     failure = await send(Open(session, in_doubt=True))
     if failure is None or failure.reason != SESSION_EXPIRED:

@@ -111,7 +111,10 @@ def require_complete(result: BulkResult) -> BulkResult:
 
 
 def attach_result(interruption: BaseException, result: BulkResult) -> BulkResult:
-    """Let Ctrl-C or a cancellation carry ``result``. Its type stays, since asyncio and shells rely on it."""
+    """Attach ``result`` to the KeyboardInterrupt or CancelledError that has ended a ``transfer_many``.
+
+    The exception is not replaced by one of the library's own, since asyncio and shells rely on its type.
+    """
     vars(interruption)["result"] = result
     interruption.add_note(
         f"transfer_many was interrupted at {result.counts}. The statuses are in error.result and in the "

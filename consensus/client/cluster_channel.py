@@ -27,8 +27,9 @@ SILENT_S: Final = 0.1
 """If the leader sends nothing for this long while requests are pending, the client asks it whether it still
 leads."""
 PROBE_AFTER_SILENCE_S: Final = 0.15
-"""If the leader sends nothing for this long, the client probes all nodes. Probing earlier would be
-costly: every client would connect to every node, which would slow down a leader that is merely busy.
+"""After a leader has been silent for this long, the client asks all nodes of the cluster who leads.
+
+Asking earlier would make every client connect to every node, and slow down a leader that is merely busy.
 """
 HEARD_LATELY_S: Final = 0.4
 """A cluster counts as responsive for this long after its leader's last message.
@@ -64,7 +65,7 @@ class Host(Protocol):
     """
 
     def now(self) -> float:
-        """On the monotonic clock, in seconds."""
+        """The present time on the monotonic clock, in seconds."""
 
     def call_soon(self, callback: Callable[[], None]) -> None: ...
 
@@ -88,7 +89,7 @@ class Host(Protocol):
         """The clusters that ``legs`` (account, delta, account, delta, …) touch, the coordinator first."""
 
     def owner_of(self, account: AccountId) -> ClusterId | None:
-        """None if the client knows no such account."""
+        """The cluster that owns ``account``; None if the client knows no such account."""
 
     def heir_of(self, cluster: ClusterId) -> ClusterId: ...
 

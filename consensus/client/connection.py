@@ -66,7 +66,10 @@ class BankIdentity:
         self._names.pop(link, None)
 
     def hear(self, link: NodeLink, welcome: Welcome) -> bool:
-        """Close the links to other banks. Returns whether ``link`` stays."""
+        """Record which bank the node of ``link`` belongs to, and close all links that lead to other banks.
+
+        Returns whether ``link`` stays open.
+        """
         name = self._names[link] = self._name_in(welcome)
         may_have_started_over = not link.is_added and welcome.incarnation > self._incarnation
         votes = [
@@ -96,7 +99,8 @@ class BankIdentity:
 class NodeLink:
     """A connection to ``node`` that is kept open until :meth:`close`.
 
-    ``is_wanted`` is asked whenever something answers at the address. If it says no, the link dials again.
+    Whenever a process answers at the node's address, the callback ``is_wanted`` says whether it is the right
+    one. If it is not, the link connects again.
 
     Attributes:
         is_added: whether the node's cluster began without accounts.

@@ -53,9 +53,10 @@ from consensus.protocol.types import ZERO_PREFIX, AccountId, ClusterId, NodeId, 
 
 TICK_S: Final = 0.05
 OUTSTANDING_MAX: Final = 16_384
-"""A client with this many pending transactions, over all its sessions, starts no further session.
+"""A client with this many pending transactions raises ClientSaturatedError when it needs a new session.
 
-The count is checked only then, so the sessions in use can still fill up (see ``session.SPAN_MAX``).
+The count covers all sessions. It is checked only when a session is started, so a client can exceed it until
+its sessions are full (see ``session.SPAN_MAX``).
 """
 SESSIONS_KEPT_MAX: Final = 16
 """Maximum number of earlier sessions kept so that their unknown outcomes can still be resolved."""
@@ -65,9 +66,9 @@ _log = logging.getLogger(__name__)
 
 
 class Dispatcher:
-    """Carries out the requests of one client.
+    """Sends the requests of one client to the right clusters, retries them, and delivers the answers.
 
-    ``outage_message`` returns why a cluster cannot answer, if it cannot.
+    The callback ``outage_message`` explains why a cluster cannot answer, such as a lost majority.
     """
 
     def __init__(

@@ -19,7 +19,10 @@ class BankBusyError(OperatorError):
 
 
 class Claim:
-    """One operator's claim. ``ask(node, command, **arguments)`` returns None if the node gives no reply."""
+    """A lock on a bank's nodes, which keeps out other backups, restores, resets and rollouts.
+
+    ``ask(node, command, **arguments)`` sends an operator's command, and returns None if no reply comes.
+    """
 
     def __init__(self, ask: Callable[..., Coroutine[Any, Any, Any]]) -> None:
         self._ask = ask

@@ -77,7 +77,7 @@ async def form(
 
 
 async def wait_for_leaders(topology: Topology, secret: str, clusters: Collection[Cluster]) -> None:
-    """Raises TimeoutError if one of these clusters stays without a leader."""
+    """Wait until each of ``clusters`` has a leader. Raises TimeoutError after ``LEADER_WAIT_S``."""
     async with AdminClient(topology, secret) as admin:
         try:
             async with asyncio.timeout(LEADER_WAIT_S):

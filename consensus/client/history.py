@@ -52,7 +52,7 @@ class Source(NamedTuple):
 
 
 class Client(Protocol):
-    """What is needed of a ``BankClient`` that has heard from a node."""
+    """The part of ``BankClient`` that reading the history needs. A node must have answered it already."""
 
     identity: BankIdentity
 
@@ -86,8 +86,8 @@ class Window(NamedTuple):
 class Replicas:
     """Connections to the ``nodes`` of one cluster, and the slots of history that each says it holds.
 
-    The nodes are tried in their order. A node that is ``silent`` is not asked again. The ``busy`` ones are
-    among the silent.
+    The nodes are tried in their order. A node that fails to answer is put into ``silent``, and is not asked
+    again. One that refuses because it has too many queries is put into both ``silent`` and ``busy``.
 
     For a retired cluster, ``nodes`` are its heir's, and ``donors`` are retired nodes that may still have its
     history. Donors may be switched off, so they are asked only when a node of the heir shows that its copy is
@@ -227,7 +227,10 @@ class Replicas:
         return windows
 
     def began_ms(self) -> int | None:
-        """When the history began, or some time after that. A restore with the history does not change it."""
+        """When the cluster's history began, or some time after that, in Unix milliseconds; None if unknown.
+
+        The history begins anew at a reset, or at the restore of a backup that has no history.
+        """
         return self.times_of(Span(0, self.restored_without_history))[1]
 
     @property
@@ -298,9 +301,10 @@ class Replicas:
     async def all_blocks(
         self, last: Slot, silence_max_s: float = 0.0, first: Slot = 1
     ) -> AsyncIterator[Block | Missing]:
-        """The slots from ``first`` to ``last`` in their order, each once. Call :meth:`survey` first.
+        """Yield the history of the slots ``first`` to ``last`` in order, as blocks and missing spans.
 
-        Busy nodes are waited for, and other silent ones until no block has come for ``silence_max_s``.
+        Call :meth:`survey` first. Before slots are reported as missing, busy nodes are waited for without a
+        limit, and nodes that do not answer for up to ``silence_max_s``.
         """
         slot, waited_s = first, 0.0
         while slot <= last:
@@ -326,7 +330,7 @@ class Replicas:
 
 
 async def check_files(admin: AdminClient) -> None:
-    """Make each node notice the files that were deleted or cut short, so that its next status has the gaps.
+    """Make each node look for deleted or truncated history files, so that its status reports those gaps.
 
     A node that does not answer is left out.
     """

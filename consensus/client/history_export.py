@@ -27,12 +27,12 @@ HEADER: Final = b"time,sender,receiver,amount,id\n"
 SILENCE_MAX_S: Final = 10.0
 """How long to wait for a leader, or for nodes that have stopped answering."""
 LINES_MAX: Final = 200
-"""A bulk is written in pieces, so that the writer can rest between them."""
+"""The most CSV lines that an export writes at once, so that the writer can pause within a large bulk."""
 RESET_OR_RESTORED: Final = "the bank was reset or restored"
 BEGAN_ANEW: Final = f"{RESET_OR_RESTORED}, and its history has begun anew"
 
 type Rows = tuple[int, bytes]
-"""A time in milliseconds, and some of one cluster's lines of that time."""
+"""A time in milliseconds, and the CSV lines of some transfers that one cluster decided at that time."""
 
 
 class Gap(msgspec.Struct):
@@ -79,7 +79,11 @@ class Export:
         self._is_history_new = False
 
     async def write(self, write: Callable[[bytes], object]) -> None:
-        """Raises ClientError if the bank is reset meanwhile, does not answer, or does not fit ``start``."""
+        """Pass the bank's transfers to ``write``, as CSV in the order of their times.
+
+        Raises ClientError if the bank is reset meanwhile or does not answer, or if its history does not
+        continue the earlier export that ended at ``start``.
+        """
         client, until_s = self._client, time.monotonic() + SILENCE_MAX_S
         await client.ready(SILENCE_MAX_S)  # opening a session shows that a leader still has its majority
         if not client.incarnation:

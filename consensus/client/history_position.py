@@ -19,8 +19,8 @@ class Bookmark(msgspec.Struct, frozen=True):
     """How far a cluster's history was exported: up to ``slot``, ending with the transfer ``last``.
 
     A slot number alone is not reliable, because the numbers are used again if an old copy of the data folder
-    is put back. So the next export looks for ``last``, and goes on after it. ``slot`` only tells which gaps
-    are new.
+    is put back. So the next export looks for ``last``, and goes on after it. It uses ``slot`` only to skip
+    the gaps in the history that an earlier export has reported.
 
     If a restore has undone that transfer, ``last`` is None, and the export goes on after the slot
     ``inherited``.

@@ -23,7 +23,7 @@ ASK_TIMEOUT_S: Final = 0.5
 
 class _Held(msgspec.Struct):
     accounts: list[tuple[AccountId, int, int, int]]
-    """The id, balance, version and epoch of each."""
+    """The id, balance, version and epoch of each account that was asked about and is in the cluster."""
 
 
 class Moves(msgspec.Struct):

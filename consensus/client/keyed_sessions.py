@@ -15,7 +15,7 @@ CONNECT_TIMEOUT_S: Final = 1.0
 
 
 class KeyedSessions(NamedTuple):
-    """What a leader has answered.
+    """A leader's report on the sessions in which a site pays under idempotency keys.
 
     Attributes:
         numbers: by each session's id in hex, the highest number that the cluster knows was sent, or 0.

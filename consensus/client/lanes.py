@@ -17,11 +17,12 @@ from consensus.protocol.messages.packed_arrays import Integers, highest, pack
 from consensus.protocol.types import ClusterId
 
 ANYWHERE: Final = -1
-"""The ``to`` of a lane whose receivers may be in any cluster."""
+"""Stands for "any cluster" in ``Lane.to``, the cluster of the receivers in a group of transfers."""
 _SORT_FACTOR: Final = 500
-"""The distinct accounts of some transfers are found by sorting, or with a table that is indexed by id.
+"""The cost of sorting one account id, relative to that of one entry in a table that is indexed by id.
 
-Sorting one id costs as much as this many entries of that table.
+The distinct accounts of a bulk are found with such a table, unless the ids are so high that sorting is
+cheaper.
 """
 
 
@@ -68,7 +69,7 @@ def pack_bulk(
 ) -> SubmitPackedBulk:
     """Pack as many transfers from the start of ``rows`` as fit into a slot.
 
-    The caller must still fill in the bulk's id and age.
+    The caller must still fill in the bulk's transaction id, and its start time ``began_us``.
     """
     while True:
         accounts, indexes = _distinct(transfers.pairs.take(rows, axis=0))

@@ -16,9 +16,10 @@ class Owner(LinkOwner, Protocol):
 
 
 class Links:
-    """Dials a node when it is first needed.
+    """A client's connections to the nodes. Each is opened when it is first needed.
 
-    ``is_own_node`` says whether the process at a link's address belongs to this bank, or to a copy of it.
+    ``is_own_node`` returns False if the process at a link's address belongs to a copy of the bank, and not to
+    the bank itself.
     """
 
     def __init__(self, owner: Owner, secret: str, name: str, is_own_node: Callable[[NodeLink], bool]) -> None:

@@ -26,11 +26,12 @@ type Columns = tuple[list[AccountId], list[AccountId], list[int]]
 
 
 class Part(NamedTuple):
-    """One request with which ``load`` has sent some rows of a file.
+    """One request with which the shell's command ``load`` has sent some rows of a file.
 
-    ``rows`` are indexes into the file, and ``statuses`` their present statuses in the bank. ``load --again``
-    begins with a part that pays nothing, but lists the rows to pay again in ``renews``. Their earlier
-    payments then no longer count, so any later load pays what this one leaves unpaid.
+    ``rows`` are indexes into the file, and ``statuses`` their present statuses in the bank.
+
+    ``load --again`` begins with a part that pays nothing, but lists the rows to pay again in ``renews``.
+    Their earlier payments then no longer count. So if that load is interrupted, any later one pays the rest.
     """
 
     rows: Sequence[int]
@@ -67,9 +68,10 @@ class Comparison:
         return not self._indexes.keys().isdisjoint(zip(*other, strict=True))
 
     def take(self, other: Iterable[Sequence[int]], statuses: list[str], wanted: tuple[str, ...]) -> list[int]:
-        """The indexes of the transfers that the request ``other`` also has, with a status in ``wanted``.
+        """The indexes of the file's transfers that also occur in another request, with a ``wanted`` status.
 
-        Transfers that an earlier call has found for the same ``wanted`` are left out.
+        ``other`` and ``statuses`` are that request's columns and statuses. Transfers that an earlier call has
+        found for the same ``wanted`` are left out.
         """
         rows = zip(zip(*other, strict=True), statuses, strict=True)
         found = {(transfer, wanted) for transfer, status in rows if status in wanted} - self._found
@@ -93,9 +95,10 @@ def checked_rows(columns: Iterable[Sequence[int]], rows: Sequence[int], lines: S
 
 
 def statuses_of(size: int, parts: Sequence[Part]) -> list[str]:
-    """For each row: committed, unknown, or not run, which includes aborted and undone.
+    """The status of each of a file's ``size`` rows: committed, unknown, or not run.
 
-    ``parts`` are in the order sent.
+    A row that has aborted, or that a restore has undone, counts as not run. ``parts`` are the requests that
+    have sent the file, oldest first.
     """
     paid: dict[int, str] = {}
     for index, part in enumerate(parts):

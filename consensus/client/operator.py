@@ -48,7 +48,7 @@ class Operator:
         tls: str = "",
     ) -> None:
         self.incarnation = 0
-        """The count of resets to stamp on frames. It stays 0, which a node accepts after any reset."""
+        """The incarnation to put on outgoing frames. It stays 0, which a node accepts in any incarnation."""
         self.answered_in = 0
         """The node's incarnation when it sent its latest reply."""
         self._node = Node(0, host, port, tls=tls)  # 0 is a placeholder: only the address is known

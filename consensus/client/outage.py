@@ -13,7 +13,10 @@ from consensus.protocol.types import NodeId, majority
 SILENT_S: Final = 0.3
 """A node that does not answer a WhoLeads for this long counts as down."""
 REPORT_VALID_S: Final = 0.8
-"""How long a report stays valid. While requests are pending, nodes are asked more often than this."""
+"""How long the client believes a node's report that it cannot reach a majority.
+
+While requests are pending, the nodes are asked more often than this, so a true report is renewed in time.
+"""
 SECRET_REFUSED: Final = (
     "the bank refuses this secret; the right one is in the file 'secret' of the bank's data folder"
     " (var/secret, unless DATA or --data-dir names another folder)"

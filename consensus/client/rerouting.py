@@ -24,7 +24,7 @@ from consensus.protocol.types import AccountId, ClusterId, NodeId
 ASK_AGAIN_S: Final = 0.5
 """In each period of this length, a cluster is asked about an account at most once."""
 IDLE_S: Final = 2.0
-"""The connection to a cluster is closed after this time without a question."""
+"""How long a connection for asking a cluster about moved accounts stays open without a question."""
 
 
 class Host(cluster_channel.Host, Protocol):
@@ -49,7 +49,7 @@ class Rerouting:
         self._asked_until_s = 0.0
         self._searching_since_s = 0.0
         self._unanswered: dict[ClusterId, dict[AccountId, None]] = {}
-        """For each cluster that has a task, the accounts about which it has yet to answer, in order."""
+        """For each cluster that is being asked whether it owns some accounts, those still to be answered."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._watched: dict[object, tuple[Callable[[], Iterable[ClusterId]], Sequence[AccountId], float]] = {}
         self._progress = asyncio.Event()
@@ -81,7 +81,7 @@ class Rerouting:
         return [self._channels[cluster] for cluster in clusters if cluster in self._channels]
 
     async def find(self, accounts: Collection[AccountId], timeout_s: float) -> None:
-        """:meth:`ask`, and wait for the answers."""
+        """Ask which clusters own ``accounts`` now, as :meth:`ask` does, and wait for the answers."""
         self.ask(accounts)
         await self._wait(lambda: not self.is_asking(accounts), timeout_s)
 

@@ -323,9 +323,10 @@ class Resolves:
             self._give_up(resolve, TOO_FAR_AHEAD if may_have_run else NEVER_ARRIVED, "")
 
     def _must_check_owner(self, resolve: PendingResolve) -> bool:
-        """Whether to ask the same cluster once more, to find out if it owns the payer.
+        """Whether to repeat a resolve whose number is too far ahead, to learn if the cluster owns the payer.
 
-        A cluster that lacked the session has refused without looking whether it owns the payer.
+        The cluster refused the first try because it lacked the session, without checking who owns the payer.
+        Now that the session is open, it may answer ``wrong_owner`` instead.
         """
         return bool(resolve.payer) and resolve.ahead_in != resolve.clusters[0]
 
@@ -334,9 +335,9 @@ class Resolves:
         self._send_soon()
 
     def _catch_up(self, resolve: PendingResolve) -> bool:
-        """Send the session's ``settled_below`` to a cluster that has refused a resolve as too far ahead.
+        """Send ``settled_below`` to a cluster that has refused a resolve's number as too far above its copy.
 
-        Returns whether the resolve is worth repeating, which it is if its number is open in a session of this
+        Returns whether the resolve is worth repeating. That is so if its number is an unsettled one of this
         client. If the leader is not connected, nothing is sent until the resolve is refused again.
         """
         session, channel = self._host.session(resolve.tx_id.session), self._channels[resolve.clusters[0]]

@@ -18,7 +18,10 @@ BODY_BYTES_MAX: Final = 16 << 20
 RETRY_DELAY_S: Final = 0.25
 REQUEST_TIMEOUT_MAX_S: Final = 3_600.0
 BULK_TIMEOUT_S: Final = 30.0
-"""Longer than the 20 s after which the site answers that a bulk request is still running."""
+"""How long to wait for the site's answer to a bulk request.
+
+It is longer than the 20 s after which the site answers that the request is still running.
+"""
 STILL_SENDING: Final = "the site is still sending the transfers"
 SCENARIO_HEADER: Final = "Bank-Scenario"
 """Header that a scenario adds to its requests.
@@ -166,7 +169,11 @@ class RestApi:
     async def post_bulk(
         self, key: str, columns: Sequence[list[int]], until_s: float, **fields: Any
     ) -> list[Reply]:
-        """Repeat a bulk request while the site says so, and while that makes progress."""
+        """Post a bulk request under the idempotency key ``key``, and return the reply to each try.
+
+        The request is repeated until ``until_s``, as long as the site asks for a retry and further transfers
+        get an outcome.
+        """
         body = dict(zip(("senders", "receivers", "amounts"), columns, strict=True), **fields)
         replies: list[Reply] = []
         counts = None

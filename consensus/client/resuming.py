@@ -29,12 +29,12 @@ _FORGOTTEN: Final = (
 async def check_fences(
     inquiries: Inquiries, fenced: Iterable[TxId], clusters: Collection[ClusterId]
 ) -> Failure | None:
-    """Return a failure if the earlier call may have kept paying after it saved its progress.
+    """Return a failure if the call that is being resumed may have kept paying after it saved its progress.
 
     ``fenced`` are that call's transactions for which a resolve has found only a fence. The call may have
-    received such an outcome, let it be deleted, and gone on. To rule that out, every cluster must confirm
-    that it has neither evicted the session nor settled the number. Asking the payer's owner is not enough,
-    because the payer may have moved away and back.
+    received their outcomes, let the bank delete them, and sent further transfers. To rule that out, every
+    cluster must confirm that it has neither evicted their sessions nor settled their numbers. Asking the
+    payer's owner is not enough, because the payer may have moved away and back.
     """
     lowest = {tx.session: tx.number for tx in sorted(fenced, reverse=True)}
     for session, number in lowest.items():

@@ -14,8 +14,9 @@ REDIRECTS_MAX: Final = 3
 class Directory(ShardMap):
     """The client's shard map, which also finds the clusters that a transaction or a read involves.
 
-    An id that the map does not know counts as the opener's, or is skipped if no openings are known of. The
-    nodes then abort the transaction with ``unknown_account``, or say where the account is.
+    An account id that the map does not know is assumed to belong to the opener. If the client has heard of no
+    opening, such an id is ignored in choosing the clusters. Either way, the nodes abort the transaction with
+    ``unknown_account``, or say where the account is.
     """
 
     def __init__(self, topology: Topology) -> None:
@@ -27,7 +28,7 @@ class Directory(ShardMap):
         self._cluster_tuples = {cluster.id: (cluster.id,) for cluster in topology.listed}
         """A one-element tuple per cluster, so that the common case allocates nothing."""
         self._fallback_clusters = (min(topology.clusters, key=attrgetter("begins_empty")).id,)
-        """Holds the one cluster to ask if none of the accounts exists."""
+        """A tuple of the one cluster that gets a request if the map knows none of the request's accounts."""
 
     def clusters_of(self, legs: Sequence[int]) -> tuple[ClusterId, ...]:
         """The clusters that a transaction touches.

@@ -29,11 +29,14 @@ ASK_TIMEOUT_S: Final = 5.0
 WRITE_TIMEOUT_S: Final = 15.0
 
 type Call = Callable[..., Awaitable[Any]]
-"""Like ``AdminClient.call``. It raises OSError or ClientError if there is no reply, or a refusal."""
+"""The type of a function that sends an operator's command to a node, such as ``AdminClient.call``.
+
+The function raises OSError or ClientError if the node does not reply, or refuses.
+"""
 
 
 class NoQuorumError(OperatorError):
-    """The bank is unchanged, since ``nodes`` do not take part."""
+    """Too few nodes take part to begin a new incarnation, so nothing was changed. ``nodes`` are missing."""
 
     def __init__(self, message: str, nodes: Collection[NodeId]) -> None:
         super().__init__(message)
@@ -41,11 +44,14 @@ class NoQuorumError(OperatorError):
 
 
 class UnconfirmedError(OperatorError):
-    """The new incarnation has begun, or nodes stay sealed, with their data, until the seal is withdrawn."""
+    """Too few nodes have confirmed the start of a new incarnation, or the withdrawal of its seal.
+
+    Either the incarnation has begun, or nodes keep their data and stay stopped until the seal is withdrawn.
+    """
 
 
 class Answer(Standing, frozen=True, kw_only=True):
-    """The reply to the command ``formation``."""
+    """A node's reply to the command ``formation``, which asks for its incarnation, seals and a ticket."""
 
     ticket: str
     lives: dict[NodeId, int]
@@ -76,7 +82,7 @@ class Sealing:
         self.nodes = list(topology.nodes)
         """The nodes that have answered every round of requests so far."""
         self.when_sealed: Callable[[], Awaitable[None]] | None = None
-        """A last check, while the bank stands still. If it raises OperatorError, the seal is withdrawn."""
+        """A last check, run once the nodes are sealed. If it raises OperatorError, the seal is withdrawn."""
         self.topology = self._file = topology
         """The topology from the file, updated with the bank's own list of clusters once nodes have answered.
 
@@ -118,9 +124,9 @@ class Sealing:
         return answers
 
     async def _ask_until_nothing_is_new(self) -> dict[NodeId, Answer]:
-        """Ask the nodes, and then those of any further clusters that their answers name.
+        """Ask the nodes for their incarnations and seals, and then ask any further clusters that they name.
 
-        A cluster that was added may know of further changes, since it may have decided them.
+        This repeats, since a cluster that was added may itself have decided later additions or retirements.
         """
         answers: dict[NodeId, Answer] = {}
         nodes = self.nodes
@@ -282,7 +288,10 @@ class Sealing:
         return obstacles
 
     async def _rule_out(self, seal: Seal, answers: Answers) -> str:
-        """Make sure that no node ever begins the seal's incarnation. Returns what prevents that."""
+        """Make sure that no node ever begins the seal's incarnation.
+
+        Returns "" on success, and otherwise a text that says why this is not possible now.
+        """
         listed = self.topology.listed
         if any(seals.can_show_void(seal, c) and seals.is_void(seal, c.members, answers) for c in listed):
             return ""

@@ -79,9 +79,10 @@ class Pending(msgspec.Struct, gc=False, eq=False):
     def stays(self, last_initial: AccountId) -> bool:
         """Whether the transaction must not be redirected to another cluster, where it could run twice.
 
-        Usually a redirect is safe, because an outcome migrates with its payer. But a bulk's outcome does not
-        migrate. Nor does an abort for a payer that did not exist before the bank's first opening, and in
-        another cluster that transaction could commit once the payer exists.
+        Usually a redirect is safe, because an outcome migrates with its payer. But two kinds of outcome stay
+        where they were logged: that of a bulk, and an abort from before the bank's first opening whose payer
+        did not exist yet. If that payer is opened later, the aborted transaction could commit in another
+        cluster.
         """
         may_precede_openings = self.last_account == last_initial < payer_of(self.item.legs)
         return self.bulk is not None or (may_precede_openings and self.unanswered > 0)
@@ -118,7 +119,7 @@ class Unsettled(msgspec.Struct, gc=False):
 
 
 class Session:
-    """One session and its open numbers.
+    """One session of a client, and its *open* numbers: those of the transactions that are not settled yet.
 
     Attributes:
         id: 16 bytes: the ``prefix``, followed by random bytes.
@@ -131,7 +132,8 @@ class Session:
         answered_below: the number after the highest whose outcome has arrived.
         told_below: the latest ``settled_below`` that each cluster was sent.
         bulks_in: the cluster that gets the session's bulks; 0 if it has none.
-        abandoned: the numbers that a ``transfer_many`` has left open for good, unless it is continued here.
+        abandoned: the numbers that a ``transfer_many`` left open when it ended. They stay open unless this
+            client resumes or resolves that call.
     """
 
     __slots__ = (
@@ -175,7 +177,7 @@ class Session:
         return number
 
     def reserve(self) -> int:
-        """Reserve the next number for a later transaction. The number stays open until it is settled."""
+        """Reserve the next number for a later transaction. Until it is settled, no higher one can be."""
         number = self.take_number()
         self._reserved_or_unknown.add(number)
         return number
@@ -196,7 +198,7 @@ class Session:
         return self._reserved_or_unknown.intersection(numbers) if self._reserved_or_unknown else ()
 
     def hold_unknown(self, number: int, unsettled: Unsettled) -> None:
-        """Keep ``number`` open although the client has given up on it."""
+        """Record that the result of transaction ``number`` is ``unknown``, and keep the number unsettled."""
         self.unknown[number] = unsettled
         self._reserved_or_unknown.add(number)
 
@@ -219,7 +221,7 @@ class Session:
 
     @property
     def settled_below(self) -> int:
-        """The lowest open number."""
+        """The lowest transaction number that is pending, reserved or ``unknown``; else the next number."""
         lowest = next(iter(self.pending), self.next_number)
         if self._reserved_or_unknown:
             return min(lowest, *self._reserved_or_unknown)
@@ -232,12 +234,12 @@ class Session:
 
     @property
     def idle(self) -> bool:
-        """Whether no number is open, so that the session can be dropped."""
+        """Whether every transaction number of the session is settled, so that the session can be dropped."""
         return not self.pending and not self._reserved_or_unknown
 
     @property
     def is_only_kept_to_resolve(self) -> bool:
-        """Whether the session has open numbers, and all belong to transactions that the client gave up on."""
+        """Whether the session has unsettled transactions, and the client has given up on all of them."""
         if self.pending or not self._reserved_or_unknown:
             return False
         return not self._reserved_or_unknown.difference(self.unknown, self.abandoned)
@@ -252,7 +254,7 @@ class Session:
 
 
 class Sessions:
-    """The sessions of one client: those in use, and earlier ones that still have open numbers.
+    """The sessions of one client: those in use, and earlier ones that still have unsettled transactions.
 
     A session id may start with a *prefix* that marks its transactions, such as ``types.KEPT_PREFIX``. The
     client has one session in use for each prefix. The one without a prefix is ``current``.
@@ -261,7 +263,7 @@ class Sessions:
     able to resolve it. So the bank has to keep such an outcome for a while, in one of two ways.
 
     Attributes:
-        are_guarded: if true, the program sees to that itself, by keeping a lower number reserved.
+        are_guarded: if true, the program holds its outcomes in the bank, by keeping a lower number reserved.
         unrecorded: otherwise, each session's lowest number whose outcome the program may not have recorded.
             That outcome is kept until the program's next transaction.
     """
@@ -277,7 +279,7 @@ class Sessions:
         return self._by_id.get(session_id)
 
     def all(self) -> list[Session]:
-        """The sessions in use, and earlier ones with open numbers."""
+        """The sessions in use, and earlier ones that still have unsettled transactions."""
         return list(self._by_id.values())
 
     def in_use_for_prefix(self, prefix: bytes) -> Session | None:
@@ -315,7 +317,7 @@ class Sessions:
         return self.in_use_for_prefix(session.prefix) is session
 
     def drop_if_finished(self, session: Session) -> bool:
-        """Drop ``session`` if it is replaced and has no open number, and return whether it was."""
+        """Drop ``session`` if it is no longer in use and all its numbers are settled. Returns True if so."""
         is_finished = session.idle and not self._is_in_use(session)
         if is_finished:
             del self._by_id[session.id]
@@ -333,15 +335,15 @@ class Sessions:
     def deletable_below(self, session: Session) -> int:
         """The number below which the nodes may delete the session's outcomes.
 
-        The program has received and recorded all of these. The result never goes past the highest outcome
-        received, because a site that found a higher number in the bank than in its database would conclude
-        that it has lost payments.
+        The program has received and recorded all of these outcomes. The number is at most one above that of
+        the highest outcome received. A site compares it with its own database, and would take a higher one as
+        proof that the database has lost payments.
         """
         unrecorded = self.unrecorded.get(session, session.next_number)
         return min(session.settled_below, session.answered_below, unrecorded)
 
     def retire(self, session: Session) -> None:
-        """Stop using a prefixed session for new transactions."""
+        """Stop using ``session`` for new transactions. Does nothing if the session's id has no prefix."""
         if self._by_prefix.get(session.prefix) is session:
             del self._by_prefix[session.prefix]
 

@@ -19,12 +19,13 @@ from consensus.protocol.types import ClusterId, SessionId
 ROUND_S: Final = 0.25
 """How long the client waits for a request to carry a new ``settled_below``, before sending it alone."""
 FEW: Final = 100
-"""Sending ``settled_below`` alone costs a log slot, so the client waits until it frees this many outcomes.
+"""How many outcomes must be deletable before the client sends ``settled_below`` in a message of its own.
 
-It does not wait if the outcomes are those of bulks, or if the session has been replaced.
+Such a message costs a log slot. The client sends it even for fewer outcomes if they are those of bulks, or if
+the session has been replaced.
 """
 SESSIONS_MAX: Final = 1_000
-"""While a cluster is down, the client remembers what to tell it about this many sessions."""
+"""The most sessions whose ``settled_below`` the client keeps resending to a cluster that is down."""
 _ROUNDS_TO_CONFIRM: Final = 2
 """A cluster needs this many messages to confirm a ``settled_below``.
 
@@ -44,7 +45,7 @@ class Settling:
         self._channels = channels
         self._unconfirmed: FIFOCache[SessionId, dict[ClusterId, _Notice]] = FIFOCache(SESSIONS_MAX)
         self._deletable_before: dict[Session, int] = {}
-        """Each session's ``deletable_below`` in the round before."""
+        """For each session, the number below which its outcomes were deletable one ``ROUND_S`` ago."""
         self._next_round_s = 0.0
 
     def tick(self, now: float) -> None:
@@ -71,9 +72,9 @@ class Settling:
     def _send(self, session_id: SessionId, notices: dict[ClusterId, _Notice]) -> None:
         """Send the session's ``settled_below`` to the clusters that have yet to confirm it.
 
-        A cluster that lacks the session confirms at once, although a migration may be about to bring it the
-        session's outcomes. So such a cluster is told last. The others confirm only once their migrations have
-        ended.
+        The clusters that have opened the session are told first. They confirm only once their migrations have
+        ended, so by then any outcomes that were migrating have arrived. A cluster without the session would
+        confirm at once, and then keep the outcomes that arrive afterwards.
         """
         opened = {cluster: notice for cluster, notice in notices.items() if notice.is_opened}
         for cluster, notice in (opened or notices).items():
@@ -84,7 +85,7 @@ class Settling:
                 channel.probe()
 
     def hand_over(self, cluster: ClusterId, heir: ClusterId) -> None:
-        """``cluster`` has left the bank. Its heir, if it has one, holds its outcomes."""
+        """Tell ``heir`` what the retired ``cluster`` has yet to confirm, since it now holds the outcomes."""
         for notices in self._unconfirmed.values():
             if (notice := notices.pop(cluster, None)) is not None and heir in self._channels:
                 notices[heir] = notice
@@ -109,7 +110,10 @@ class Settling:
         self.reset()
 
     def reset(self) -> None:
-        """Drop all unconfirmed notices, since a restored cluster may have other outcomes under these ids."""
+        """Stop sending every unconfirmed ``settled_below``, because the bank was reset or restored.
+
+        A restored cluster may have other outcomes under the same ids, and must not delete those.
+        """
         self._unconfirmed.clear()
         self._deletable_before.clear()
 

@@ -77,7 +77,7 @@ DEADLINE_MS: Final = 6_000
 RESENDABLE_MAX: Final = 10_000
 """Maximum number of unanswered transactions that are stored for resending. The oldest are dropped first."""
 BULK_REQUEST_MAX: Final = 50_000
-"""This many transfers fit into a request's body, whatever their numbers."""
+"""The most transfers in one bulk request to a site. They fit its body even with the largest values."""
 UNSCOPED_RESUMABLE_S: Final = 23 * 3_600.0
 """A progress that release 0.10 or earlier saved can be resumed for this long.
 
@@ -89,7 +89,7 @@ QUERY_BYTES_MAX: Final = 8_000
 Proxies such as nginx refuse a request line of more than 8 KiB.
 """
 STATEMENT_LINES_MAX: Final = 10_000
-"""A site sends at most so many lines in one answer."""
+"""The most lines of a statement that a site sends in one answer."""
 STATEMENT_TIMEOUT_S: Final = 30.0
 """The timeout for one page of a statement.
 
@@ -139,7 +139,10 @@ class _BulkProgress(NamedTuple):
 
 
 class _Part(NamedTuple):
-    """What the site has said about one request of a call. ``reason`` is why not all ``codes`` are final."""
+    """The site's answer to one of the REST requests into which a ``transfer_many`` is divided.
+
+    ``codes`` has the status of each transfer. If some are not final, ``reason`` says why.
+    """
 
     codes: bytes
     reason: str | None = None
@@ -276,7 +279,10 @@ class SiteClient(BankClient):
             self.directory.learn_births((initial, Birth(account, self.topology.clusters[0].id)))
 
     def _failure_of(self, reply: Reply) -> tuple[str, str]:
-        """Like :func:`_failure`. If a reset may have taken the account away, the next call counts again."""
+        """The reason and the detail for a request that has failed with ``reply``.
+
+        After a 400 or 404, the client also forgets which accounts exist, since a reset may have removed some.
+        """
         if isinstance(reply, Answer) and reply.status in (400, 404):
             self.directory.clear()
         return _failure(reply)
@@ -397,7 +403,7 @@ class SiteClient(BankClient):
         raise ClientError("a site resolves its bulks by itself; repeat transfer_many with resume=progress")
 
     async def _ask_for_bank(self, until_s: float) -> str | _Part:
-        """The identity of the site's bank, which is empty if it has none; or why the site cannot say."""
+        """Ask the site for its bank's identity, which is "" if there is none. A failure is a ``_Part``."""
         until_s = min(until_s, self.now() + BULK_TIMEOUT_S)
 
         def names_bank(answer: Answer) -> bool:
@@ -413,9 +419,9 @@ class SiteClient(BankClient):
         return _Part(b"", "no_answer", "no node has reported to the site") if bank is None else bank
 
     async def _doubt_about_owner(self, key: str, until_s: float) -> tuple[str, str] | None:
-        """Ask the site whether the call with ``key`` is this user's. Returns None if so, or else a failure.
+        """Ask the site whether this user has sent the bulk request ``key``. Returns None if so, or a failure.
 
-        A progress of release 0.10 or earlier does not name its user, so its first key is looked up instead.
+        This is needed for a progress of release 0.10 or earlier, which does not name its user.
         """
         until_s = min(until_s, self.now() + BULK_TIMEOUT_S)
         answer = await self._get(until_s, _path_of_bulk_key(key))

@@ -17,9 +17,12 @@ from consensus.protocol.types import AccountId, ClusterId
 TIMEOUT_S: Final = 600.0
 POLL_S: Final = 0.2
 POLL_S_PER_MOVE: Final = 2e-5
-"""Each answer about a redistribution lists all its moves, so a large one is asked for less often."""
+"""The extra seconds between two polls of a redistribution, for each account that it moves.
+
+Each answer lists all moves, so polling a large redistribution is expensive.
+"""
 MAYBE_DONE: Final = (500, 504)
-"""These statuses are no refusals: the site has failed, or cannot confirm what it has begun."""
+"""The HTTP statuses after which the site may have carried out the request despite the error."""
 
 
 class ClusterState(msgspec.Struct, frozen=True):
@@ -47,7 +50,10 @@ class Share(msgspec.Struct, frozen=True):
 
 
 class Redistribution(msgspec.Struct, frozen=True):
-    """Some fields of ``/api/redistributions/ID/``. Each of the ``moves`` is an account, from and to."""
+    """The state of a redistribution, with some fields of ``/api/redistributions/ID/``.
+
+    Each of the ``moves`` is (account, source cluster, destination cluster).
+    """
 
     id: str
     status: str

@@ -1,4 +1,4 @@
-"""An account's statement, and the request for one. docs/protocol/history.md says how it proves itself."""
+"""The types of an account's statement and of a request for one (docs/protocol/history.md)."""
 
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Final, NamedTuple
@@ -93,9 +93,10 @@ class Statement(msgspec.Struct, frozen=True):
 
 
 class Cursor(NamedTuple):
-    """Where a page of a statement begins: at ``version``, without its first ``skip`` lines.
+    """Where a page of a statement begins: at the account's ``version``, after ``skip`` of its lines.
 
-    ``balance`` is the account's balance at that point. The statement has only the versions above ``floor``.
+    A version has several lines if it comes from a bulk. ``balance`` is the account's balance where the page
+    begins. The statement ends with the oldest version above ``floor``.
     """
 
     account: AccountId

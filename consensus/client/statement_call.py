@@ -1,4 +1,4 @@
-"""Builds a statement: reads the account's version, and looks up its changes backwards. Internal."""
+"""Builds a statement: reads the account, and looks up its changes in the history, newest first. Internal."""
 
 import math
 from collections.abc import Awaitable, Callable
@@ -19,7 +19,7 @@ from consensus.protocol.types import AccountId
 type Read = Callable[[], Awaitable[ReadValues]]
 
 WHOLE_BULKS_LINES: Final = 10_000
-"""If the caller wants bulks listed whole, a page of the statement ends once it has this many lines."""
+"""The number of lines after which a page of a statement ends, if the caller wants no bulk to be split."""
 
 
 async def read_statement(client: Client, request: Request, read: Read) -> Statement:
@@ -56,7 +56,8 @@ def _require_incarnation(client: Client, cursor: Cursor) -> None:
 async def _checked(changes: AccountChanges, cursor: Cursor, request: Request, read: Read) -> Start:
     """Check the balance in ``cursor``, which a caller may have edited, and return where its page starts.
 
-    Every page ends with a line, so the history has a line next to the cursor with which to compare it.
+    The previous page ended with a transfer, and not with a gap. So the history normally has a change next to
+    the cursor, with which the balance is compared.
     """
     first = await changes.newest(cursor.version, max(0, cursor.floor - 1), _room_of(request))
     if first is not None and first.version == cursor.version:

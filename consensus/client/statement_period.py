@@ -1,4 +1,7 @@
-"""The versions of an account in a period, and whether the balances at its ends are known. Internal."""
+"""Finds which versions of an account belong in a statement for a period of time. Internal.
+
+It also works out whether the account's balances at the start and at the end of the period are known.
+"""
 
 import math
 import time
@@ -15,9 +18,10 @@ _BEGUN_ANEW = "The bank was reset or restored, which discarded its earlier histo
 
 
 class Start(NamedTuple):
-    """Where a page begins. ``later`` is the account's next known change after that point.
+    """Where a page of a statement begins. ``later`` is the account's next known change after that point.
 
-    If ``is_known`` is false, the cursor has the balance at ``time``, and not that at the period's end.
+    ``is_known`` is false if the balance at the end of the statement's period is not known. The cursor then
+    has the balance at ``time`` instead.
     """
 
     cursor: Cursor
@@ -38,9 +42,9 @@ class Period(NamedTuple):
         return cls(-math.inf if since_ms is None else since_ms, math.inf if until_ms is None else until_ms)
 
     async def first_page(self, changes: AccountChanges, now: Cursor, initial: int) -> Start:
-        """Where the period's first page begins, with a cursor that is limited to the period's versions.
+        """Where the statement for this period begins, with a cursor limited to the period's versions.
 
-        A gap at either end counts as inside if it may have transfers of the period.
+        A gap in the history at either end of the period is included if it may have transfers of the period.
         """
         start = await self._top(changes, now, initial) if self.until_ms < math.inf else Start(now)
         floor = await self._floor(changes, now) if self.since_ms > -math.inf else 0
@@ -111,9 +115,10 @@ def _or_now(time_ms: float) -> int:
 async def _around(changes: AccountChanges, top: int, time_ms: float) -> tuple[Change | None, Change | None]:
     """The account's last known change before ``time_ms``, and the next known one, by binary search.
 
-    Leaders' clocks differ, so the times need not be sorted. The search therefore always probes the same
-    versions. Two statements that meet at this time then agree on the boundary, unless a later commit gets an
-    earlier time.
+    Leaders' clocks differ, so the changes' times need not be sorted, and the result can depend on which
+    versions are probed. The search therefore probes the same ones however many versions the account has. So a
+    statement that ends at ``time_ms`` and one that starts there agree on the boundary, unless a later commit
+    gets an earlier time.
     """
     before = after = None
     version = 0

@@ -59,7 +59,11 @@ class SyncBankClient:
         self._lock = threading.Lock()
         self._awaited_session = b""
         self._background_by_pid = {os.getpid(): _Background(open_client, name)}
-        """A child process keeps its parent's entry, but never touches it: the sockets are shared."""
+        """The async client and its thread, by the id of the process that has started them.
+
+        After a fork, the child keeps its parent's entry but never touches it, since the two share its
+        sockets.
+        """
 
     def __enter__(self) -> Self:
         return self
@@ -316,7 +320,7 @@ class _InterruptibleCall:
             raise
 
     async def stop(self) -> BulkResult | None:
-        """Cancel the call unless it has just ended. Returns None if it never began, or has no result."""
+        """Cancel the ``transfer_many`` unless it has ended. Returns its result so far, or None."""
         if self._task is None:
             return None
         self._task.cancel()

@@ -12,9 +12,9 @@ from consensus.protocol.types import AccountId, ClusterId
 OPENING_MAX: Final = 4_096
 """How many accounts one opening may add."""
 BIRTHS_MAX: Final = 1_000
-"""The births must fit into the log entry of a move."""
+"""The most births that a bank may have. All of them must fit into one log entry of a migration."""
 _OPENS: Final = 3
-"""An opening is encoded as a transaction with one condition of this kind, which no real condition has."""
+"""The kind of condition that marks a transaction as an opening. Its value is the number of accounts."""
 
 
 class Birth(NamedTuple):

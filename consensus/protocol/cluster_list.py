@@ -39,7 +39,7 @@ def _beginning(clusters: ClusterList) -> set[object]:
 
 
 class HeardList:
-    """A program's view of the topology: its file at first, updated by the lists that nodes send."""
+    """A program's view of the topology: the topology file, updated with the nodes' lists of clusters."""
 
     def __init__(self, file: Topology) -> None:
         self.topology = self._file = file

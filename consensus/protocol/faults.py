@@ -175,7 +175,8 @@ class Fault(NamedTuple):
         where: the ways to cause the fault, such as ``BY_HAND`` or ``SIMULATION``.
         about: what happens, as a sentence.
         ended_by: the action with which a user or scenario ends the fault; empty if there is none.
-        outage: with it, a fault of a node or its process gets routes, buttons, a state and an event.
+        outage: set if users can take a node out of service with this fault. The site then offers a REST
+            route and a button for it, and shows it as the node's state and as an event.
     """
 
     name: str
@@ -340,15 +341,18 @@ def _node_actions() -> Iterator[NodeAction]:
 
 
 NODE_ACTIONS: Final = {action.name: action for action in _node_actions()}
-"""In the order of their buttons."""
+"""The actions that take a node out of service or bring it back, by name, in the order of their buttons."""
 OUTAGES: Final = {fault.name: fault.outage for fault in reversed(FAULTS) if fault.outage}
 ENDING: Final = {outage.state: NODE_ACTIONS[BY_NAME[name].ended_by] for name, outage in OUTAGES.items()}
-"""The action that ends each state that a user has caused."""
+"""For each state in which a user has taken a node out of service, the action that brings the node back."""
 OUT_STATES: Final = (*ENDING, "down")
-"""A node is "down" if the site does not hear from it, and nobody has stopped it on purpose."""
+"""The states of a node that is out of service.
+
+A node is "down" if the site does not hear from it, and nobody has stopped it on purpose.
+"""
 STATES: Final = ("up", *OUT_STATES)
 REPORTED_STATES: Final = ("up", *(state for state, action in ENDING.items() if not action.is_on_process))
-"""The states in which a node's process runs, and names the state in its status."""
+"""The states that a node can report in its own status, because its process still runs in them."""
 
 
 def actions_in(state: str) -> list[str]:

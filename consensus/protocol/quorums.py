@@ -1,4 +1,4 @@
-"""How many members of a cluster each phase of Paxos needs. The core and its checkers both ask here."""
+"""How many members of a cluster each phase of Paxos needs, for both the replicas and their checkers."""
 
 from typing import NamedTuple
 
@@ -12,9 +12,9 @@ class Quorums(NamedTuple):
     """
 
     promises: int
-    """For an election."""
+    """How many promises a candidate needs to become leader."""
     acceptances: int
-    """For a value to be chosen, and for a leader to know that it has not been replaced."""
+    """How many acceptances choose a value. As many replies prove to a leader that it still leads."""
 
 
 def quorums_of(members: int) -> Quorums:

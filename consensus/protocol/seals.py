@@ -25,7 +25,7 @@ class Seal(msgspec.Struct, frozen=True, order=True):
     number: int
     id: str
     title: str = ""
-    """The command in words, such as "A restore"."""
+    """Describes the operation that has sealed the node, such as "A restore", for messages to users."""
     has_upload: bool = False
     """Whether the incarnation begins with the state that was uploaded under ``id``."""
     joins: bool = False
@@ -37,14 +37,18 @@ class Seal(msgspec.Struct, frozen=True, order=True):
     listed: tuple[Cluster, ...] = ()
     """The list of clusters with which the incarnation begins."""
     bank: str = ""
-    """The bank's identity, for the nodes of an added cluster.
+    """The bank's identity, which the seal passes on to the nodes of an added cluster.
 
-    They cannot learn it from a majority of all nodes, because they may outnumber the nodes that have it.
+    Other nodes learn the identity from a majority of all nodes. That could fail here, since the new nodes may
+    outnumber those that have it.
     """
 
 
 class Standing(msgspec.Struct, frozen=True, order=True):
-    """A node's state, as it reports it to a command. A node without data has incarnation 0."""
+    """A node's incarnation, right to vote and seals, as it reports them to an init, reset or restore.
+
+    A node without data has incarnation 0.
+    """
 
     incarnation: int
     votes: bool
@@ -52,7 +56,7 @@ class Standing(msgspec.Struct, frozen=True, order=True):
     listed: tuple[Cluster, ...] = ()
     """The bank's list of clusters, as this node has stored it."""
     revoked: int = 0
-    """The highest number of a seal that it has revoked, whether or not it held that seal."""
+    """The highest incarnation whose seal this node has revoked, whether or not it held that seal."""
 
     @property
     def highest(self) -> int:
@@ -101,10 +105,10 @@ def number_to_join(standings: Collection[Standing]) -> int | None:
 
 
 type Role = Literal["voter", "latecomer", "learner"]
-"""How a node begins an incarnation.
+"""The role in which a node begins an incarnation.
 
-A latecomer votes, but it has missed the seal. So it must copy the state from another node. It also lacks the
-head start by which a new cluster's first leader skips the election.
+A latecomer votes, but it has missed the seal. So it must copy the state from another node. And even if it is
+its cluster's first leader, which normally skips the first election, it can lead only by winning one.
 """
 
 
@@ -133,8 +137,9 @@ def can_show_void(seal: Seal, cluster: Cluster) -> bool:
     """Whether the answers of ``cluster`` can prove that the seal's incarnation never began (:func:`is_void`).
 
     They can if the seal's command had to stop this cluster. They also can if the cluster was added, and the
-    seal does not list it: an added cluster starts only once its addition is final (:func:`counts`), and a
-    seal that has reached its quorums lists all final additions.
+    seal does not list it. A seal that has reached its quorums lists all final additions (:func:`counts`), and
+    an added cluster starts only once its addition is final. So if this cluster runs in an earlier
+    incarnation, the seal has not reached its quorums.
     """
     is_later = bool(cluster.enrolled_by) and all(each.id != cluster.id for each in seal.listed)
     return cluster.id in seal.clusters or is_later

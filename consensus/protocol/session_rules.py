@@ -26,8 +26,8 @@ def is_in_doubt(waiting: Iterable[Attempted]) -> bool:
 def may_open_to_resolve(reason: int, *, is_opened: bool) -> bool:
     """Whether a client should open its session in a cluster that has refused a resolve for ``reason``.
 
-    The refusal ``session_expired`` may only mean that the client's first Open was lost. So unless the cluster
-    has confirmed the session (``is_opened``), the client sends an Open with ``in_doubt``, which fails if the
-    session may have been evicted.
+    A cluster also answers ``session_expired`` if it never had the session, because the client's first Open
+    was lost. So unless the cluster has confirmed the session (``is_opened``), the client sends another Open.
+    It sets ``in_doubt``, so that this Open fails if the session may have been evicted.
     """
     return reason == Refusal.SESSION_EXPIRED and not is_opened

@@ -28,8 +28,8 @@ class Node(msgspec.Struct, frozen=True, omit_defaults=True):
 class Cluster(msgspec.Struct, frozen=True, dict=True, omit_defaults=True):
     """A Paxos group and its initial accounts, ``first_account..last_account``.
 
-    The range is empty (last < first) if the cluster starts without accounts. Logs and states hold clusters
-    too, so a further field needs a default.
+    The range is empty (last < first) if the cluster starts without accounts. This struct is also stored in
+    logs and checkpoints, so a new field needs a default, or older data could not be read.
     """
 
     id: ClusterId

@@ -82,7 +82,7 @@ def _check_ids_and_addresses(topology: Topology) -> None:
 
 
 def check_heirs(clusters: Sequence[Cluster]) -> None:
-    """Raises TopologyError unless the heirs of each retired cluster lead to one that serves."""
+    """Raise TopologyError unless each retired cluster's chain of heirs ends at one that is not retired."""
     heirs = {cluster.id: cluster.retired_into for cluster in clusters}
     for index, cluster in enumerate(clusters):
         heir, passed = cluster.retired_into, {cluster.id}
@@ -120,7 +120,7 @@ def _check_unique[Value: Hashable](path_by_value: dict[Value, str], value: Value
 
 
 def _check_ranges(topology: Topology) -> None:
-    """The clusters' account ranges must together cover 1..N, without an overlap or a gap."""
+    """Check that the clusters' account ranges together cover 1..N, without an overlap or a gap."""
     next_account = 1
     previous_range_text = ""
     sorted_ranges = sorted(
@@ -159,7 +159,7 @@ def _check_settings(settings: Timings | Limits, specs: dict[str, Key], section: 
 
 
 def _check_timings(timings: Timings) -> None:
-    """A timeout must be longer than each wait that can happen while it runs."""
+    """Check that each timeout is longer than the waits that can happen while it runs."""
     if timings.election_min_ms <= 3 * timings.heartbeat_ms:
         raise TopologyError(
             f"timings.election_min_ms: must exceed 3 heartbeats ({3 * timings.heartbeat_ms:g}), "

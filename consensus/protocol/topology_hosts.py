@@ -17,7 +17,10 @@ ALL_INTERFACES: Final = "0.0.0.0"
 TLS_FOLDER: Final = "tls"
 """The folder of the certificates, next to the topology file."""
 SEPARATE_NODES_VARIABLE: Final = "PAXOS_BANK_SEPARATE_NODES"
-"""Set in the site of a multi-host bank, and so in the commands that it runs."""
+"""The environment variable that says that the nodes run on hosts of their own, apart from the site.
+
+It is set in the site's process, and the commands that the site runs inherit it.
+"""
 
 
 def generate_hosts(

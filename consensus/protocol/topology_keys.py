@@ -10,9 +10,9 @@ ID_MAX: Final = 65_535
 PORT_MAX: Final = 65_535
 BASE_PORT: Final = 7101
 MANY_NODES: Final = 15
-"""``topology_file.generate`` doubles the election timeouts for a topology with more nodes than this.
+"""Above this number of nodes, ``topology_file.generate`` doubles the election timeouts.
 
-Such nodes usually share one machine.
+Generated nodes usually share one machine, and so many of them can delay each other's heartbeats.
 """
 
 

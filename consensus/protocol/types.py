@@ -34,20 +34,23 @@ KEPT_PREFIX: Final = b"keep"
 AMBIENT_PREFIX: Final = b"ambi"
 """The session id prefix of background transfers, which the Django site sends so that a bank is not idle."""
 ZERO_PREFIX: Final = AMBIENT_PREFIX + b"zero"
-"""The prefix of a session of *zero transfers*, which take the usual rounds and touch no account."""
+"""The prefix of the id of a session that sends zero transfers."""
 KEYED_MARK: Final = b"keyed"
 """Marks the id of a session in which a site sends payments that have an Idempotency-Key.
 
 The mark is at the start of the id, or directly after :data:`KEPT_PREFIX`.
 """
 NOTED_MARK: Final = b"noted"
-"""Like :data:`KEYED_MARK`, for a session whose payments have a reference but no Idempotency-Key."""
+"""Marks the id of a session in which a site sends payments with a reference but no Idempotency-Key."""
 SCOPED_PREFIX: Final = b"site"
-"""The session id prefix of a client by URL. Its ids are keys for the site, and no node ever sees them."""
+"""The prefix of the session ids of a client that connects through a site's URL.
+
+Such a client's transaction ids serve only as idempotency keys at the site, and no node ever sees them.
+"""
 CONVOY_SUFFIX: Final = b"convoy"
-"""The end of the session in a convoy's id. No client has that session."""
+"""The last bytes of the session id in a convoy's transaction id. No client has such a session."""
 OPEN_NUMBERS_MAX: Final = 16_384
-"""In a session, a new transaction number minus the oldest unanswered number must be less than this."""
+"""How far a new transaction number may run ahead of its session's ``settled_below`` (exclusive)."""
 SESSIONS_MAX: Final = 100_000
 """Maximum sessions per cluster; opening one more evicts the least recently used."""
 
@@ -74,7 +77,10 @@ class TxId(NamedTuple):
 
 
 tx_id: Final[Callable[[tuple[SessionId, int]], TxId]] = partial(tuple.__new__, TxId)
-"""``TxId(*pair)`` at half the cost, for loops over rows: a transfer across clusters needs some twenty ids."""
+"""Builds a :class:`TxId` from a pair, at half the cost of ``TxId(*pair)``.
+
+The speed matters because the nodes build some twenty ids for each transfer across clusters.
+"""
 
 
 _EXAMPLE_ID: Final = "550e8400e29b41d4a716446655440000-1"
@@ -134,9 +140,10 @@ def transfer_legs(
 
 
 ANY_PAYER: Final = -1
-"""Stands in for the payer when a resolve names none, in a bank of one cluster.
+"""The payer that is stored with an abort if the resolve named none, in a bank of one cluster.
 
-The abort might then concern any account, so it is copied along with every account that migrates.
+The real payer might be any account. So if clusters are added later, every migration copies that abort to its
+destination.
 """
 
 

@@ -43,7 +43,10 @@ LOCK: Final = EntryWords(
     label="prepare record",
 )
 DECISION: Final = EntryWords("decision", "decision", "two-phase commit ends")
-"""Each row of a decision is a :data:`COMMIT` or an :data:`ABORT`; see :func:`word_of_decision`."""
+"""The words for a log entry with two-phase-commit decisions.
+
+A single decision in it is called :data:`COMMIT` or :data:`ABORT`; see :func:`word_of_decision`.
+"""
 COMMIT: Final = EntryWords("commit", "decision", "the transaction takes effect, and any locks are released")
 ABORT: Final = EntryWords("abort", "abort", "the transaction ends without effect")
 NO_OP: Final = EntryWords(

@@ -22,9 +22,9 @@ transfers and convoys of any shape, level 8 convoys with mixed participants, lev
 level 10 the list of clusters.
 """
 RESTORES_FROM = 10**9
-"""An incarnation of at least this number may come from an early restore, which recorded no origin.
+"""The lowest incarnation number that may come from a restore by an early release.
 
-Such a restore took the Unix time as its incarnation.
+Such a restore took the Unix time as its incarnation, and recorded no origin.
 """
 
 
@@ -46,10 +46,10 @@ class Place(Message):
 
 
 class Affiliation(Message):
-    """Which bank a node belongs to: the label of its folder (``storage/label.py``).
+    """Which bank a node belongs to, according to the label of its folder (``storage/label.py``).
 
-    ``process`` is a random name that changes at each start. It shows whether a Hello and a Welcome come from
-    the same process.
+    ``process`` is a random name that changes at each start of the node. With it, a peer can tell whether its
+    incoming and its outgoing connection lead to the same process.
     """
 
     bank: str = ""

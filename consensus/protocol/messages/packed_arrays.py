@@ -32,7 +32,7 @@ def unpack(column: bytes) -> Integers:
 
 
 def as_tuple(flat: Flat) -> tuple[int, ...]:
-    """``tuple(flat)``, without lists in between."""
+    """Convert ``flat`` to a plain tuple. This is faster than ``tuple(flat)``, as it builds no lists."""
     if isinstance(flat, tuple):
         return flat
     values = np.empty(len(flat), np.int64)

@@ -76,13 +76,17 @@ class NewViewNotice(Message, tag=5):
 
 
 UNTRACED, TRACED, HELD = 0, 1, 2
-"""Bits for what the nodes do with the trace events of a slot: report them, and hold them until asked."""
+"""The flags of ``Accept.traced``, which tell all nodes what to do with the trace events of a slot.
+
+With ``TRACED`` they report the events, and with ``HELD`` they keep them until they are asked for them.
+"""
 
 
 class Accept(Message, tag=6):
-    """Phase 2a. It also announces that every slot up to ``watermark`` is chosen.
+    """Phase 2a: proposes ``value`` for ``slot``, and announces that all slots to ``watermark`` are chosen.
 
-    With ``traced``, all nodes trace the same slots: those with a traced transaction or a migration's step.
+    In ``traced``, the leader tells the followers whether to trace this slot, so that all nodes trace the same
+    ones. These are the slots with a traced transaction or a step of a migration.
     """
 
     ballot: Ballot

@@ -7,7 +7,10 @@ from consensus.protocol.types import Ballot, NodeId, Slot
 
 
 class SegmentHead(Message, tag=1):
-    """The first record of each segment. It repeats what is still needed after older ones are deleted."""
+    """The first record of each segment (file) of the journal.
+
+    It repeats what the node must remember from older segments, so that those can be deleted.
+    """
 
     incarnation: int
     promised: Ballot
@@ -42,12 +45,11 @@ class ChosenValue(Message, tag=4):
 
 
 class Watermark(Message, tag=5):
-    """The watermark has reached ``slot``. Outgoing messages never wait for this record to be synced.
+    """Records that the watermark has reached ``slot``. No outgoing message waits for it to be synced.
 
-    A non-zero ``checkpoint`` says that the journal depends on a checkpoint at that slot. That happens when
-    the node starts from a checkpoint, or stores the state from a state transfer. In lower slots, the journal
-    may hold values that were never chosen. So without such a checkpoint, this and all later watermarks are
-    invalid.
+    ``checkpoint`` is non-zero if the node has taken its state up to that slot from a checkpoint or a state
+    transfer. For lower slots, the journal may then hold values that were never chosen, and must not be
+    applied. So if that checkpoint is missing at a restart, this and all later watermarks are invalid.
     """
 
     slot: Slot
