@@ -14,7 +14,10 @@ from pathlib import Path
 
 @contextmanager
 def replacing(path: Path, draft: Path) -> Iterator[Path]:
-    """``draft`` takes the place of ``path`` if the block ends without an exception, and is deleted if not."""
+    """Yield the path ``draft`` for the block to write to, and then rename that file to ``path``.
+
+    If the block raises an exception, the draft is deleted instead.
+    """
     try:
         yield draft
         draft.replace(path)

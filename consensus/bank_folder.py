@@ -17,14 +17,16 @@ from typing import Final
 PID_FILE: Final = "supervisor.pid"
 CREATED_FILE: Final = "created.json"
 FREE_BYTES_MIN: Final = 16 << 20
-"""With less, a node may have no room for the next segment of its journal."""
+"""The free space below which a disk counts as full.
+
+With less, a node may have no room for the next segment of its journal.
+"""
 
 
 def lock(fd: int) -> None:
     """Lock ``fd`` exclusively.
 
-    If another process has only a shared lock, this waits, since only :func:`is_locked` takes one, and
-    briefly.
+    A shared lock only makes this call wait, since it comes from a brief test by :func:`is_locked`.
 
     Raises:
         BlockingIOError: another process holds the exclusive lock.

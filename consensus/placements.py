@@ -10,7 +10,10 @@ from typing import Final, NamedTuple
 
 HASHES: Final = 2**32
 POINTS_PER_CLUSTER: Final = 256
-"""With few points on the ring, some clusters would get much longer arcs than others."""
+"""How many points each cluster has on the ring for consistent hashing.
+
+With few points, some clusters would get much longer arcs, and so more accounts, than others.
+"""
 
 
 class RingPoint(NamedTuple):

@@ -15,7 +15,10 @@ from typing import Final
 _PACKAGE_PARENT: Final = Path(__file__).resolve().parents[1]
 _IS_CHECKOUT: Final = (_PACKAGE_PARENT / "manage.py").exists()
 _HAS_PROGRAM: Final = not _IS_CHECKOUT or Path(sys.argv[0]).name == "paxos-bank"
-"""A checkout need not be installed, but it is if the user has typed ``paxos-bank``."""
+"""Whether the program ``paxos-bank`` is known to be installed, so that hints may name it.
+
+In a checkout, that is known only if this process was started under that name.
+"""
 
 START_COMMAND: Final = "paxos-bank" if _HAS_PROGRAM else "make run"
 """The command that starts a bank."""
@@ -27,7 +30,7 @@ def folder() -> Path:
 
 
 def version() -> str:
-    """The release of Paxos Bank. A checkout need not be installed."""
+    """The release of Paxos Bank. A checkout may not be installed, so there it is read from pyproject.toml."""
     import tomllib
     from importlib import metadata
 

@@ -4,13 +4,13 @@ from collections.abc import Iterable
 
 
 def listed(items: Iterable[object]) -> str:
-    """Such as "a, b and c", without repetitions. There must be at least one item."""
+    """Join ``items`` as in "a, b and c", without repetitions. There must be at least one item."""
     *others, last = dict.fromkeys(map(str, items))
     return f"{', '.join(others)} and {last}" if others else last
 
 
 def numbered(noun: str, ids: Iterable[int]) -> str:
-    """Such as "cluster 4" or "nodes 1, 2 and 7"."""
+    """Put ``noun`` before the sorted ``ids``, as in "cluster 4" or "nodes 1, 2 and 7"."""
     ordered = sorted(set(ids))
     return f"{noun}{'s' if len(ordered) > 1 else ''} {listed(ordered)}"
 

@@ -8,4 +8,4 @@ docstring is the command's help. ``run``, ``site`` and ``node`` become the proce
 from typing import Final
 
 SHARED: Final = ("common", "shell")
-"""The packages that are no command."""
+"""The subpackages of ``consensus.cli`` that hold shared code, and are not commands themselves."""

@@ -30,7 +30,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 1 if no backup was written."""
+    """Make the backup. The exit status is 1 if no backup was written."""
     return command.run("backup", _save(options))
 
 

@@ -22,7 +22,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any], history: Path | None = None) -> int:
-    """The exit status is 1 if commands were piped in and one failed. ``history`` stores typed commands."""
+    """Run the shell. The exit status is 1 if commands were piped in and one failed.
+
+    ``history`` is the file in which typed commands are stored.
+    """
     return run("bankshell", _main(options, history))
 
 

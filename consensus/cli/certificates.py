@@ -30,7 +30,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 1 if a file cannot be written, and 2 for wrong usage."""
+    """Make the certificates. The exit status is 1 if a file cannot be written, and 2 for wrong usage."""
     topology_path: Path = options["topology"]
     try:
         topology = topology_file.load(topology_path)

@@ -36,7 +36,7 @@ def _strict_lines(path: Path) -> Iterator[str]:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 1 if a violation was found, and 2 if the file is not a history."""
+    """Check the file. The exit status is 1 if a violation was found, and 2 if the file is not a history."""
     # A large history creates a million objects that all stay alive. Garbage collection would free nothing and
     # take half of the run time.
     gc.disable()

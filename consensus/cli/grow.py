@@ -26,7 +26,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 2 if a host is invalid or the topology file cannot be edited."""
+    """Add the cluster. The exit status is 2 if a host is invalid or the topology file cannot be edited."""
     path = options["topology"]
     hosts = [host.strip() for host in options["hosts"].split(",")]
     added_before: list[Cluster] = []

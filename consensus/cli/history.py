@@ -33,11 +33,15 @@ from consensus.supervisor.position_file import Piece, PositionError, PositionFil
 NAME: Final = "history"
 NICENESS: Final = 10
 SYNC_BYTES: Final = 1 << 20
-"""Syncing a large file at once would stall the journals of nodes on the same disk."""
+"""The exported file is synced each time it has grown by this many bytes.
+
+Syncing a large file at once would stall the journals of nodes on the same disk.
+"""
 WORK_S: Final = 0.001
 """The export sleeps each time it has used this much CPU time.
 
-A node may have to wait that long for a core, so the value is less than the duration of a transfer.
+A node may have to wait that long for the core that the export uses. So the value is less than the duration of
+a transfer.
 """
 REST_FACTOR: Final = 3
 """The export sleeps this many times as long as it has worked.
@@ -74,9 +78,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 1 if no file was written.
+    """Export the history. The exit status is 1 if no file was written.
 
-    With ``--status``, it is 1 if a node does not answer, or is still fetching missing parts of its history.
+    With ``--status``, the exit status is 1 if a node does not answer, or is still fetching missing parts of
+    its history.
     """
     return command.run(NAME, command.until_sigterm((_status if options["status"] else _export)(options)))
 

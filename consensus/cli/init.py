@@ -28,7 +28,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 0 if the bank is formed, whether by this call or an earlier one."""
+    """Form the bank. The exit status is 0 if it is formed, whether by this call or an earlier one."""
     return command.run(NAME, _form_bank(options["topology"], options.get("wait", 0.0)))
 
 

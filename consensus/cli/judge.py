@@ -129,7 +129,10 @@ def wrappers() -> dict[str, Path]:
 
 
 class PrintWrapper(argparse.Action):
-    """Like ``--help``, it prints and exits during parsing, so the user can omit the required ``program``."""
+    """The option that prints the source of a program wrapper in the given language, and exits.
+
+    Like ``--help``, it acts during parsing, so the user can omit the required argument ``program``.
+    """
 
     def __call__(
         self,
@@ -144,7 +147,9 @@ class PrintWrapper(argparse.Action):
 
 
 def main(options: dict[str, Any], write_page: WritePage | None = None) -> int:
-    """The exit status is 0 for full marks, 1 if a mark was lost, and 2 if a program could not be judged.
+    """Judge the programs.
+
+    The exit status is 0 for full marks, 1 if a mark was lost, and 2 if a program could not be judged.
 
     Without ``write_page``, ``--save`` saves only the recordings.
     """

@@ -43,7 +43,7 @@ from consensus.trace.recorder import SEGMENT_SUFFIX
 NODES_MAX: Final = 100
 CLIENTS_MAX: Final = 1_000
 TEST: Final = "test"
-"""Maelstrom's own form of the command line begins with this word."""
+"""The first argument in Maelstrom's own syntax (``test -w echo --bin …``), which is accepted here too."""
 EXIT_STATUSES: Final = {"ok": 0, "failed": EXIT_FAILED, "unknown": EXIT_USAGE}
 UNSUPPORTED_COMMANDS: Final = {
     "serve": "add --save FILE to a test, and open the page that it writes",
@@ -60,7 +60,11 @@ UNSUPPORTED_OPTIONS: Final = {
     ),
 }
 _NODE_NAME: Final = re.compile(r"(?!c\d+$)\w[\w.-]{0,63}", re.ASCII)
-"""A node's name is also that of its log. Clients are named c1, c2 and so on."""
+"""The valid names of nodes.
+
+A name must be usable as the name of the node's log file, and must differ from the clients' names c1, c2 and
+so on.
+"""
 _DAY_S: Final = 86_400
 _CONCURRENCY: Final = re.compile(r"(\d+)(n?)", re.ASCII)
 """The value of ``--concurrency``: a number of clients, followed by ``n`` if the number is per node."""
@@ -201,7 +205,7 @@ class _Refuse(argparse.Action):
 
 
 def main(options: dict[str, Any], data: Path, write_page: WritePage) -> int:
-    """Exit status 0 if the run passed, 1 if it failed, 2 if there is no verdict."""
+    """Run and judge the nodes. The exit status is 0 for a pass, 1 for a failure, and 2 for no verdict."""
     return run("maelstrom", until_sigterm(_main(options, data, write_page)))
 
 
@@ -358,7 +362,10 @@ def _workload_and_command(options: dict[str, Any]) -> tuple[str, list[str]]:
 
 
 def _node_names(options: dict[str, Any]) -> list[str]:
-    """As in Maelstrom, ``--node-count`` overrides ``--nodes``, and without either the nodes are n1 to n5."""
+    """The names of the nodes to run. As in Maelstrom, ``--node-count`` overrides ``--nodes``.
+
+    Without either there are five nodes: n1 to n5 in Maelstrom's ``test`` syntax, and otherwise n0 to n4.
+    """
     if options["node_count"] is not None:
         count = _require_in_range("--node-count", options["node_count"], 1, NODES_MAX)
         return [f"n{index}" for index in range(count)]

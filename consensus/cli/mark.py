@@ -95,7 +95,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 0 if the marking ran, even if some or all of the answers are wrong."""
+    """Mark the answers. The exit status is 0 if the marking ran, even if some or all answers are wrong."""
     try:
         sandbox = _sandbox_of(options["playground"])
         exercises, file = _exercises(options["exercise"])

@@ -39,7 +39,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Exit status 0: the partition is within the allowed imbalance; 1: it is not."""
+    """Partition the file. The exit status is 1 if the result exceeds the allowed imbalance."""
     if not 0 <= options["epsilon"] <= 10:
         return _usage_error(f"--epsilon: must be 0 to 10, not {options['epsilon']:g}")
     if not 0 <= options["seed"] < 2**31:

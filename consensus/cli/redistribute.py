@@ -56,7 +56,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Exit status 0: the plan was made and carried out (in a dry run, only made)."""
+    """Redistribute. The exit status is 0 if the plan was made and carried out (in a dry run, only made)."""
     return run("redistribute", _main(options))
 
 

@@ -30,7 +30,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Exit status 2: the node or its new address is invalid."""
+    """Replace the nodes. The exit status is 2 if a node or its new address is invalid."""
     path, nodes = options["topology"], sorted(set(options["nodes"]))
 
     replaced_before: list[NodeId] = []

@@ -47,7 +47,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Exit status 0: every case has the expected results."""
+    """Run the cases. The exit status is 0 if every case has the expected results."""
     return run("report", until_sigterm(_main(options)))
 
 

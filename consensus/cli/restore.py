@@ -45,7 +45,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 1 if the bank is unchanged, and 3 if the nodes did not confirm."""
+    """Restore the backup.
+
+    The exit status is 1 if the bank is unchanged, and 3 if the nodes did not confirm.
+    """
     return command.run("restore", _restore(options))
 
 

@@ -28,7 +28,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Exit status 0: the cluster is retired, and nobody needs its machines any more."""
+    """Retire the cluster. The exit status is 0 once it is retired, and its machines are no longer needed."""
     return command.run(NAME, _run(options))
 
 
@@ -48,8 +48,9 @@ async def _run(options: dict[str, Any]) -> int:
 def _record(path: Path, bank: Topology, cluster: ClusterId) -> None:
     """Record the retirement in the topology file ``path``. If that cannot be written, only warn.
 
-    The file only helps programs to find the bank, so the retirement stands without it. Other clusters are not
-    marked as retired in it, since their machines may still be needed.
+    The file only helps programs to find the bank, so the retirement is valid without it. Only ``cluster`` is
+    marked. The machines of other retired clusters may still be needed, so the file's entries for them stay as
+    they are.
     """
     try:
         listed = [

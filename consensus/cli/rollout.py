@@ -19,7 +19,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Exit status 1: not every node was restarted."""
+    """Restart the nodes. The exit status is 1 if not every node was restarted."""
     return command.run(NAME, _run(options))
 
 

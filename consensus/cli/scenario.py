@@ -97,7 +97,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Exit status 0: all steps and the checks at the end had the expected results."""
+    """Run the scenario. The exit status is 0 if all steps and final checks had the expected results."""
     return run("scenario", _main(options))
 
 

@@ -36,7 +36,10 @@ SECRET: Final = "paxos-bank"
 ARCHIVE: Final = "hosts.tgz"
 SITE: Final = "site"
 DESTINATION_FILE: Final = "destination"
-"""In the authority's folder: a line for each namespace and API server that has got the credentials."""
+"""The file that lists where the credentials were deployed: one Kubernetes namespace and server per line.
+
+It is in the folder of the certificate authority.
+"""
 
 type Count = Annotated[int, msgspec.Meta(ge=1, le=1000)]
 
@@ -81,7 +84,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 2 if the values or the folder do not fit the bank, and 1 for other failures."""
+    """Make the Secret.
+
+    The exit status is 2 if the values or the folder do not fit the bank, and 1 for other failures.
+    """
     try:
         _apply(options)
     except (UsageError, topology_file.TopologyError) as error:

@@ -58,7 +58,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Exit status 0 if all selected sets ran, whatever the outcomes of their transfers."""
+    """Run the test sets.
+
+    The exit status is 0 if all selected sets ran, whatever their transfers' outcomes.
+    """
     return run("testset", _main(options))
 
 

@@ -20,7 +20,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 1 if a node stays sealed, or if no node answers."""
+    """Free the nodes. The exit status is 1 if a node stays sealed, or if no node answers."""
     return command.run("unseal", _unseal(options))
 
 

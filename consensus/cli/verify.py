@@ -35,13 +35,18 @@ from consensus.verification.nemesis.run import break_bank
 from consensus.verification.nemesis.site import HOST, SiteProcess
 
 ACCOUNTS: Final = 900
-"""The number of accounts. It includes spares: after a payment with an unknown outcome, a REST client switches
-to unused accounts, so that the checker can attribute each change of a balance to one payment. Most
-of the accounts are there to make moves large.
+"""The number of accounts in the bank under test.
+
+Most of them are there to make migrations large. Some are spares: after a payment with an unknown outcome, a
+REST client switches to unused accounts, so that the checker can attribute each change of a balance to one
+payment.
 """
 BALANCE: Final = 1_000
 DURATION_MAX_S: Final = 3_600
-"""The duration is limited because the history is kept in memory until it is checked."""
+"""The longest run that ``--duration`` allows.
+
+There is a limit because all requests and answers are kept in memory until they are checked.
+"""
 UNAVAILABLE_MS_MAX: Final = 1_500.0
 """Maximum time that a cluster with a healthy majority may be unavailable."""
 
@@ -61,7 +66,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """Exit status 0 if there was no violation and no cluster was unavailable for too long."""
+    """Run the test.
+
+    The exit status is 0 if there was no violation and no cluster was unavailable too long.
+    """
     return run("verify", _main(options))
 
 

@@ -141,7 +141,7 @@ class Engine:
         self._step_or_fail(InputGroup([*inputs, input]) if inputs else input)
 
     def apply_deferred(self) -> None:
-        """Bring the replica's state up to its watermark, before someone looks at it."""
+        """Apply the chosen slots that the replica has deferred. Call this before reading its state."""
         if self.replica.is_apply_deferred:
             self.step(InputGroup([]))
 
@@ -214,9 +214,9 @@ class Engine:
         return until_timer_us < min(_REARM_WITHIN_US, until_deadline_us * 3 // 4)
 
     def wake_if_due(self) -> None:
-        """Step the replica if its deadline has passed.
+        """Let the replica handle its next timeout, if that is due.
 
-        Buffered heartbeats, which may postpone the deadline, are processed first.
+        Buffered heartbeats are processed first, since they may postpone the timeout.
         """
         if self.replica.wake_at_us <= read_us():
             self._host.process_idle()
@@ -256,7 +256,7 @@ class Engine:
     # --- callbacks -------------------------------------------------------------------
 
     def _on_synced(self, position: Position) -> None:
-        """Called after a journal sync. Sends the messages that waited for it, then steps the replica."""
+        """Handle a journal sync: send the messages that waited for it, and then inform the replica."""
         if self._is_closed:
             return
         transmit = self._host.transmit
@@ -266,7 +266,10 @@ class Engine:
         self._host.end_turn()
 
     def _precede(self, write_history: Callable[[], object]) -> None:
-        """Rename the folder's stamp file and write the history. A checkpoint's thread calls this first."""
+        """Do what must precede each checkpoint: rename the folder's stamp file, and write the history.
+
+        This runs on the thread that writes the checkpoint.
+        """
         self._renew_stamp()
         write_history()
 
@@ -281,7 +284,11 @@ class Engine:
             self._host.disk_failed(error)
 
     def _arm_timer(self, deadline_us: float, now_us: int) -> None:
-        """Set the timer to ``deadline_us``. If the deadline moves, :meth:`_on_timer` sets the timer again."""
+        """Set the timer to fire at ``deadline_us``, the time of the replica's next timeout.
+
+        If the replica has postponed that timeout when the timer fires, :meth:`_on_timer` sets the timer
+        again.
+        """
         if self._timer is not None:
             self._timer.cancel()
         self._timer_due_us = deadline_us

@@ -24,10 +24,10 @@ from consensus.trace.slot_summary import slot_fields
 
 BYTES_MAX: Final = 8 << 20
 NOTE_BYTES: Final = 600
-"""About the memory of a note, without a slot's value."""
+"""The estimated memory size of one note about a migration, not counting any log value that it holds."""
 SLOTS_MAX: Final = 2_000
 PAGE_EVENTS: Final = 200
-"""The most events in one reply, so that it fits into a frame."""
+"""The most trace events in one reply to the command ``held``, so that the reply fits into a frame."""
 
 type Fields = Mapping[str, Any]
 
@@ -52,19 +52,22 @@ class HeldTrace:
         self._notes: deque[Note] = deque()
         self._size = 0
         self._slots: dict[Slot, Collection[str]] = {}
-        """The held slots in ascending order, each with the batches that applying it has advanced."""
+        """The slots on which notes are taken, in ascending order.
+
+        Each maps to the batches of migrating accounts that made progress when the slot was applied.
+        """
         self._last: Slot = 0
         self._watermark: Slot = 0
         self._accepted_with = dict.fromkeys(self._others, 0)
         self._chosen_with = dict.fromkeys(self._others, 0)
-        """The highest watermark that this node has exchanged with each other node.
+        """For each other node, the highest watermark in a noted message between it and this node.
 
         ``_accepted_with`` likewise has the highest slot of an Accepted message.
         """
         self._awaited: set[NodeId] = set()
-        """The nodes whose messages must still be noted.
+        """The peers whose messages must still be examined, since they may concern a slot of a migration.
 
-        For them, ``_accepted_with`` or ``_chosen_with`` has not reached the last held slot.
+        A peer stays here until its messages show the last such slot as accepted and as chosen.
         """
 
     def note(

@@ -40,7 +40,7 @@ from consensus.storage.history_file import File
 
 QUERIES_AT_ONCE: Final = 2
 QUERIES_MAX = 32
-"""With this many running or waiting, further queries are refused."""
+"""The most queries of the history that may run or wait at once. Further ones are refused."""
 CHUNK_BYTES = 200_000
 
 _log = logging.getLogger(__name__)
@@ -114,7 +114,8 @@ class StoredHistory(ABC):
     def learn_from(self, peer: Holdings) -> None:
         """Copy a peer's record of why slots are missing from the history, and of the times of these gaps.
 
-        Statements need that record to explain a gap, even after all the nodes that saw it have been replaced.
+        Account statements use that record to explain a gap. By being copied, it outlasts the nodes that were
+        there when the gap arose.
         """
         self.excuse(peer.excuses)
         self._new_times = merged(self._new_times, peer.times).near(
@@ -122,7 +123,11 @@ class StoredHistory(ABC):
         )
 
     def gaps(self) -> list[Span]:
-        """The applied slots that this history lacks, except those that were dropped or precede a restore."""
+        """The applied slots that this history lacks, and that a peer may be able to supply.
+
+        Slots that were deleted to save space are left out, as are those whose history a restore did not bring
+        back.
+        """
         first = max(self.files.marks.dropped, self.excuses.get("restore", 0)) + 1
         return without(Span(first, self.applied), self._spans())
 
@@ -171,7 +176,10 @@ class StoredHistory(ABC):
                 yield source.open() if isinstance(source, Sealed) else source
 
     async def chunk(self, slot: Slot, offset: int) -> Chunk | None:
-        """A piece of the block that has ``slot``."""
+        """Read a piece of the history block that contains ``slot``, from byte ``offset`` on.
+
+        Returns None if this node has no such block.
+        """
 
         async def ask() -> Chunk | None:
             block = self._unwritten_block(slot)
@@ -248,7 +256,7 @@ class History(StoredHistory):
         return False
 
     def prepare_write(self) -> Callable[[], object]:
-        """Returns the job for a thread, which stores everything that has been applied by now."""
+        """Return a function that writes the history of all slots applied so far. Run it on another thread."""
         self._seal()
         notes, prepared = self._notes, self._replica.machine.state.cross.prepared
         notes.prepared_bulks = {tx: bulk for tx, bulk in notes.prepared_bulks.items() if tx in prepared}
@@ -299,8 +307,8 @@ class History(StoredHistory):
         """The missing slots that this node could recover from the history files that it has set aside.
 
         A starting node sets aside the files beyond its checkpoint, since they may describe slots that were
-        undone (``HistoryFiles.begin``). Slots that a peer has dropped as too old are not returned, because
-        nobody can tell any more whether the files are right about them.
+        undone (``HistoryFiles.begin``). Slots that a peer has deleted as too old are not returned, because
+        that peer can no longer show whether the files are right about them.
         """
         undropped = Span(self.excuses.get("retention", 0) + 1, self._replica.applied)
         return common(common((file.span for file in self.files.aside), [undropped]), self.gaps())

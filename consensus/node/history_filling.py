@@ -17,9 +17,9 @@ from consensus.protocol.types import NodeId
 
 RETRY_S: Final = 1.0
 RETRY_MAX_S: Final = 30.0
-"""After a failed write, the pause doubles up to this."""
+"""The longest pause between attempts to fill gaps in the history. The pause doubles after a failed write."""
 CHECK_S: Final = 30.0
-"""How often the files and the free space are checked."""
+"""How often a node checks its history for lost files, and its disk for lack of space."""
 
 _log = logging.getLogger(__name__)
 
@@ -35,7 +35,10 @@ class Filling:
     ) -> None:
         self._history, self._connect = history, connect
         self._lacked_by: dict[NodeId, list[Span]] = {peer: [] for peer in peers}
-        """The slots that each peer is known to lack. A gap is final if all lack it."""
+        """The slots of history that each peer is known to lack.
+
+        If all peers lack a slot, it stays missing.
+        """
         self._pause_s = RETRY_S
         self._tasks = [asyncio.create_task(work) for work in (self._run(), self._keep_checking())]
 
@@ -67,7 +70,8 @@ class Filling:
     def ask_again(self, peer: NodeId) -> None:
         """Forget which slots ``peer`` lacks, because it has just connected.
 
-        If it was upgraded meanwhile, it has added the slots of its journal to its history.
+        The peer may have been upgraded meanwhile, and may then have built the history of further slots from
+        its journal.
         """
         self._lacked_by[peer] = []
         self._history.may_have_gaps.set()
@@ -119,9 +123,10 @@ class Filling:
             self._lacked_by[peer] = without(Span(1, holdings.applied), [*holdings.spans, *holdings.aside])
 
     async def _take_back(self, peers: Replicas) -> None:
-        """Fill gaps from the files that this node set aside as untrusted, if no peer has a better copy.
+        """Fill gaps in the history from the files that this node set aside as untrusted, as a last resort.
 
-        That is so if all peers have answered, and each has applied the slots but lacks their history.
+        A slot is taken from them only if all peers have answered, and each has applied that slot but lacks
+        its history.
         """
         spans = [] if peers.silent else self._history.gaps_aside()
         for holdings in peers.holdings.values():

@@ -24,7 +24,10 @@ from consensus.storage.files import Files
 from consensus.storage.history import HistoryFiles
 
 PATIENCE_S: Final = 30.0
-"""How long a copy waits for slots that no node offers, but that a retired node may still have."""
+"""How long a node keeps trying to complete its copy of a retired cluster's history.
+
+The wait applies to slots that no node offers now, but that a node of the retired cluster may still have.
+"""
 
 type Connect = Callable[[ClusterId, Sequence[NodeId]], Replicas | None]
 
@@ -53,7 +56,8 @@ class Copy(StoredHistory):
     def learn_from(self, peer: Holdings) -> None:
         """Copy the peer's record of why slots are missing, except for the cause ``lost``.
 
-        That cause means that the search for slots is over, which would end this node's copying too early.
+        The cause ``lost`` records that a node has given up fetching the missing slots. If this node took it
+        over, it would stop before it has fetched the slots that the peer does have.
         """
         excuses: Excuses = {cause: slot for cause, slot in peer.excuses.items() if cause != "lost"}
         super().learn_from(replace(peer, excuses=excuses))
@@ -124,10 +128,11 @@ class Inheritance:
         self.review(lacks_history=own.excuses.get("restore") == replica.applied)
 
     def review(self, lacks_history: bool = False) -> None:
-        """Start a copy for each inherited cluster that has none yet.
+        """Start to copy the history of each retired cluster whose heir this cluster is, if not yet begun.
 
-        ``lacks_history`` says that the node's state comes from a backup without this cluster's history. A
-        copy that the restore has brought all the same is filled, and stays as it is.
+        ``lacks_history`` says that the node's state was restored from a backup without its own cluster's
+        history. The retired clusters' slots are then recorded as missing because of the restore, except where
+        the backup has brought a complete copy.
         """
         for cluster, last_slot in self._last_slots().items():
             if cluster not in self._copies:
@@ -144,8 +149,9 @@ class Inheritance:
     def _last_slots(self) -> dict[ClusterId, Slot]:
         """The last log slot of each retired cluster whose heir this cluster is.
 
-        A cluster that retired before a reset has no log, so its last slot is 0. Such clusters are left out
-        until this node has applied a slot, since it may not have the cluster's real state yet.
+        A cluster that retired before the latest reset has no log any more, so its last slot is 0. Such
+        clusters are left out until this node has applied a slot, since until then its state may be only a
+        placeholder.
         """
         replica = self._replica
         topology, retired = replica.ctx.topology, replica.machine.state.retired
@@ -170,7 +176,7 @@ class Inheritance:
         return Origin(complete=True) if cluster in self._last_slots() else None
 
     def add_to_status(self, status: dict[str, Any]) -> dict[str, Any]:
-        """Add the figures of the copies to ``status``, the status of the node's own history."""
+        """Extend ``status``, that of the node's own history, to cover the retired clusters' histories."""
         self.review()
         for each in (copying.status(awaits_state=False) for copying in self._copyings):
             status |= {name: status[name] + each[name] for name in ("missing_slots", "bytes")}

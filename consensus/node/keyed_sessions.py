@@ -13,14 +13,14 @@ from consensus.protocol.messages.client import Status
 from consensus.protocol.types import KEPT_PREFIX, KEYED_MARK, SessionId
 
 PAGE_MAX: Final = 4_000
-"""So many sessions fit into one frame."""
+"""The most sessions in one reply, so that the reply fits into a frame."""
 _PREFIXES: Final = (KEYED_MARK, KEPT_PREFIX + KEYED_MARK)
 
 
 def page(state: BankState, after: SessionId) -> dict[str, Any]:
-    """One page of the sessions with ids above ``after``, each with its highest transaction number.
+    """One page of the site's sessions with ids above ``after``, each with its highest transaction number.
 
-    A number counts if it is settled, decided or prepared.
+    Only transactions that the cluster knows of count: those that are settled, decided or prepared.
     """
     ids = nsmallest(PAGE_MAX, (id for id in state.sessions if id.startswith(_PREFIXES) and id > after))
     highest = {id: _highest_sent(state.sessions[id]) for id in ids}
@@ -37,8 +37,9 @@ def page(state: BankState, after: SessionId) -> dict[str, Any]:
 def _highest_sent(session: Session) -> int:
     """The highest transaction number under which the site has sent a payment in this session.
 
-    Aborts and fences that a resolve has stored do not count. They have paid nothing, and after a restore the
-    site also resolves ids that it first used after the backup.
+    Aborts and fences that a resolve has stored do not count. They have paid nothing, and they do not prove
+    that a payment was sent: after a restore, the site also resolves ids that the restored bank has never
+    seen.
     """
     sent = (
         number

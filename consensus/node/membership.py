@@ -26,7 +26,7 @@ _log = logging.getLogger(__name__)
 
 class Member(Protocol):
     incarnation: int
-    """It is 0 while the node has no data."""
+    """The number of the node's incarnation; 0 while the node has no data."""
 
     @property
     def label(self) -> Label: ...
@@ -36,7 +36,7 @@ class Member(Protocol):
 
 
 class Membership:
-    """Keeps the identity in the label of ``node`` up to date."""
+    """Works out which bank ``node`` belongs to, and stores that bank's identity in the node's label."""
 
     def __init__(self, me: NodeId, topology: Topology, node: Member) -> None:
         self._me = me
@@ -47,7 +47,7 @@ class Membership:
         self._process = secrets.token_hex(8)
         self._answers: dict[NodeId, Welcome] = {}
         self._callers = defaultdict[NodeId, deque[str]](lambda: deque(maxlen=_CALLERS_MAX))
-        """The last processes that have dialled this node under each id."""
+        """The random names of the latest processes that connected to this node, by their node id."""
         self.follow(topology)
 
     def follow(self, topology: Topology) -> None:

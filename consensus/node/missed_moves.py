@@ -23,9 +23,12 @@ from consensus.protocol.types import ClusterId, NodeId, majority
 
 ROUND_S: Final = 0.5
 START_ROUNDS: Final = 10
-"""The other nodes may have started at the same time, and may still be replaying their logs."""
+"""For how many rounds after its start a node asks the other clusters for migrations that it has missed.
+
+One round would not do, since the other nodes may have just started too, and still be replaying their logs.
+"""
 PAUSE_S: Final = 0.005
-"""Between two questions to one cluster."""
+"""The pause between two requests that ask one cluster which accounts it owns."""
 
 _log = logging.getLogger(__name__)
 
@@ -47,7 +50,10 @@ class MissedMoves:
         self._dial, self._is_current = dial, is_current
         self._others = [each for each in replica.topology.clusters if each.id != replica.ctx.cluster.id]
         self._known_epochs: dict[ClusterId, int] = {each.id: 0 for each in self._others}
-        """The epoch of each cluster when it last said which accounts it holds."""
+        """For each other cluster, its count of migrations when this node last asked which accounts it owns.
+
+        The question is repeated only once that count has risen.
+        """
         self._rounds = count()
         self._task = asyncio.get_running_loop().create_task(self._run())
 
@@ -81,9 +87,9 @@ class MissedMoves:
         return any(is_cut_off) or self._replica.coordinator.is_kept_waiting()
 
     async def _catch_up_with(self, informant: Informant, turn: int) -> None:
-        """Ask a member of the informant's cluster for the moves that this node's shard map lacks.
+        """Ask a node of ``informant.cluster`` which accounts have moved there, and update the shard map.
 
-        ``turn`` picks the member. The members take turns, since any one of them may be behind.
+        ``turn`` picks the node. The nodes are asked in rotation, since any one of them may be behind.
         """
         cluster, replica = informant.cluster, self._replica
         if replica.frozen or not (members := self._connected_in(cluster)):

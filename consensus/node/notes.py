@@ -23,11 +23,16 @@ from consensus.protocol.messages.packed_arrays import pack, unpack
 from consensus.protocol.types import SessionId, Slot, TxId
 
 BLOCK_ROWS = 2_048
-"""A block ends with the slot that takes it beyond this many rows."""
-_ROW: Final = Struct("<qQ11q")
-"""Session index, number, slot, time, count of legs, two legs, and the version and balance after each.
+"""The size of a block of history, in rows of about one transaction each.
 
-Further legs follow in rows with the count 0. Keeping the tuples instead would cost several times as much.
+A block holds whole slots, so it ends with the slot that takes it beyond this size.
+"""
+_ROW: Final = Struct("<qQ11q")
+"""The packed form in which a committed transaction waits in memory to enter a block of the history.
+
+Its fields are the session's index, the transaction's number, the slot, the time, the count of legs, two legs,
+and the version and balance after each. Further legs follow in rows with the count 0. Python tuples would cost
+several times as much.
 """
 _pack_row: Final = _ROW.pack
 _BULK_TRANSFERS_PER_ROW: Final = 4
@@ -51,9 +56,9 @@ class Notes:
     ) -> None:
         self.prepared_bulks = prepared_bulks
         self.stamps: list[Stamp] = []
-        """Timestamps at the boundaries of the blocks.
+        """The (slot, time) pairs at the boundaries of the history's blocks.
 
-        Any boundary may later become the edge of a gap in the history.
+        They are kept so that, if a block is lost later, the gap in the history can be dated.
         """
         self._excluded: list[Span] = []
         """The slots that the blocks leave out, because they commit a bulk whose transfers are unknown."""
@@ -134,7 +139,10 @@ class Notes:
         return [whole.within(span) for span in spans]
 
     def take(self) -> list[Block]:
-        """Return the :meth:`blocks` collected so far, and start a new one. Call this only between slots."""
+        """Return the blocks of history collected so far, and start a new block.
+
+        Call this only between slots.
+        """
         try:
             return self.blocks()
         finally:

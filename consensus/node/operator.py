@@ -50,14 +50,20 @@ NOT_FORMED: Final = (
     f"this node has no data and has found no bank; once all nodes run, `{project.command('init')}` forms it"
 )
 HOLD_MS_MAX: Final = 60_000
-"""Maximum time to suspend elections, in case the operator never resumes them."""
+"""The longest time for which an operator may suspend a node's elections.
+
+The limit lets elections resume even if the operator crashes.
+"""
 
 REPLY_BYTES_MAX: Final = codec.FRAME_BYTES_MAX - 1_024
 """Maximum size of an encoded reply, chosen so that it fits into one websocket frame."""
 CLAIMED_COMMANDS: Final = frozenset(
     ("snapshot", "snapshot_rows", "restore", "restore_history", "pause_openings", "seal", "revoke", "stop")
 )
-"""While the node is claimed, only the claim's connection may send these."""
+"""The commands that are refused while another connection has claimed the node for its exclusive use.
+
+A backup or a restore makes such a claim.
+"""
 _log = logging.getLogger(__name__)
 
 type Count = Annotated[int, msgspec.Meta(ge=0)]
@@ -69,7 +75,7 @@ class CommandError(Exception):
 
 
 class Operated(Protocol):
-    """What commands act on; see :class:`~consensus.node.runtime.Node`."""
+    """The interface that operators' commands need from :class:`~consensus.node.runtime.Node`."""
 
     me: NodeId
     file: Topology
@@ -301,9 +307,10 @@ class CommandHandler:
         self._restored_history = RestoredHistory()
         self._claim: _Claim | None = None
         self._may_begin: set[str] = set()
-        """The ids of the seals for which this node obeys the command ``begin``.
+        """The ids of the resets and restores that have sealed this node, and may tell it to ``begin`` anew.
 
-        The set is not stored, so that a restart cannot bring back a seal that was revoked.
+        Revoking the seals empties the set. The set is kept only in memory, so that a restart cannot undo
+        that.
         """
         self._answering: set[asyncio.Task[None]] = set()
         self._commands: dict[str, tuple[type[msgspec.Struct], Callable[[Any, Wire], Any]]] = {
@@ -512,9 +519,10 @@ class CommandHandler:
             raise CommandError("this node has restarted since it was asked, or another command interfered")
 
     def _revoke(self, args: _RevokeArgs, wire: Wire) -> None:
-        """Make sure that no message which is already in flight starts the incarnation of one of the seals.
+        """Revoke this node's seals, so that no delayed message can start the reset or restore they were for.
 
-        From now on, the node starts such an incarnation only after a new Welcome from a peer that is in it.
+        From now on, the node begins such an incarnation only if a peer shows, on a new connection, that it
+        has begun it.
         """
         self._require_ticket(args.ticket)
         self._may_begin.clear()
@@ -554,7 +562,10 @@ class CommandHandler:
         }
 
     def _snapshot_rows(self, args: _SnapshotRowsArgs, wire: Wire) -> dict[str, Any]:
-        """A chunk of the state before cut ``number``. ``rows`` is null until that is captured."""
+        """Reply with one chunk of the state that this node has captured for a backup.
+
+        ``number`` identifies the backup's snapshot. ``rows`` is null until the state is captured.
+        """
         snapshot = self._node.replica.snapshot
         chunk = snapshot.chunk(args.index, read_us())
         if chunk is None:
@@ -666,7 +677,9 @@ class CommandHandler:
         return {"leads": leads, "accounts": len(state.accounts), "obstacle": obstacle, "chunks": chunks}
 
     def _held(self, args: _HeldArgs, wire: Wire) -> dict[str, Any]:
-        """One page of trace events about a migration's batch, made from the notes in ``held_trace.py``.
+        """Answer the command ``held`` with one page of trace events about one batch of a migration.
+
+        The events are made from the notes that ``held_trace.py`` keeps.
 
         If the connection also receives telemetry, its buffered events are sent first, ahead of the answer.
         """

@@ -17,11 +17,11 @@ from consensus.trace.events import hist_bound_us
 SUBMITTED_MAX: Final = 1_000
 """Maximum number of traced transactions that are waiting for a reply."""
 SESSIONS_MAX: Final = 1_000
-"""Maximum number of client sessions whose frames are timed; the oldest are dropped first."""
+"""For how many sessions the arrival times of ``Submit`` messages are kept; the oldest are dropped first."""
 FRAMES_MAX: Final = 64
-"""Maximum number of timed frames per session; the oldest are dropped first."""
+"""For how many ``Submit`` messages of a session the arrival time is kept; the oldest are dropped first."""
 SAMPLES_MIN: Final = 200
-"""Number of latencies that are measured before the 99th percentile is recomputed."""
+"""How many further latencies are measured before the threshold for slow replies is computed anew."""
 QUANTILE: Final = 0.99
 """A reply is slow if it is slower than this share of the measured replies."""
 TURNED_AWAY_MAX: Final = 4_000
@@ -56,10 +56,10 @@ class ReplyTrace:
         """Arrival times of the traced transactions that await a reply, by session and transaction number."""
         self._arrival_count = 0
         self.turned_away: dict[str, set[int]] = {}
-        """By reason, checksums of the transactions that were refused in this window because of a migration.
+        """The transactions that were refused in this telemetry window because of a migration, by reason.
 
-        A count would be too high, since a client sends a transaction again and again, and then to another
-        cluster.
+        Each is stored as a checksum, so that it can be counted once. Counting the refusals would give too
+        high a number, since a client resends a refused transaction many times, also to other clusters.
         """
 
     def take_turned_away(self) -> dict[str, list[int]] | None:
@@ -159,7 +159,7 @@ class _Frame(NamedTuple):
 class SlowReplies:
     """Finds replies that are slower than 99 % of the measured ones.
 
-    It stores one arrival time per frame, not per transaction.
+    To measure them cheaply, it stores one arrival time for each ``Submit`` message, not for each transaction.
     """
 
     def __init__(self) -> None:

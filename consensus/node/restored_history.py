@@ -30,9 +30,10 @@ class RestoredHistory:
     def receive(
         self, folder: NodeFolder, topology: Topology, id: str, offset: int, data: bytes, last: bool
     ) -> Coroutine[Any, Any, dict[str, Slot]] | None:
-        """Take one chunk of a parcel. Raises :class:`Refused`.
+        """Receive one chunk of a *parcel*, which is a piece of a backup's history.
 
-        For the ``last`` chunk, it returns a coroutine that gives the reply once the parcel is durable.
+        For the ``last`` chunk, it returns a coroutine that stores the parcel durably, and then gives the
+        reply. Raises :class:`Refused` if an earlier chunk or the backup's state is missing.
         """
         if offset == 0:
             self._id, self._received = id, bytearray()

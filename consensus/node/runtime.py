@@ -66,7 +66,11 @@ EXIT_REPLICA_FAILED: Final = 1
 EXIT_CONFIG: Final = 2
 EXIT_DISK: Final = 3
 GC_THRESHOLDS: Final = (50_000, 20, 50)
-"""High, so that the garbage collector runs rarely. That costs little, because reference cycles are rare."""
+"""The thresholds of Python's garbage collector in a node.
+
+They are high, so that the collector runs rarely. That wastes little memory, because reference cycles are
+rare.
+"""
 
 _log = logging.getLogger(__name__)
 
@@ -107,8 +111,8 @@ class Node:
         self.ticket = ""
         """A token that a command, such as a reset, must present to seal this node.
 
-        Only the command that has asked last has it, and it is void once the state reported to that command
-        changes.
+        Each command that asks for the node's incarnation and seals gets a new ticket, which voids the one
+        before. The ticket is also void once the facts in that answer change.
         """
         self._is_halted = False
         """Whether the node ignores messages, because it is sealed or simulates a failure."""
@@ -191,7 +195,8 @@ class Node:
     def has_placeholder_state(self) -> bool:
         """Whether the node's state only stands in for the real one, which it has yet to get.
 
-        A node that missed the seal begins with the initial balances, which a restored bank never had.
+        This happens to a node that missed a restore. It begins the new incarnation with the initial balances,
+        and gets the restored ones from its peers later.
         """
         return not (self.replica.applied or self._has_first_state)
 
@@ -457,9 +462,11 @@ class Node:
                 self._store_list(welcome.clusters)
 
     def revoke_seals(self, number: int) -> None:
-        """Make harmless the delayed messages of a peer that began a sealed incarnation, and lost its disk.
+        """Make sure that a withdrawn reset or restore can no longer begin its incarnation, ``number``.
 
-        No later incarnation gets the seal's ``number``, and new connections discard delayed Welcomes.
+        A peer may have begun that incarnation and then lost its disk, while its messages are still in flight.
+        So this node records that ``number`` must not be used again, and reconnects to its peers to discard
+        such messages.
         """
         self.relabel(replace(self.label, revoked=max(self.label.revoked, number)))
         self._peers.redial()

@@ -17,14 +17,17 @@ from consensus.protocol.types import KEPT_PREFIX, TxId, parse_tx_id
 from consensus.trace.events import SAMPLED_PER_S
 
 SAMPLE_LEVEL: Final = 1
-"""Watchers of this level get the sample. Kept transactions go to all watchers."""
+"""The lowest trace level at which a subscriber gets the events of the sampled transactions.
+
+The events of kept transactions go to subscribers of every level.
+"""
 KEPT_EVENTS_PER_S: Final = 1_000
 """Maximum number of recorded events of kept transactions per second; further events count as dropped."""
 CLASS_PER_S: Final = 20
 """How many transactions of each class are recorded per second at most, in addition to the sample."""
 TIMEOUT_REASONS: Final = frozenset(("lock_timeout", "coordinator_timeout", "participant_unavailable"))
 _LIGHT_PER_S: Final = 2 * SAMPLED_PER_S
-"""Up to so many transactions a second, all are recorded."""
+"""The rate of transactions per second up to which all are traced. Above it, only a sample is."""
 _KEPT_PREFIX_HEX: Final = KEPT_PREFIX.hex()
 _CRC32_VALUE_COUNT: Final = 1 << 32
 
@@ -149,7 +152,7 @@ class Sampler:
 
     @property
     def is_thin(self) -> bool:
-        """Whether the bank is under load, and the watchers have asked for less than the full sample."""
+        """Whether the node is under load, and was asked to trace fewer transactions than by default."""
         return self.every != 1 and self.per_s < SAMPLED_PER_S
 
     def includes(self, tx: str) -> bool:

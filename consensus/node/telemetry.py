@@ -35,14 +35,15 @@ MESSAGE_EVENTS_MAX: Final = 200
 BUSY_PERIOD_S: Final = 0.2
 """Minimum time between two messages to a watcher while traffic is too heavy to trace everything."""
 ROUTINE_PERIOD_S: Final = 0.5
-"""The minimum time between messages to a watcher while there are only counts and a small sample to report.
+"""The minimum time between reports to a watcher under load, while no event is urgent.
 
-Pages redraw those about once a second.
+It applies if the watchers have asked for only a small sample of the transactions. The site's pages redraw
+such data only about once a second.
 """
 WINDOW_MS: Final = 100
 """Length of a *window*: the period whose traffic counts are reported together in one event."""
 IDLE_WINDOWS: Final = 5
-"""Number of windows that are merged while a node answers no client, and little else is asked for."""
+"""The most time windows of traffic counts that are merged into one report while there is no transaction."""
 _SLOT_EVENTS: Final = frozenset(("paxos.accepted", "paxos.chosen", "paxos.applied"))
 _TRANSACTION_EVENTS: Final = frozenset(
     ("tx.submit", "tx.lock", "tx.vote", "tx.decide", "tx.apply", "tx.reply")
@@ -59,14 +60,14 @@ class Watcher:
         self.period_s = 1.0 / hz
         self.level = level
         self.sample = sample
-        """How many transactions a second it wants to be sampled under load."""
+        """How many transactions per second this watcher wants to have traced while the node is under load."""
         self.events: list[dict[str, Any]] = []
         self.dropped = 0
         """Number of events dropped since the last message."""
         self.seq = 0
         self.timer: asyncio.TimerHandle | None = None
         self.is_put_off = False
-        """Whether the next message waits for ``ROUTINE_PERIOD_S``."""
+        """Whether this watcher's next report waits for ``ROUTINE_PERIOD_S``, unless an event is urgent."""
 
     def send(self, status: dict[str, Any], events: list[dict[str, Any]], dropped: int) -> None:
         """Send one message, or several if the events exceed a frame, as those of large migrations can."""
@@ -167,7 +168,11 @@ class Telemetry:
 
     @property
     def sample(self) -> tuple[int, bool, bool]:
-        """N, where one transaction in N is traced, and whether to trace all slots and all aborts."""
+        """What the replica is to trace, as three values.
+
+        The first is N, where one transaction in N is traced. The others say whether all slots are traced too,
+        and whether all aborts are.
+        """
         is_full = not self._sampler.is_thin
         return self._sampler.every, is_full and self._slot_trace.light_traffic, is_full
 
@@ -271,7 +276,7 @@ class Telemetry:
                 self.note(kind, **fields)
 
     def _adapt_sampling(self) -> None:
-        """Adapt the sampling of transactions and slots to the traffic, whether it was traced or not."""
+        """Adapt the share of transactions and slots that are traced to the node's current total traffic."""
         was_light, slot = self._slot_trace.light_traffic, self._read_applied_slot()
         self._sampler.adapt_to_traffic()
         self._slot_trace.count_slots(max(0, slot - self._measured_slot))
@@ -292,9 +297,10 @@ class Telemetry:
         self._record_event(kind, min_level, fields)
 
     def _admit_ordinary(self, tx: str, class_name: str) -> bool:
-        """Whether to record an event of a transaction that is not a kept one.
+        """Whether to record a trace event of the transaction ``tx``, which is not a kept transaction.
 
-        The replica traces the sample and every abort. Aborts outside the sample have a rate limit.
+        Events of sampled transactions are always recorded. Others, such as aborts, are recorded only within
+        the rate limit of their class, ``class_name``.
         """
         if (
             not class_name
@@ -367,10 +373,11 @@ class Telemetry:
         self._schedule_window_close()
 
     def _catch_up_window(self) -> None:
-        """While no timer runs for the counting window, close the window if it has any traffic.
+        """Report the traffic that was counted while no timer was running to end the current time window.
 
-        Normally a measured reply starts that timer, but bulks, for example, are not measured. Without this
-        check, their counts would pile up and be reported as the traffic of a later window.
+        An idle node stops that timer, and a reply whose latency is measured starts it again. But some
+        traffic, such as bulks, is not measured. Its counts would otherwise pile up and be reported in a later
+        window.
         """
         if self._read_totals() == self._totals_at_window_start and not self.replies.turned_away:
             self._window_started_s = time.monotonic()
@@ -382,7 +389,7 @@ class Telemetry:
         self._window_timer = asyncio.get_running_loop().call_later(delay_s, self._close_window)
 
     def _close_window(self) -> None:
-        """Record the counts of the window as an "agg" (aggregate) event, and start the next window.
+        """End the current time window: record its traffic counts as an "agg" event, and start the next.
 
         A window without transactions is extended instead, up to ``IDLE_WINDOWS`` times its normal length, if
         it has only heartbeats or if the watchers have asked for a reduced sample.

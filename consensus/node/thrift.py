@@ -19,9 +19,10 @@ from consensus.protocol.types import NodeId
 
 type Nodes = tuple[NodeId, ...]
 HEARTBEATS_MAX: Final = 0.6
-"""The longest delay of an Accept to a spare follower, in heartbeat intervals.
+"""The longest time that a leader holds back an Accept from a follower, in heartbeat intervals.
 
-The follower must hear from the leader well before it would miss a heartbeat.
+A busy leader does that to followers that its majority does not need. They must still hear from it well before
+they would miss a heartbeat.
 """
 
 
@@ -37,10 +38,13 @@ class Thrift:
         timings = replica.topology.timings
         self._delay_us = int(1000 * min(timings.commit_delay_ms, HEARTBEATS_MAX * timings.heartbeat_ms))
         self._due_us = 0
-        """Until when Accepts may be held."""
+        """The time until which Accepts may be held back from followers that the majority does not need."""
         self._last_slot = 0
         self._accepted_by: set[NodeId] = set()
-        """The nodes that have accepted ``_last_slot``. Paxos adds to this set until the slot is applied."""
+        """The nodes that have accepted the leader's latest slot, ``_last_slot``.
+
+        This is the leader's own set and not a copy, so it grows as further nodes accept.
+        """
         self._held: list[tuple[Nodes, bytes]] = []
         self._timer: asyncio.TimerHandle | None = None
 

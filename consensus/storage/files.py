@@ -168,7 +168,10 @@ class Files:
         os.sync()
 
     def make_folder(self, path: Path, mode: int = 0o777) -> None:
-        """Create a folder and its missing parents durably. Syncing a file does not keep its folders."""
+        """Create a folder and its missing parents durably.
+
+        Each new folder's name is synced, since syncing a file inside it would not make the folder durable.
+        """
         missing = [each for each in (path, *path.parents) if not each.exists()]
         path.mkdir(mode, parents=True, exist_ok=True)
         for each in missing:

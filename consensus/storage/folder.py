@@ -92,12 +92,12 @@ class NodeFolder:
         self.path = data / f"node-{node}"
         self.files = files or Files()
         self.label = Label()
-        """As it is on disk, from :meth:`start` on."""
+        """The folder's label. Once :meth:`start` has been called, it equals the one on disk."""
         self.begun_by = ""
         """The id of the command that began the active incarnation; empty if none did, or it is not known."""
         self.seals: tuple[Seal, ...] = ()
         self.clusters: ClusterList = ()
-        """The bank's list in the active incarnation; empty while the node has no data."""
+        """The bank's list of clusters in the active incarnation; empty while the node has no data."""
         self._node = node
         self._first_ballot = first
         self._before_opening = before_opening

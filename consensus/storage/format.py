@@ -108,7 +108,7 @@ class Verdict(StrEnum):
     TORN = "torn"
     """The last write did not finish. No message that depends on it was sent, so the tail may be cut off."""
     DAMAGED = "damaged"
-    """Synced data is missing."""
+    """The segment has lost data that had been synced, so a crash during a write cannot explain the error."""
 
 
 class Scan(NamedTuple):
@@ -217,8 +217,9 @@ class _ScanStop(NamedTuple):
     """Why no record could be read at an offset. ``reason`` is empty if the bytes there are zero."""
 
     record_size: int
-    """The record's size according to its length field. It is 0 if there is no length field, and
-    ``_NOT_TORN`` if the error cannot come from a torn write.
+    """The size of the unreadable record, according to its length field.
+
+    It is 0 if there is no length field, and ``_NOT_TORN`` if the error cannot come from a torn write.
     """
     reason: str
 

@@ -40,7 +40,10 @@ from consensus.storage.history_room import Room
 
 FILE_BYTES_MAX: Final = 4 << 20
 FILES_MIN: Final = 8
-"""With a small bound, files are smaller, so that dropping one does not take most of the history."""
+"""The least number of files into which a history of the maximum size is divided.
+
+History is deleted a file at a time, so one file must not hold most of it.
+"""
 _NAME: Final = re.compile(r"(\d{1,19})-(\d{1,19})\.(blocks|aside)")
 _by_span: Final = attrgetter("span")
 
@@ -48,7 +51,10 @@ _log = logging.getLogger(__name__)
 
 
 class Unreadable(Exception):
-    """A file cannot be read. If it is damaged or gone, ``stored`` has only its intact blocks from now on."""
+    """A history file cannot be read.
+
+    If it is damaged or gone, ``HistoryFiles.stored`` lists only its intact blocks from now on.
+    """
 
 
 class Marks(msgspec.Struct, frozen=True):
@@ -67,7 +73,7 @@ class Marks(msgspec.Struct, frozen=True):
 
 
 def make_room_for_start(files: Files, topology: Topology, incarnation: Path) -> None:
-    """Let the history free disk space for the node's start.
+    """If the disk is nearly full, delete old history so that the node can start.
 
     Call this before the checkpoint and the journal are opened, since opening them needs room too.
     """
@@ -75,7 +81,9 @@ def make_room_for_start(files: Files, topology: Topology, incarnation: Path) -> 
 
 
 class HistoryFiles:
-    """The files of one cluster's history. Any thread may read the attributes, as they are never mutated.
+    """The files of one cluster's history on one node.
+
+    Any thread may read the attributes, since their values are replaced whole and never changed in place.
 
     Args:
         first_excuses: for a new history, the reasons why earlier slots are missing.
@@ -235,8 +243,9 @@ class HistoryFiles:
     ) -> bool:
         """Store the ``blocks`` of transfers that are new, and the metadata. Returns False if the disk fails.
 
-        Blocks whose slots were deleted as too old are not stored again. ``prepared_bulks``, the undecided
-        bulks, are written last. Until then, they can be recovered from the journal since the last checkpoint.
+        Blocks whose slots were deleted as too old are not stored again. ``prepared_bulks`` are the transfers
+        of the undecided bulks. They are written last, with the metadata; if the node crashes before that, it
+        recovers them from its journal.
         """
         is_written = False
         with self._lock, self._surviving("writing", self._folder):
@@ -331,9 +340,10 @@ class HistoryFiles:
     # --- room --------------------------------------------------------------------------------
 
     def make_room(self, needed: int, is_exact: bool = True) -> None:
-        """Drop old slots, if that helps the journal or the checkpoint to write ``needed`` bytes.
+        """Delete old history, if that helps the journal or the checkpoint to write ``needed`` bytes.
 
-        The node stops if that write fails. Without ``is_exact``, ``needed`` is only an upper bound.
+        Those writes come first, because the node must stop if one fails. If ``is_exact`` is False, ``needed``
+        is only an upper bound.
         """
         with self._surviving("making room in", self._folder):
             if not self.room.lack(needed):
@@ -353,7 +363,8 @@ class HistoryFiles:
     def _keep_within_bound(self, superseded: list[File], *new: File) -> None:
         """Delete the oldest slots until the history, with the files ``new``, is within its size limit.
 
-        Slots in ``new`` may be among those that are given up. The files in ``superseded`` do not count.
+        If necessary, even slots in ``new`` are dropped. The files in ``superseded`` are about to be deleted,
+        so their size does not count.
         """
         gave_way = self.room.gives_way
         room = self.room.bound(_size_on_disk(*self.stored, *self.aside), _size_on_disk(*new))
@@ -374,7 +385,8 @@ class HistoryFiles:
     def _drop_through(self, file: File) -> None:
         """Delete ``file`` and all older files, and record their slots as deleted for good.
 
-        That is not recorded for a file that was set aside, since the log may still fill its slots anew.
+        The slots of a file that was set aside as untrusted are not recorded as deleted. They may have been
+        undone, and the log may then use their numbers again.
         """
         older = [each for each in (*self.stored, *self.aside) if each.span.last <= file.span.last]
         trusted = [each for each in (*older, file) if each not in self.aside]

@@ -21,7 +21,7 @@ from consensus.protocol.types import ACCOUNTS_MAX, AccountId, Slot
 
 ACCOUNTS_REMEMBERED: Final = 16
 _ABSENT: Final = math.inf
-"""The lowest version of an account that a file does not have."""
+"""Stands in for an account's lowest version if the file has no transfer of that account."""
 _PAGE_BYTES: Final = 4_096
 _LENGTH_BYTES: Final = 4
 
@@ -84,7 +84,7 @@ class File:
         return -(-self.size // _PAGE_BYTES) * _PAGE_BYTES
 
     def blocks_with(self, account: AccountId, high: int) -> Iterator[Block]:
-        """The blocks that may have versions of ``account`` up to ``high``, newest first."""
+        """The blocks that may have changes of ``account`` with versions up to ``high``, newest first."""
         if (lowest := self._lowest_version(account)) > high:
             return
         known, places = self._versions_by_block.setdefault(account, {}), self._places
@@ -154,12 +154,13 @@ class File:
 
 
 def _last_up_to(high: int, lowest: float, count: int, versions_in: Callable[[int], range]) -> int:
-    """The index of the last of ``count`` blocks that has a version of an account up to ``high``.
+    """Find the last of ``count`` blocks in which an account has a version up to ``high``; returns its index.
 
     ``versions_in`` gives the account's versions in a block, and ``lowest`` is its first version in any.
 
     The newest block is tried first, since most queries want the newest versions. Then the search
-    interpolates, which finds a steady account's block at once, and bisects at every third step.
+    interpolates, which is quick for an account that changes at a steady rate. Every third step bisects, so
+    that the search is not slow for other accounts.
     """
     last, end, probe, above = 0, count, count - 1, _ABSENT
     for step in itertools.count(1):

@@ -71,16 +71,19 @@ class Room:
         return min(bytes_max, max(self._ceiling, allowed, harmless))
 
     def lack(self, needed: int) -> int:
-        """The bytes to free before a write of ``needed`` bytes, if all nodes on this disk write as much."""
+        """How many bytes this node should free before it writes ``needed`` bytes.
+
+        It assumes that all nodes on this disk are about to write as much.
+        """
         needed += SPARE_BYTES
         return min(needed, max(0, needed * self._nodes_on_disk() - self._files.free_bytes(self._incarnation)))
 
     def can_help(self, needed: int, is_exact: bool, oldest_first: list[int]) -> bool:
         """Whether deleting old history files can make room for a write of ``needed`` bytes.
 
-        ``oldest_first`` has the files' sizes. If the write fits already, deleting is only a precaution, in
-        case all nodes on this disk write at once. It then counts as help if all their writes would fit,
-        provided that each node deletes as much.
+        ``oldest_first`` has the files' sizes. Even if this write fits already, deleting can help, since all
+        nodes on this disk may write at once. The result is then True if all their writes would fit after each
+        node has deleted as much as this one can.
         """
         if not is_exact:  # it may need far less, so a part of the room helps too
             needed = min(needed, SPARE_BYTES)
@@ -92,7 +95,11 @@ class Room:
         return freed >= max(SPARE_BYTES, needed - free // self._nodes_on_disk())
 
     def give_up(self, size: int, lack: int, oldest_first: list[int]) -> int:
-        """How many of the oldest files, which have these sizes, must go to free ``lack`` bytes."""
+        """Decide how many of the oldest history files to delete in order to free ``lack`` bytes.
+
+        ``oldest_first`` has the files' sizes. Fewer files go if the history would fall below its minimum size
+        (its *floor*). The history is also kept from growing back.
+        """
         floor = self._lowest_size(size)
         if self._floor() is None:
             self._files.close(self._files.open(self._incarnation / f"history.floor-{floor}"))
@@ -106,8 +113,8 @@ class Room:
     def _lowest_size(self, size: int) -> int:
         """The size below which the history does not shrink for the sake of other writes (its *floor*).
 
-        If no floor is stored yet, it is computed from ``size``. It also respects the configured size limit,
-        which may have been lowered since the floor was stored.
+        It is the stored floor or, if there is none yet, ``size`` less the space that journal and checkpoint
+        need. It is lower if the configured size limit has been lowered since the floor was stored.
         """
         reserve, floor = self._reserve(), self._floor()
         return max(0, min(size - reserve if floor is None else floor, self._limits.history_bytes - reserve))
@@ -115,8 +122,8 @@ class Room:
     def _reserve(self) -> int:
         """The free bytes that one node needs for its journal and its next checkpoint.
 
-        The journal grows by ``limits.checkpoint_bytes``, rounded up to a segment, and prepares another
-        segment.
+        Between two checkpoints, the journal grows by ``limits.checkpoint_bytes``. Two segments are added to
+        that, because the journal takes space in whole segments, and creates its next segment in advance.
         """
         limits = self._limits
         return limits.checkpoint_bytes + 2 * limits.segment_bytes + self.checkpoint_bytes() + SPARE_BYTES

@@ -70,7 +70,7 @@ class Journal:
         self._last_accepted: AcceptedValue | None = None
         """The latest accepted value. It is applied to ``_head_state`` only when a new segment starts."""
         self._highest_slot_by_closed_segment = dict(found.closed)
-        """The keys are segment numbers, oldest first."""
+        """The highest slot in each full segment of the journal, by segment number, oldest first."""
         self._segment_id: SegmentId = found.current.identity
         self._checksum_seed = found.current.seed
         self._offset = found.current.offset
@@ -83,9 +83,10 @@ class Journal:
         self._last_flush_us = 0
         self._next_segment_id = self._make_next_segment_id()
         self._segment_to_prepare: SegmentId | None = None
-        """Set from the start of a new segment until the next flush, which passes it on as :attr:`Job.enter`.
+        """Tells the next flush that a new segment has begun; None at other times.
 
-        That makes the writer switch to the new segment. The value identifies the segment after the new one.
+        The flush passes it on as :attr:`Job.enter`, which makes the writer switch to the new segment. The
+        value identifies the segment after the new one, whose file the writer then creates in advance.
         """
         self._drop_thread: threading.Thread | None = None
         self._unsynced_flushes: deque[tuple[Position, int]] = deque()

@@ -20,20 +20,23 @@ class _Level(msgspec.Struct, frozen=True):
     """The one field of a label that all later releases will keep, so that any release can read it."""
 
     level: int = 0
-    """The feature level that a release needs to open the folder. A node raises it when it starts."""
+    """The version of the stored data (*feature level*) that a release must support to open the folder.
+
+    A starting node raises it to the level of its own release.
+    """
 
 
 class Label(_Level, frozen=True):
     bank: str = ""
     """The bank's identity. It never changes once it is set."""
     proposal: str = ""
-    """The identity on which the nodes are about to agree."""
+    """The identity that is proposed for the bank; empty once all nodes have agreed, and ``bank`` is set."""
     shape: dict[str, str] = {}
     former: dict[str, str] = {}
     """The names of the stamps that the node found at its recent starts.
 
-    Each comes with a fingerprint of the newest journal segment at that time. A copy put over the folder
-    brings one of them back (see stamp.py).
+    Each maps to a fingerprint of the newest journal segment at that time. If one of these stamps reappears,
+    it has come from a copy that was put over the folder (see stamp.py).
     """
     revoked: int = 0
     """The highest incarnation number of a revoked seal.
@@ -70,7 +73,8 @@ def write(files: Files, folder: Path, label: Label) -> None:
 def bar_old_releases(files: Files, journal_folder: Path) -> None:
     """Make releases 0.1 to 0.5 exit before they change this journal or its checkpoint.
 
-    Their recovery begins by unlinking every ``*.new`` in the journal, which fails for a folder.
+    These releases begin their recovery by unlinking every ``*.new`` in the journal. So this function creates
+    a folder with such a name, on which the unlinking fails.
     """
     notice = journal_folder / BAR / "README"  # some ways of copying skip empty folders
     if not notice.exists():

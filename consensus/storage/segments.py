@@ -145,7 +145,10 @@ def prepare(files: Files, folder: Path, identity: SegmentId, size: int) -> int:
 
 
 def publish(files: Files, folder: Path, number: int) -> None:
-    """Give a prepared segment its final name, and record it as the last. All earlier ones must be synced."""
+    """Give a prepared segment its final name, and record it as the journal's last segment.
+
+    The caller must have synced all earlier segments.
+    """
     files.rename(_temporary_path(folder, number), segment_path(folder, number))
     files.sync_folder(folder)  # or a power cut could leave the record of a segment without the segment
     _record_last(files, folder, number)
@@ -154,7 +157,10 @@ def publish(files: Files, folder: Path, number: int) -> None:
 def create(
     files: Files, folder: Path, node: NodeId, incarnation: int, tracked: SegmentHeadState, size: int
 ) -> None:
-    """Create the journal of a new incarnation durably: one segment that starts with ``tracked``."""
+    """Create the journal of a new incarnation durably, as one segment of ``size`` bytes.
+
+    The segment's first record holds ``tracked``, the state that every segment repeats at its start.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     identity = identity_for(node, incarnation, 1, size)
     segment = _write_segment(files, folder, identity, [tracked.head(incarnation)], size)
@@ -192,7 +198,7 @@ def recover(
         node, incarnation: the expected owner of the journal.
         checkpoint: the slot of the checkpoint that precedes the records.
         lost: a description of a loss outside the journal, such as a damaged checkpoint; or empty.
-        life: the node's own, for a journal that has lost every record of it.
+        life: the node's life (its generation number), which is written anew if all records are lost.
 
     Raises:
         OSError: the disk cannot be read or written.
@@ -307,7 +313,10 @@ def _read_first_file(files: Files, folder: Path) -> tuple[int, Slot, bool, str]:
 
 
 def _checksum(number: int, slot: Slot) -> int:
-    """The checksum for the file ``first``. With a damaged number, recovery could delete needed segments."""
+    """The checksum of the file named ``first``, which gives the oldest segment that the journal needs.
+
+    Without it, a damaged ``number`` could make recovery delete segments that are needed.
+    """
     return int(crc32c(f"{number} {slot}".encode()))
 
 

@@ -27,7 +27,10 @@ from consensus.storage.label import Label
 FORMER_MAX: Final = 1_000
 _NAME: Final = re.compile(r"started-[0-9a-f]{16}")
 _LEVEL: Final = 7
-"""A label of a lower level is from a time without stamps."""
+"""The feature level from which on every release writes stamps.
+
+If a folder has a stamp but a label of a lower level, an older copy was put over the folder.
+"""
 
 _log = logging.getLogger(__name__)
 
@@ -78,7 +81,8 @@ def sort_out_copies(files: Files, folder: Path, label: Label, journal: Path) -> 
 def _has_sqlite_leftovers(incarnation: Path) -> bool:
     """Whether the folder has a checkpoint's WAL or standby file that is not empty.
 
-    These files are temporary. If an earlier copy has left them, they overrule the later checkpoint.
+    These files are temporary, so a later copy of the folder may not overwrite them. If an earlier copy has
+    left them, they would be read in preference to the later copy's checkpoint.
     """
     found = [*incarnation.glob("checkpoint.sqlite3-wal"), *incarnation.glob("checkpoint.standby.sqlite3")]
     return any(path.stat().st_size for path in found)

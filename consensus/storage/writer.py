@@ -29,9 +29,16 @@ The last job may take the write beyond this size, but not beyond ``format.COMMIT
 """
 SLOW_NS: Final = 5_000_000
 SLOW_FOR_NS: Final = 1_000_000_000
-"""Once writes take ``SLOW_NS`` on average, all of them go to the writer's thread for this long."""
+"""How long the event loop leaves all writes to the writer's thread after the disk has proved slow.
+
+The disk is slow if both the last write and the average write took more than ``SLOW_NS``.
+"""
 AVERAGED_WRITES: Final = 8
-"""On a busy machine, a single write often seems slow only because the process has waited for a core."""
+"""Over about how many writes the moving average of the write time is taken.
+
+A single write proves little. On a busy machine it often seems slow only because the process has waited for a
+core.
+"""
 
 
 class Job(Struct):
@@ -39,9 +46,9 @@ class Job(Struct):
     position: Position
     """The position (sequence number in the journal) of the last record in ``data``."""
     enter: SegmentId | None = None
-    """If set, the writer enters the next segment before it writes ``data``.
+    """Set if ``data`` begins a new segment, to which the writer must first switch.
 
-    The value does not identify that segment but the one after it, which the writer then prepares in advance.
+    The value identifies the segment after that new one, so that the writer can create its file in advance.
     """
 
 
@@ -49,7 +56,9 @@ _STOP: Final = Job(b"", -1)
 
 
 class Writer:
-    """Writes to the current segment. Its methods run on the loop's thread, except where noted.
+    """Writes and syncs the journal's records, on a thread of its own.
+
+    Its methods run on the event loop's thread, except where noted.
 
     Args:
         following: the identity of the next segment.

@@ -17,7 +17,7 @@ from consensus.supervisor.folder import DataFolder, FolderError, write_durably
 
 FILE: Final = "added.json"
 KEYS_MAX: Final = 100
-"""The most keys that are kept for one cluster."""
+"""The most idempotency keys that are remembered for the requests that added one cluster."""
 FORMER_KEYS_FILE: Final = "former-keys.json"
 FORMER_KEYS_MAX: Final = 10_000
 
@@ -25,10 +25,13 @@ FORMER_KEYS_MAX: Final = 10_000
 class AddedCluster(msgspec.Struct, frozen=True):
     id: ClusterId
     keys: tuple[str, ...] = ()
-    """The idempotency keys of the requests that have begun or continued the adding."""
+    """The idempotency keys of the requests that have asked for this cluster to be added."""
     is_complete: bool = False
     replaces: ClusterId = 0
-    """The cluster that is resized by being drained and retired into this one."""
+    """The cluster that this one is to replace in a resizing; 0 if there is none.
+
+    The old cluster is drained into this one, and then retired.
+    """
 
 
 class _Document(msgspec.Struct):

@@ -34,9 +34,10 @@ STORE_TIMEOUT_S: Final = 120.0
 """The timeout for uploading a chunk. It is long because the last chunk makes the node check the whole state
 and write it to disk."""
 CUTS_AHEAD: Final = 100
-"""A backup takes its snapshot at an audit cut whose number is this far ahead of the latest.
+"""How many numbers a backup skips when it numbers its consistent snapshot (*cut*).
 
-Otherwise an audit might use that number before the nodes have been told to expect the backup.
+Audits take their cuts from the same sequence. With the very next number, an audit might take that cut before
+the nodes have been told to capture their state at it.
 """
 
 type Report = Callable[[str], None]
@@ -198,7 +199,10 @@ def _choose_sources(cluster: Cluster, statuses: dict[NodeId, dict[str, Any]]) ->
 
 
 async def _first_with_state(fleet: AdminClient, nodes: list[NodeId], cut_number: int) -> NodeId:
-    """Wait until one of ``nodes`` has captured the state, or only one of them still can."""
+    """Return the first of ``nodes`` that has captured its state for the backup's snapshot, ``cut_number``.
+
+    The wait also ends at a timeout, or when only one node is left that may still capture it.
+    """
     hopeful = list(nodes)
     deadline = time.monotonic() + CUT_TIMEOUT_S
     while len(hopeful) > 1 and time.monotonic() < deadline:

@@ -20,7 +20,10 @@ from consensus.storage.files import Files
 
 PIECE_BYTES: Final = 1 << 20
 SYNC_BYTES: Final = 1 << 20
-"""Syncing a large file at once would stall the journals of nodes on the same disk."""
+"""The backup's file is synced each time it has grown by this many bytes.
+
+Syncing a large file at once would stall the journals of nodes on the same disk.
+"""
 _DRAFT_SUFFIX: Final = ".unfinished-backup"
 _OWNER_ONLY: Final = 0o600
 # What zipfile and its decompressors raise, depending on which byte is damaged.

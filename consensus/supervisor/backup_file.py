@@ -23,11 +23,18 @@ from consensus.supervisor.backup_archive import Archive, Draft, opened
 from consensus.supervisor.backup_archive import BackupError as BackupError
 
 FORMAT: Final = 2
-"""Format 2 has retired clusters. A backup without any is written in format 1."""
+"""The newest format of backups, which can describe retired clusters.
+
+A backup without retired clusters is written in format 1.
+"""
 METADATA_FILE: Final = "bank.json"
 CUT_FILE: Final = "cut.json"
 STATES_BYTES_MAX: Final = 4 << 30
-"""The states are decoded in memory. The other members are streamed, and may have any size."""
+"""The largest total size of the clusters' states in a backup, once they are unpacked.
+
+The limit exists because the states are decoded in memory. The archive's other files are streamed, and may
+have any size.
+"""
 
 
 class ChangedMeanwhileError(OperatorError):
@@ -90,7 +97,10 @@ class Contents(NamedTuple):
         return accounts
 
     def faults(self) -> list[str]:
-        """How the states differ from a whole bank at one cut. A backup with faults is *torn*."""
+        """Describe each way in which the backup is not a whole bank at one moment, such as missing money.
+
+        A backup with such faults is *torn*.
+        """
         faults = []
         for own, state in self.states.items():
             if self.cut is not None and state.slot != self.cut.slots.get(own):
@@ -143,7 +153,10 @@ def contents_of(archive: Archive) -> Contents:
 
 
 def decode_state(chunks: Iterable[bytes], name: str) -> BankState:
-    """Raises ValueError if the state does not fit its hash."""
+    """Decode a cluster's state from the backup called ``name``.
+
+    Raises ValueError if the state does not match its hash, and BackupError if a newer release wrote it.
+    """
     reader = StateReader()
     for chunk in chunks:
         reader.add(chunk)

@@ -66,7 +66,8 @@ async def save(
 ) -> None:
     """Add each cluster's history to ``draft``, up to its slot in ``last_slots``.
 
-    All clusters are read at the same time, since the nodes go on dropping their oldest slots.
+    All clusters are read at the same time. A cluster that had to wait for its turn might delete its oldest
+    history meanwhile.
     """
     report("The clusters send their history.")
     progress = _Progress(report, "The history is being saved", sum(last_slots.values()))
@@ -125,7 +126,7 @@ async def _save_cluster(
 
 
 def _require_lasting(gap: Missing, replicas: Replicas, at_first: list[Holdings]) -> None:
-    """Raise BackupError if ``gap`` may exist only because nodes stopped answering during the backup.
+    """Raise BackupError if ``gap`` in the history may be due to nodes that went silent during the backup.
 
     Nodes that were down from the start are no error, since a backup needs only a majority.
     """
@@ -143,7 +144,8 @@ def _require_lasting(gap: Missing, replicas: Replicas, at_first: list[Holdings])
 def _inventory(parts: list[Span], heard: list[Holdings], last: Slot, incarnation: int) -> Inventory:
     """Describe a saved history: its parts, and what the nodes (``heard``) know about its gaps.
 
-    A restored log uses the slots after ``last`` anew, so the description must say nothing about them.
+    ``last`` is the backup's last slot. After a restore, the log uses the later slot numbers again for other
+    transfers, so the description must say nothing about them.
     """
     excuses = widest(*(holdings.excuses for holdings in heard))
     times = merged(*(holdings.times for holdings in heard))
@@ -167,7 +169,10 @@ def verify_all_else(archive: Archive) -> None:
 
 
 def inventories_in(archive: Archive) -> dict[ClusterId, Inventory]:
-    """Check the whole history against its checksums. The result is empty if the backup has no history."""
+    """Verify the history in a backup against its checksums, and return each cluster's table of contents.
+
+    The result is empty if the backup has no history.
+    """
     try:
         archive.verify(lambda member: member.startswith(_PREFIX))
         if INVENTORY_FILE not in archive:

@@ -30,7 +30,10 @@ CUT_TIMEOUT_S: Final = 5.0
 POLL_S: Final = 0.01
 ATTEMPTS_MAX: Final = 5
 ACCOUNTS_PER_SECOND: Final = 30_000
-"""Each node copies its accounts at a cut, so the time limit grows by a second for this many."""
+"""The number of accounts for which the time limit of a consistent snapshot grows by one second.
+
+A larger bank needs longer because each node copies its accounts for the snapshot.
+"""
 ROWS_PER_REQUEST: Final = 2_500
 
 
@@ -184,11 +187,11 @@ async def _attempt_cut(
 
 
 def _require_all_that_serve(topology: Topology, leaders: list[_LastCut]) -> None:
-    """Raise CutError if a cluster serves in the bank, but not in ``topology``.
+    """Raise CutError if the bank has a serving cluster that ``topology`` lacks, so a snapshot would miss it.
 
-    Only the leader of the cluster that decided a change is sure to know of it. So a cluster serves if any
-    leader says so, unless ``topology`` has it as retired and some leader agrees. A reset can undo a
-    retirement, and then none does.
+    The ``leaders`` may disagree, since news of an added or retired cluster takes time to spread. So a cluster
+    counts as serving if any leader lists it. The exception is a cluster that both ``topology`` and at least
+    one leader know as retired. ``topology`` alone is not believed, because a reset can undo a retirement.
     """
     views = [set(leader.serving) for leader in leaders]
     retired = {each.id for each in topology.retired if any(each.id not in view for view in views)}
@@ -197,7 +200,10 @@ def _require_all_that_serve(topology: Topology, leaders: list[_LastCut]) -> None
 
 
 def _require_unchanged(reports: list[_NodeReport], afterwards: list[_LastCut]) -> None:
-    """Fail the attempt if a cluster has retired or was reset since its cut, as its leader says afterwards."""
+    """Fail this attempt at a snapshot if a cluster has retired or was reset since it gave its report.
+
+    ``afterwards`` is what each cluster's leader has said after the ``reports`` were collected.
+    """
     for (incarnation, report, _), now in zip(reports, afterwards, strict=True):
         # What others answer in a retired cluster's place carries no cut number. It fits only a cut that this
         # cluster has taken after it flipped its last batch, which is the one without accounts.

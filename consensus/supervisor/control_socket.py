@@ -24,7 +24,10 @@ from typing import Any, Final
 
 LINE_BYTES_MAX: Final = 1 << 16
 _PATH_BYTES_MAX: Final = 100
-"""Longer socket paths are reached through a symlink: sockaddr_un holds only 104 bytes on macOS."""
+"""The longest socket path that is used directly. A longer one is reached through a symlink.
+
+The limit comes from ``sockaddr_un``, which holds only 104 bytes on macOS.
+"""
 
 type Handler = Callable[[dict[str, Any]], Any]
 """Executes a request, and returns the response body or an awaitable of it.

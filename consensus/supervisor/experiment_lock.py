@@ -22,7 +22,7 @@ from consensus import signals
 from consensus.supervisor.process_lifetime import cancelled_on_sigterm
 
 LOCK_HELD_VARIABLE: Final = "PAXOS_BANK_EXPERIMENT"
-"""The holder of a lock sets this environment variable for its child processes, so that they skip locking."""
+"""The environment variable that tells a child process that its parent holds the experiment lock for it."""
 FOLDER: Final = "experiments"
 LOAD: Final = "load"
 PLACEMENT: Final = "placement"

@@ -185,7 +185,8 @@ class DataFolder:
     def store_created(self, nodes: set[NodeId]) -> None:
         """Replace the record of the nodes that have created their subfolder.
 
-        Only a new bank may leave out a node that was recorded before.
+        Leave out a recorded node only when a new bank replaces the old one, since the record is how a node
+        that has lost its data is recognised.
         """
         with self._translate_os_errors():
             write_durably(self._created_path, json.dumps({"nodes": sorted(nodes)}) + "\n")
@@ -216,7 +217,7 @@ class DataFolder:
 
 
 def cause_of(error: Exception) -> str:
-    """The text of ``error``, but words and a remedy in place of the system's error number."""
+    """Describe ``error`` for a user, without the system's error number. For a full disk, add the remedy."""
     if not isinstance(error, OSError) or not error.strerror:
         return str(error)
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
@@ -243,7 +244,10 @@ def write_durably(path: Path, text: str | bytes, mode: int = 0o644) -> None:
 
 @contextmanager
 def replaced_durably(path: Path, mode: int = 0o644) -> Iterator[BinaryIO]:
-    """A hidden file that takes the place of ``path`` if the block ends without an exception."""
+    """Yield a temporary file to write to, which then replaces ``path`` atomically and durably.
+
+    If the block raises an exception, ``path`` is unchanged.
+    """
     files = Files()
     with replacing(path, path.with_name(f".{path.name}.{secrets.token_hex(4)}.new")) as draft:
         fd = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, mode)

@@ -30,14 +30,17 @@ from consensus.supervisor.backup_file import BackupError, Contents
 type States = dict[ClusterId, BankState]
 
 EMPTY_LOG_SLOT: Final = 1
-"""The slot of a restored state without a log. At slot 0, a learner would take the initial state instead."""
+"""The slot at which a restored state begins if the backup has no log for its cluster.
+
+It is not 0, since a learner would then keep the bank's initial state instead of fetching the restored one.
+"""
 
 
 def adopted(contents: Contents, topology: Topology) -> tuple[Cluster, ...]:
     """Find the backup's clusters that the bank has never had, and return them as retired, without nodes.
 
-    Each needs an heir. That is a cluster which had retired into it in the backup's bank, or else the cluster
-    with the fewest accounts.
+    Each gets an heir in the bank. That is a cluster which, according to the backup, had retired into the
+    missing one. If there is none, it is the cluster with the fewest accounts.
     """
     metadata, heirs = contents.metadata, dict[ClusterId, ClusterId]()
     unknown = [id for id in map(int, metadata.clusters) if id not in topology.listed_by_id]
@@ -68,10 +71,13 @@ def needs_folding(contents: Contents, topology: Topology) -> bool:
 
 
 def first_states(contents: Contents, topology: Topology) -> States:
-    """The state with which each serving cluster begins. The states in ``contents`` are changed for this.
+    """Turn a backup's ``contents`` into the state with which each serving cluster begins after the restore.
+
+    The states in ``contents`` are changed in place.
 
     Raises:
-        BackupError: a folded bank would differ from the backup's.
+        BackupError: merging the backup's clusters into the bank's would give a bank that differs from the
+            backup's.
     """
     for own, state in contents.states.items():
         state.origin = _inherited(contents, state.origin, state.slot)
@@ -91,7 +97,12 @@ def first_states(contents: Contents, topology: Topology) -> States:
 
 
 def _replace_foreign_ballots(state: BankState, homes: Mapping[NodeId, ClusterId], topology: Topology) -> None:
-    """Let each outcome name its cluster itself, unless the node of its ballot has the same cluster here."""
+    """Make the outcomes in a backup's ``state`` name the right cluster in the bank that is restored.
+
+    An outcome names its cluster indirectly, by the node in its ballot. ``homes`` has each node's cluster at
+    the backup. If ``topology`` does not have the node in that cluster, the ballot is replaced by (0,
+    cluster).
+    """
     for session in state.sessions.values():
         for number, outcome in session.outcomes.items():
             home = outcome.ballot[0] and homes.get(outcome.ballot[1])
@@ -107,12 +118,18 @@ def _inherited(contents: Contents, origin: Origin, slot: Slot) -> Origin:
 
 
 def _as_saved(contents: Contents, topology: Topology) -> States:
-    """The backup's own states. A cluster that was added since begins empty, as it did then."""
+    """The state of each cluster of ``topology``, as the backup has saved it.
+
+    A cluster that was added after the backup gets an empty state.
+    """
     return {each.id: contents.states.get(each.id) or genesis(topology, each) for each in topology.clusters}
 
 
 def _without_accounts(old: States, topology: Topology) -> States:
-    """The states of a fold, with their logs and births, but still without accounts and sessions."""
+    """Build new states for a restore that merges clusters, from the backup's states ``old``.
+
+    They get the logs' last slots, the origins and the births. Accounts and sessions are added later.
+    """
     states = {id: BankState(topology.accounts) for id in topology.cluster_by_id}
     for state in states.values():
         state.origin = Origin(complete=True)
@@ -151,7 +168,8 @@ def logs_in(states: States) -> dict[ClusterId, Retired]:
 def _place_accounts(contents: Contents, topology: Topology, states: States) -> dict[AccountId, Forward]:
     """Put each account of the backup into the state of its new owner, in ``states``.
 
-    Returns the owner and the epoch of each account that has ever moved. A fold counts as a move.
+    Returns the owner and the epoch of each account that has ever moved. An account also counts as moved if
+    the restore merges its cluster into another.
     """
     shards, owners = ShardMap(topology), {}
     shards.learn_births(next(iter(states.values())).births)
@@ -184,8 +202,9 @@ def _epochs(states: Iterable[BankState]) -> dict[AccountId, int]:
 def _take_sessions(state: BankState, own: ClusterId, sources: Mapping[ClusterId, BankState]) -> None:
     """Copy the clients' sessions from ``sources``, the states that are merged into cluster ``own``.
 
-    Other clusters' sessions are taken over as from a retiring cluster: ``state`` gets their outcomes, but
-    they are not open. If a source may have evicted sessions, ``state`` records that it may lack outcomes.
+    The sessions of ``own`` itself stay open. From the other clusters' sessions, ``state`` gets only the
+    outcomes, as an heir does. If one of those clusters may have evicted sessions, ``state`` records that it
+    may lack outcomes.
     """
     if own in sources:
         state.sessions = {

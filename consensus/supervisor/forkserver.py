@@ -84,7 +84,10 @@ def _serve(supervisor_socket: socket.socket, supervisor_pid: int) -> list[str] |
 
 
 def _fork_again(supervisor_socket: socket.socket) -> None:
-    """Fork the node and exit the intermediate process. This function returns only in the node."""
+    """Do the second fork of a double fork, which creates the node's process.
+
+    The calling process exits, so this function returns only in the node.
+    """
     try:
         child_pid = os.fork()
     except OSError as error:

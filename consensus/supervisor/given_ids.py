@@ -66,7 +66,8 @@ async def _last_given(fleet: AdminClient, command: Sealing) -> AccountId:
 async def _has_seen_all(fleet: AdminClient, command: Sealing, contents: Contents) -> bool:
     """Whether the nodes are sure to know of every account that was opened since the backup.
 
-    They are if every majority of each cluster has a voter that answers, and has the backup's incarnation.
+    An opening is stored on a majority. So they are sure if, in each cluster, every majority includes a voting
+    node that answers now, and that is still in the bank and incarnation that the backup was made of.
     """
     if (cut := contents.cut) is None:
         return False

@@ -41,7 +41,7 @@ NODES_MAX: Final = 30
 TITLE: Final = "Adding a cluster"
 START_OVER_TITLE: Final = "Starting over"
 WAIT_S: Final = 60.0
-"""How long the adding waits for a node that has failed meanwhile."""
+"""How long to wait for the nodes to answer while a new cluster is formed, in case one is restarting."""
 NO_RESIZING_ON_HOSTS: Final = (
     "this bank's nodes are started on their hosts, so a cluster is resized there: add one of the new size, "
     "and retire the old one into it (see Operations in the manual)"
@@ -54,7 +54,7 @@ _KEY_OF_FORMER_BANK: Final = (
 
 
 class GrowthError(ValueError):
-    """The message says why the adding was refused or has stopped, and what to do."""
+    """Adding a cluster was refused or has stopped; the message says why, and what to do."""
 
 
 class GrowthStatus(msgspec.Struct, frozen=True):
@@ -63,7 +63,7 @@ class GrowthStatus(msgspec.Struct, frozen=True):
     cluster: ClusterId = 0
     """The cluster whose adding is not complete; 0 if there is none."""
     step: str = ""
-    """What the adding does now; empty if it is not at work."""
+    """The current step of adding a cluster, in words for the user; empty if no cluster is being added now."""
     failure: str = ""
     """Why the adding of the cluster has stopped; empty if it has not failed."""
     droppable: tuple[ClusterId, ...] = ()
@@ -71,9 +71,12 @@ class GrowthStatus(msgspec.Struct, frozen=True):
     owns_file: bool = False
     """Whether the topology is the supervisor's to change, and not a user's file."""
     resizing: tuple[ClusterId, ClusterId] | None = None
-    """A cluster that still serves, and the one that is to take its place. The site moves the accounts."""
+    """The resizing under way, if any: the cluster that still serves, and the one that is to take its place.
+
+    It is the site, not the supervisor, that moves the accounts between them.
+    """
     no_resizing: str = ""
-    """Why no cluster of this bank can be resized in one action."""
+    """Why this bank cannot resize a cluster at a single request; empty if it can."""
 
 
 class Processes(Protocol):
@@ -155,9 +158,10 @@ class Growth:
     # --- at the start and the stop of the bank -----------------------------------------
 
     def review(self) -> None:
-        """Load the record of added clusters, and enter any that ``grow`` added while the bank was stopped.
+        """Load the record of added clusters, and extend it by those added while the bank was stopped.
 
-        Call this before the nodes start: such a cluster is recognised by its nodes having no folders yet.
+        The command ``grow`` can add such a cluster. It is recognised because its nodes have no folders yet,
+        so call this before the nodes start.
         """
         folder, topology = self._bank.folder, self._bank.topology
         created = folder.created_nodes()
@@ -176,7 +180,7 @@ class Growth:
                     self._store([*self._added, AddedCluster(cluster.id)])
 
     def resume(self) -> None:
-        """Complete an interrupted adding."""
+        """If adding a cluster was interrupted before this start, continue it in the background."""
         self._has_started = True
         if self._unfinished() is not None:
             self._start(contextlib.AsyncExitStack())
@@ -195,9 +199,6 @@ class Growth:
 
         By default it has as many nodes as the first cluster. No new cluster is begun if an earlier request
         had the same idempotency ``key``, or if a cluster is still being added; that cluster's id is returned.
-
-        That is the cluster of an earlier request with the same ``key``, or else the one whose adding is not
-        complete, or else a new one of ``size`` nodes; by default, it has as many as the first.
 
         Raises:
             GrowthError: nothing was done.
@@ -287,7 +288,8 @@ class Growth:
     def _experiments_kept_out(self, what: str, title: str) -> Iterator[None]:
         """Hold the experiment lock within the block; raises GrowthError if an experiment has it.
 
-        An experiment has its own copy of the topology, and its own plans for the nodes.
+        The clusters must not change during an experiment, because it works with its own copy of the topology,
+        and may stop nodes.
         """
         about = {"what": what, "title": title, "path": ""}
         lock = experiment_lock.claim(self._bank.folder.path, about)

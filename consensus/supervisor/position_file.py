@@ -185,7 +185,10 @@ class PositionFile:
         self._stored = document
 
     def _delete_leftovers(self) -> None:
-        """Delete what a killed export has left: drafts of the position, and a hidden file not yet pending."""
+        """Delete the temporary files that a killed export has left.
+
+        These are drafts of the position file, and the exported file unless the position notes it as complete.
+        """
         for path in self._path.parent.iterdir():
             if re.fullmatch(rf"\.{re.escape(self._path.name)}\.[0-9a-f]{{8}}\.new", path.name):
                 path.unlink()

@@ -27,7 +27,10 @@ _KILL_WAIT_S: Final = 10.0
 PROGRESS_CPU_MIN_S: Final = 0.1
 """This much additional CPU time counts as progress. A process that is only waiting uses less."""
 BUSY_SHARE: Final = 0.5
-"""A starting process can use a whole core. If it gets less than this fraction of one, the machine is busy."""
+"""The share of a core below which a slow start is blamed on other programs that keep the machine busy.
+
+On an idle machine, a starting process would use a whole core.
+"""
 
 
 class Process(Protocol):

@@ -109,7 +109,10 @@ def _register_with_guardian(guardian_fd: int) -> None:
 
 
 _adoption_lock = threading.Lock()
-"""Adoption is a setting of the whole process, so one thread must not end it while another relies on it."""
+"""Lets only one thread at a time adopt orphaned processes (see :func:`adopting`).
+
+Adoption is a setting of the whole process, so one thread must not turn it off while another relies on it.
+"""
 
 
 @contextlib.contextmanager

@@ -27,10 +27,13 @@ NEXT_HEADER: Final = "Next-Cursor"
 HEAD_MEMBER: Final = "site/head.json"
 CHUNKS_MEMBER: Final = "site/chunks.jsonl"
 END_MEMBER: Final = "site/end.json"
-"""Missing if the site failed before it had sent all chunks."""
+"""The file in a backup that marks the site's records as complete.
+
+It is missing if the site failed before it had sent them all.
+"""
 _DATABASE_FILE: Final = "site.sqlite3"
 PATIENCE_S: Final = 10.0
-"""For this long, a request is repeated. A site that the supervisor restarts is back by then."""
+"""How long a failing request to the site is retried. A site that the supervisor restarts is back by then."""
 RETRY_S: Final = 0.25
 ANSWER_TIMEOUT_S: Final = 60.0
 REPORT_EVERY_S: Final = 2.0
@@ -63,7 +66,10 @@ class Merged(msgspec.Struct):
 
 
 class Site:
-    """An HTTP client for the bank's site. Of several, it uses the first that answers and has the keys."""
+    """An HTTP client for the bank's site.
+
+    If the bank has several sites, it uses the first that answers the request with success.
+    """
 
     def __init__(self, topology: Topology, secret: str, folder: Path | None) -> None:
         self._certificates, self._secret = topology.tls, secret

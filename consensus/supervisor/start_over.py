@@ -37,11 +37,14 @@ from consensus.supervisor.folder import DataFolder, FolderError, cause_of, write
 
 _DATA_NAME: Final = re.compile(r"(incarnation|restored)(-[0-9]{1,18}|\.new)|restored-[0-9a-f]{16}")
 _FOLDER_STAYS: Final = frozenset((errno.ENOTEMPTY, errno.EEXIST, errno.EBUSY, errno.ENOTDIR))
-"""Why ``rmdir`` refuses a folder that holds a user's files, is a mount point, or is a symbolic link."""
+"""The errors of ``rmdir`` that are tolerated when a node's folder is removed.
+
+They mean that the folder holds a user's files, is a mount point, or is a symbolic link.
+"""
 
 
 class StartOverError(ValueError):
-    """The message says why nothing was done."""
+    """The bank could not be replaced by a new one, and is unchanged; the message says why."""
 
 
 class NewBank(msgspec.Struct, frozen=True):
@@ -59,7 +62,9 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 def decide(folder: DataFolder, old_bank: str, grown: Topology, first: Topology) -> NewBank:
-    """Record that ``old_bank`` is to be replaced by a bank of topology ``first``. No reset may run meanwhile.
+    """Record durably that the bank ``old_bank`` is to be replaced by a new one with the topology ``first``.
+
+    ``grown`` is the old bank's topology. The caller must keep resets from running meanwhile.
 
     Raises:
         StartOverError: the folder holds another bank, or the record cannot be written.

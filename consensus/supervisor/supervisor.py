@@ -29,8 +29,8 @@ _FOLDER_POLL_S: Final = 0.5
 _DELETION_POLL_S: Final = 0.2
 """How often the supervisor checks whether the data folder was deleted.
 
-It is shorter than the first delay before a restart, so a node that has exited over the deletion is not
-restarted.
+This is shorter than the first delay before a restart. So if a node exits because of the deletion, the
+supervisor notices the deletion before it would restart that node.
 """
 _NEW_NODE_RESTARTS_MAX: Final = 2
 """Starting the bank fails if a node that has no data yet still exits after this many restarts."""

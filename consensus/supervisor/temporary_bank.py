@@ -54,7 +54,10 @@ def without_settings(environment: Mapping[str, str]) -> dict[str, str]:
 
 @contextmanager
 def temporary_folder(prefix: str = "paxos-bank-") -> Iterator[Path]:
-    """A folder for the data of processes that the current task starts. It is deleted on SIGTERM, too."""
+    """Yield a temporary folder for a bank's data, and delete it at the end of the block.
+
+    SIGTERM cancels the current task, so the folder is deleted in that case too.
+    """
     with (
         cancelled_on_sigterm(),
         tempfile.TemporaryDirectory(prefix=prefix, ignore_cleanup_errors=True) as folder,

@@ -23,7 +23,10 @@ from consensus.supervisor.audit import audit
 
 type Legs = list[tuple[AccountId, int]]
 type Load = Callable[[Sequence[Cluster], Random], Legs]
-"""Draws a transaction. The hubs are the first accounts of their clusters."""
+"""A function that draws one random transaction of a load.
+
+The busy accounts (*hubs*) in these loads are the first accounts of their clusters.
+"""
 
 
 def _with_a_fee(payer: AccountId, receiver: AccountId, collector: AccountId) -> Legs:

@@ -70,7 +70,10 @@ def _check_program(options: dict[str, Any], bench: BenchOptions) -> None:
 
 
 def adjust_sizes(engine: str, sizes: dict[str, int]) -> dict[str, int]:
-    """A user's program needs the same number of accounts in every cluster, so the count is rounded up."""
+    """Return the bank's ``sizes`` as ``engine`` needs them.
+
+    A user's program needs the same number of accounts in every cluster, so for it the count is rounded up.
+    """
     if not engine.startswith(COMMAND):
         return sizes
     accounts, clusters = sizes["accounts"], max(1, sizes["clusters"])

@@ -221,7 +221,10 @@ def run_program(
     rounds: int = 1,
     strict: bool = False,
 ) -> int:
-    """Add ``--rounds`` and ``--json`` to the parser, run the benchmark and return :meth:`Report.deliver`."""
+    """Run a benchmark program: parse its options, call ``benchmark``, and print the report.
+
+    The options ``--rounds`` and ``--json`` are added to ``parser``. Returns the exit status.
+    """
     parser.add_argument(
         "--rounds", type=int, default=rounds, metavar="N", help=f"number of rounds ({rounds})"
     )

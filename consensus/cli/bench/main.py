@@ -175,7 +175,7 @@ def _add_floor_options(parser: argparse.ArgumentParser) -> None:
 
 
 def main(options: dict[str, Any]) -> int:
-    """The exit status is 1 if money was not conserved or replicas differ."""
+    """Run the benchmark. The exit status is 1 if money was not conserved or replicas differ."""
     return run("bench", _main(options))
 
 

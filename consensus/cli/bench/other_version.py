@@ -31,7 +31,10 @@ async def checked_out(commit: str) -> AsyncIterator[str]:
 
 
 async def measure(folder: str, sizes: tuple[int, int, int, int], load: dict[str, Any], site: bool) -> Any:
-    """The result of ``run_bench`` on a new bank of the code in ``folder``."""
+    """Start a new bank with the code in ``folder``, measure ``load`` on it, and return the result.
+
+    ``sizes`` are its clusters, nodes per cluster, accounts and initial balance.
+    """
     # Without bytecode files, every process of that bank would begin by compiling.
     environment = {**os.environ, "PYTHONPATH": folder, "PYTHONDONTWRITEBYTECODE": ""}
     process = await asyncio.create_subprocess_exec(

@@ -34,7 +34,10 @@ class JsonProgressPrinter:
         self.step: dict[str, Any] = {}  # in a sweep or in epochs, further fields of each line
         self._tally: RunMetrics | None = None
         self._rounded = Latencies()
-        """All latencies, to three digits. Sorting the exact ones would slow a long run more and more."""
+        """All latencies of the run so far, rounded to three digits.
+
+        Sorting the exact values for each progress line would slow a long run more and more.
+        """
 
     def __call__(self, seconds: float, tally: RunMetrics, of: int) -> None:
         if tally is not self._tally:  # the next run of a sweep has begun

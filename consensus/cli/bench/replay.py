@@ -127,7 +127,10 @@ def accounts_of(options: dict[str, Any]) -> int:
 
 
 def sizes(options: dict[str, Any], trace: Trace | None) -> dict[str, int]:
-    """The accounts and the balance of a private bank: as in the options, or more if the trace needs it."""
+    """The number of accounts and the initial balance for a private bank.
+
+    They are taken from the options, and raised if the file to replay (``trace``) needs more.
+    """
     accounts, balance = accounts_of(options), options["balance"]
     if trace is None:
         return {"accounts": accounts, "balance": balance}
@@ -181,9 +184,10 @@ def outcome(trace: Trace, result: dict[str, Any], speed: float) -> dict[str, Any
 
 
 async def warn_of_crowding(trace: Trace | None, topology: Topology, secret: str | None) -> str:
-    """Warn if the trace's accounts crowd one cluster. Returns the warning, or "".
+    """Warn if one cluster gets far more than its share of a replayed file's load. Returns the warning, or "".
 
-    ``secret`` is given for a running bank. Its nodes are asked for the owners, since accounts may have moved.
+    ``secret`` is given for a running bank. Its nodes are then asked which cluster owns each account, since
+    accounts may have moved.
     """
     if trace is None or not trace.numbered:
         return ""

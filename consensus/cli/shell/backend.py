@@ -18,11 +18,11 @@ from consensus.redistribution.reshard import Reshard
 
 PROGRESS_EVERY_S: Final = 2.0
 RESTORED: Final = "restored"
-"""The reason in a bulk's result if a reset or a restore may have undone the bulks before it."""
+"""The ``reason`` in a bulk's result if a reset or a restore may have undone earlier bulks of the file."""
 OVERTAKEN: Final = "overtaken"
 """The reason in a bulk's result if another load or request is paying the same file."""
 type Request = Callable[..., Awaitable[dict[str, Any]]]
-"""Takes a method, a path of the REST API, and perhaps a body."""
+"""A function that sends a request to the REST API, given a method, a path, and perhaps a body."""
 
 
 class BackendError(Exception):
@@ -34,7 +34,7 @@ class OvertakenError(BackendError):
 
 
 class Transfer(msgspec.Struct, frozen=True):
-    """The fields of the REST response that the shell shows."""
+    """The result of a transaction: those fields of the REST response that the shell shows."""
 
     id: str
     outcome: str

@@ -135,9 +135,10 @@ def _writing() -> Iterator[None]:
 
 @contextmanager
 def locked(folder: Path) -> Iterator[sqlite3.Connection]:
-    """Open the record's database under an exclusive lock. Raises BackendError if it is in use.
+    """Open the database of paid files under an exclusive lock. Raises BackendError if it is in use.
 
-    Only one load at a time may have it, since a running load's progress does not tell what it will pay.
+    Two loads must not run at once. The database does not show what a running load is still going to pay, so
+    the other might pay the same rows.
     """
     path = folder / FILE_NAME
     try:

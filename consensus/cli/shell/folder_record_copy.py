@@ -17,7 +17,7 @@ from consensus.supervisor.backup_archive import Archive, Draft
 
 MEMBER: Final = "loads/parts.jsonl"
 PATIENCE_S: Final = 60.0
-"""The longest wait for a running load."""
+"""How long copying the record of paid files waits for a running ``load`` command to release it."""
 POLL_S: Final = 0.25
 
 
@@ -79,14 +79,17 @@ class _File:
         sent = [_transactions_of(progress) for (progress,) in stored]
         self._sent = set[TxId]().union(*sent)
         self._empty_parts = sent.count(set())
-        """How many of the file's stored parts have no transactions.
+        """How many of the file's recorded bulks (*parts*) contain no transactions.
 
-        Each ``load --again`` begins with such a part. They all look alike, so they are matched by their
-        order.
+        Each ``load --again`` begins by recording such an empty part. Empty parts all look alike, so a restore
+        matches those of the backup with the recorded ones by counting them.
         """
 
     def lacking(self, line: _Line) -> _Line | None:
-        """Return what to insert for ``line``, a bulk from the backup; None if it is recorded already."""
+        """Return the row that adds ``line``, a bulk from the backup, to the record of paid files.
+
+        Returns None if the record has that bulk already.
+        """
         sent = _transactions_of(line.progress)
         if not sent:
             self._empty_parts -= 1

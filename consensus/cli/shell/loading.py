@@ -45,9 +45,9 @@ async def load(
 
 
 async def _overlaps(record: FileRecord, listed: Payments) -> list[Overlap]:
-    """Find other requests that may have paid some of the ``listed`` transfers, since they have equal ones.
+    """Find earlier requests that contain transfers equal to ``listed`` ones, and so may have paid them.
 
-    The result gives those transfers by their line numbers in the file.
+    The result names those transfers by their line numbers in the file.
     """
     found = []
     for start in range(0, len(listed.lines), PART_ROWS_MAX):

@@ -22,19 +22,23 @@ from consensus.protocol.types import AccountId
 from consensus.supervisor.temporary_bank import to_stderr
 
 ORDERED_ROWS_MAX: Final = 10_000
-"""Each row may have to wait for the one above, so a longer list could take very long."""
-PART_ROWS_MAX: Final = 25_000
-"""The most rows that are sent together.
+"""The most transfers of a file that ``load`` pays in their order. More are paid in any order.
 
-They fit into one request to a site, even with the largest numbers.
+To keep the order, each row may need a bulk of its own, which would take very long for a longer list.
+"""
+PART_ROWS_MAX: Final = 25_000
+"""The most rows of a file that the shell's ``load`` sends as one bulk.
+
+So many rows fit into one request to a site, even if all ids and amounts have their largest values.
 """
 READS_MAX: Final = 100
-"""Rows that depend on earlier rows may share their bulk if the payers' balances are read first.
+"""The most balances that ``load`` reads in order to put further rows into the same bulk.
 
-If that takes more reads than this, it is faster to send the rows in a separate bulk.
+A bulk may reorder its rows, which is harmless if the payers have enough money. If checking that takes more
+reads than this, it is faster to send the rows in a separate bulk.
 """
 RANGES_MAX: Final = 20
-"""How many ranges of lines are listed for each reason to abort."""
+"""The most ranges of line numbers that ``load`` prints for one outcome, such as a reason to abort."""
 ALL_ROWS: Final = Choice()
 
 type ReadBalance = Callable[[AccountId], Awaitable[Balance]]
@@ -43,7 +47,8 @@ type ReadBalance = Callable[[AccountId], Awaitable[Balance]]
 class Payments(NamedTuple):
     """Transfers from a file that are to be paid, with their line numbers, and ``remarks`` for the user.
 
-    ``file`` is a digest of all ``file_size`` transfers in the file, and ``rows`` are indexes among them.
+    They may be only some of the file's ``file_size`` transfers, and ``rows`` gives their indexes among all of
+    those. ``file`` is a digest of all the file's transfers, which identifies the file.
     """
 
     senders: list[AccountId]
@@ -244,7 +249,8 @@ async def pay(
 def outcomes(payments: Payments, statuses: list[str]) -> Iterator[str]:
     """Yield a line of text for each status, with the number of rows that have it.
 
-    The file's lines that may still have to be paid are all named, however many they are.
+    Each line also names the rows, by their line numbers in the file. A long list is cut short, unless its
+    rows may still have to be paid. Committed rows are only counted.
     """
     lines_by_status = defaultdict(list)
     for line, status in zip(payments.lines, statuses, strict=True):

@@ -73,7 +73,8 @@ class SiteBackend:
         self._paid_in_bulks: set[AccountId] = set()
         """The accounts that this shell has changed through bulks.
 
-        The site does not report their new versions, so a read-your-writes read of one is made linearizable.
+        The site does not report their new versions, which a read-your-writes read would need. So such a read
+        of one of these accounts is made linearizable instead.
         """
         self._run_id: int | None = None
         """The id of the last run of a test set. Commands such as ``printdb`` show the bank of that run."""

@@ -28,7 +28,10 @@ _CODES: Final = {name: code for code, name in STATUS_NAMES.items()}
 
 class SiteRecord:
     def __init__(self, api: RestApi, request: Request, name: str, touched: set[int]) -> None:
-        """Every account in a bulk that this object pays is added to the set ``touched``."""
+        """Access the site's record for one ``load`` of the file ``name``.
+
+        The accounts of each bulk that this object pays are added to the set ``touched``.
+        """
         self._api, self._request, self._touched = api, request, touched
         self._next: dict[str, Any] = {"name": name.encode(errors="replace").decode()[:100]}
         self._renewed: set[int] = set()
