@@ -23,7 +23,10 @@ class Found(msgspec.Struct):
     node_states: int = 0
     messages: int = 0
     chosen: int = 0
-    """Number of distinct sets of votes in which some slot is chosen in two ballots."""
+    """A statistic: how many distinct sets of votes had a slot whose value was chosen in two ballots.
+
+    That is legal, and shows that the search has covered a new leader that proposes a chosen value again.
+    """
     violation: str = ""
     way: list[str] = []
 
@@ -57,7 +60,10 @@ class Event(NamedTuple):
 
 
 class BreadthFirstSearch[State: Hashable](ABC):
-    """One search. ``on_progress`` is called with the result so far, every :data:`PROGRESS_EVERY` states."""
+    """Base class for a breadth-first search of all states of a system, which looks for a broken invariant.
+
+    ``on_progress`` is called with the result so far, every :data:`PROGRESS_EVERY` states.
+    """
 
     _violation: type[Exception]
     """What :meth:`_after` and :meth:`_check` raise for a broken invariant."""

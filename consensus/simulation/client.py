@@ -61,7 +61,11 @@ READS_MAX: Final = 8
 OTHER_LEVELS: Final = (Level.EVENTUAL, Level.RYW, Level.BOUNDED, Level.BOUNDED, Level.LEASE)
 """Reads that are not linearizable get one of these levels. BOUNDED is listed twice to double its share."""
 BOUNDS_MS: Final = (20, 120, 600)
-"""Staleness bounds for bounded reads: too short, sometimes sufficient, and sufficient without faults."""
+"""The staleness bounds from which a bounded read picks one.
+
+The first is too short for a follower to meet, the second is sometimes met, and the third is met unless there
+are faults.
+"""
 type Frame = tuple[NodeId, list[Message]]
 
 
@@ -75,7 +79,10 @@ class Place:
         self.target: NodeId = cluster.first_leader
         self.opened = False
         self.is_presumed_open = False
-        """After a restart, the client resolves first, and opens the session only where it is missing."""
+        """Whether the client, after its restart, assumes that its session is still open in this cluster.
+
+        It then resolves its transactions at once, and opens the session only if the cluster lacks it.
+        """
         self.open_sent_us = LONG_AGO_US
         self.urgent = False
         """Whether the leader has changed, so that all pending requests must be resent to ``target`` now."""
@@ -143,7 +150,10 @@ class Routes:
         return self.set_leader(place, leader)
 
     def set_leader(self, place: Place, leader: NodeId) -> bool:
-        """Make ``leader`` the target of ``place``. Always returns True: the caller must resend at once."""
+        """Send the requests for the cluster ``place`` to ``leader`` from now on.
+
+        Always returns True, which tells the caller to resend its pending requests at once.
+        """
         place.target = leader
         place.urgent = self.urgent = True
         return True
@@ -285,7 +295,10 @@ class Transaction(msgspec.Struct):
     unanswered: int = 0
     has_strayed: bool = False
     last_acknowledged: AccountId = 0
-    """The highest account id that any client had been given when this transaction began."""
+    """The highest account id that any client knew to exist when this transaction began.
+
+    The bank must not call an account up to this id unknown.
+    """
 
 
 class SimClient:
@@ -310,9 +323,10 @@ class SimClient:
         self.checker = checkers[cluster.id]
         self.draining = False
         self.counts_refusals = False
-        """Whether the client matches refusals against its requests by counting them.
+        """Whether the client counts refusals, to tell when all copies of a request have been refused.
 
-        Its requests carry no serial numbers, so that works only if the network duplicates nothing.
+        A refusal does not say which copy it answers, so counting works only if the network duplicates
+        nothing.
         """
         self.committed = 0
         self.commit_times_us: list[int] = []

@@ -52,15 +52,16 @@ class Habits(msgspec.Struct, frozen=True):
     alone: bool = False
     """Whether the bank has a single client, which pays from every cluster.
 
-    It needs a ``window`` of 1 and a run without faults, and checks that no transaction aborts over a lock.
+    That client checks that no transaction aborts because of a lock. So it must send one transaction at a time
+    (a ``window`` of 1), and the run must have no faults.
     """
     bulks: float = 0.0
     packed: float = 0.0
-    """Share of the bulks that are packed. The others are as a client of release 0.4 sends them."""
+    """Share of the bulks that are sent in the packed format. The others use the format of release 0.4."""
     zeros: float = 0.0
     """Share of the sessions that send zero transfers."""
     openings: float = 0.0
-    """Share of the transactions that open accounts. Many of the others then name the newest ids."""
+    """Share of the transactions that open accounts. If it is not 0, many others use the new accounts."""
 
 
 class ClientRequests:
@@ -104,8 +105,9 @@ class ClientRequests:
         """Generate a transaction for a run in which accounts are opened. ``last`` is the highest known id.
 
         The result is an opening, a payment to or from a new account (which may not exist yet), or any
-        ordinary transaction. Before the first opening, the payer always exists. Otherwise a safe retry would
-        need the real client's counting of refusals (docs/protocol/openings.md).
+        ordinary transaction. Until the first opening is answered, the payer is always an initial account.
+        Retrying for a payer that does not exist yet needs a precaution that only the real client takes
+        (docs/protocol/openings.md).
         """
         rng = self._rng
         if rng.chance(self._habits.openings):

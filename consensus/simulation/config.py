@@ -32,29 +32,33 @@ class Weather(msgspec.Struct, frozen=True):
     strikes: tuple[str, ...]
     strikes_max: int
     rare_us: int
-    """Faults prefer to hit a node as it sends or writes something rare.
+    """How long a kind of message or record must have been absent to count as fully rare.
 
-    A kind of message or record that has not occurred for this long has the highest chance.
+    A storm injects a fault just as a node sends or writes something. The chance of that grows with the time
+    since the same kind last occurred, up to this time.
     """
     calm_us: int
     """The mean time between two storms."""
     rests: float
-    """The share of the storms that are followed by a rest."""
+    """The share of the storms that are followed by a *rest*: a period without faults and without requests."""
     hinders_far: float
-    """The share of the types of messages between clusters that a storm makes late, or loses."""
+    """The share of the types of messages between clusters that storms usually delay or drop."""
     hinders_near: float
-    """The same for messages within a cluster."""
+    """The share of the types of messages within a cluster that storms usually delay or drop."""
     repeats: float
     """The chance that a message is delivered again once its receiver has deleted the record it concerns."""
     rush: int
-    """Up to about so many transactions begin at once when a node is struck."""
+    """Roughly the most transactions that a client begins in quick succession when a storm injects a fault."""
     aftershocks: float = 0.0
     """The chance of a further fault at a *sleeper* (a cut-off leader without timers) just as it wakes."""
     head_start_us: int = 0
-    """Messages from other clusters reach a *sleeper* (a cut-off leader) this much earlier than its peers."""
+    """How much earlier a cut-off old leader gets a message from another cluster than the rest of its cluster.
+
+    The old leader can then answer before its successor does.
+    """
     evicts: bool = False
     damage: str = "lose_disk"
-    """What the strike "damage" does to a disk."""
+    """The kind of disk fault that a storm injects when it damages a node's disk."""
 
 
 class Config(msgspec.Struct, frozen=True):
@@ -96,9 +100,9 @@ class Config(msgspec.Struct, frozen=True):
     lazy: bool = False
     """Whether nodes defer idle heartbeats until they have other work (ADR 78)."""
     large_move_every: int = 0
-    """One migration in this many is of all accounts, between all pairs of clusters at once; 0 for none."""
+    """The interval, in migrations, at which all accounts move between all clusters at once; 0 for never."""
     has_convoys: bool = False
-    """Whether the leaders wait by the bank's rules, or else by the sandbox's wait-die."""
+    """Whether leaders use the real bank's wound-wait and convoys, instead of the sandbox's wait-die."""
     move_accounts_max: int = 4
     """The most accounts in an ordinary migration."""
     weather: Weather | None = None

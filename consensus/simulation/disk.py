@@ -36,9 +36,12 @@ from consensus.storage.segments import RecoveredJournal, SegmentHeadState
 
 _FOLDER: Final = Path("/journal")
 INCARNATION: Final = 1
-"""A real bank increments this number at each reset. On a simulated disk it never changes."""
+"""The incarnation number of every simulated disk. It is constant, since a simulated bank is never reset."""
 CHANGES_PER_RECOVERY: Final = 7
-"""About as many changes to files as the repair of a journal makes."""
+"""Roughly how many times a recovery creates, renames or removes a file while it repairs a journal.
+
+To interrupt a recovery, the simulator kills it after a random number of such changes, below this one.
+"""
 
 
 class Write(NamedTuple):
@@ -126,7 +129,10 @@ class Disk:
         self._append_offset = self._write_offset = segment.offset
         self._highest_slot = segment.slot
         self._head_state = journal.tracked
-        """The state for the next head record. ``_last_accepted`` is merged in when that record is built."""
+        """The state, such as the promise, that the first record of the next journal segment will repeat.
+
+        It lacks the latest acceptance, ``_last_accepted``, which is added when that record is built.
+        """
         self._last_accepted: AcceptedValue | None = None
         self._closed_segments = dict(journal.closed)
         """The highest slot in each earlier segment, by segment number, oldest first."""
@@ -135,7 +141,10 @@ class Disk:
         self._new_segment: SegmentId | None = None
         self._position: Position = 0
         self._position_before_segment: Position = 0
-        """Position of the last record before the current segment; 0 until this process starts a segment."""
+        """The sequence number of the last record before the current journal segment.
+
+        It is 0 until this process starts a segment.
+        """
         self.synced: Position = 0
 
     def crash(self) -> list[Record]:
@@ -304,7 +313,7 @@ class Disk:
 
     @property
     def checkpoint_slot(self) -> Slot:
-        """Slot of the durable checkpoint; 0 if there is no checkpoint, or it lacks the row for its slot."""
+        """The slot of the durable checkpoint; 0 if there is none, or if the row with that number is lost."""
         row = self._checkpoint_rows.get(("meta", "slot"))
         return row.values[0] if row is not None and row.values is not None else 0
 

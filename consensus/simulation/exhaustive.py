@@ -60,7 +60,7 @@ MAJORITY: Final = quorums_of(len(NODES)).acceptances
 State = tuple[int, int, int, int, int]
 """The ids of the three local states, then a bit set of sent message ids, then a bit set of vote ids."""
 SET_BYTES: Final = 128
-"""The least number of bytes per bit set when a state is hashed."""
+"""The least number of bytes to which a state's bit sets are padded when the state is hashed."""
 
 
 def hash_of_state(state: State) -> int:
@@ -107,7 +107,7 @@ SCOPES: Final = {
 
 
 class Move(NamedTuple):
-    """The effect of a step: the id of the new local state, and bit sets of the new messages and votes."""
+    """The effect of a node's step: the id of its new state, and bit sets of its new messages and votes."""
 
     local: int
     sent: int
@@ -115,10 +115,11 @@ class Move(NamedTuple):
 
 
 class Search(BreadthFirstSearch[State]):
-    """The search within one :class:`Scope`.
+    """Searches all behaviours of a cluster of three nodes, within the bounds of one :class:`Scope`.
 
-    If ``forgetful`` is set, states omit the messages and votes that can have no further effect. Besides
-    receiving and restarting, a node may "campaign", and a leader may "commit": announce the chosen slots.
+    In a step, a node receives a message, restarts, starts an election ("campaign"), or announces as leader
+    which slots are chosen ("commit"). If ``forgetful`` is set, states omit the messages and votes that can
+    have no further effect.
     """
 
     _violation = ViolationError
@@ -138,7 +139,11 @@ class Search(BreadthFirstSearch[State]):
         self._question_mask = 0
         self._accept_mask = 0
         self._stale_cache: dict[tuple[int, bool], tuple[int, int]] = {}
-        """Maps (local_id, may_restart) to (number of messages examined, bit set of the stale ones)."""
+        """A cache of the messages that can no longer affect a node in a given state.
+
+        It maps (id of the node's state, whether the node may restart) to (number of messages examined so far,
+        bit set of those without effect).
+        """
         self._votes: list[Vote] = []
         self._vote_ids: dict[Vote, int] = {}
         self._chosen_cache: dict[int, dict[Slot, bytes]] = {}
@@ -341,8 +346,8 @@ def spent(source: NodeId, message: Message, target: NodeSnapshot, again: bool) -
     """Whether the arrival of ``message`` can no longer matter, at ``target`` or through a reply.
 
     This assumes that a node's promise, accepted ballots and watermark never decrease. The search verifies
-    that, and ``tests/simulation/test_exhaustive.py`` compares searches with and without spent messages.
-    With ``again``, the receiver may still restart, and so forget which slots are chosen.
+    that, and ``tests/simulation/test_exhaustive.py`` compares searches that keep such messages with searches
+    that drop them. ``again`` says that ``target`` may still restart, and so forget which slots are chosen.
     """
     may_restart = again
     match message:
@@ -371,7 +376,10 @@ def spent(source: NodeId, message: Message, target: NodeSnapshot, again: bool) -
 
 
 def is_answer_unneeded(message: Message, target: NodeSnapshot, sender: NodeSnapshot, again: bool) -> bool:
-    """Whether a Fetch or Prepare would only produce an answer that ``sender`` no longer needs."""
+    """Whether a Fetch or Prepare would only produce an answer that ``sender`` no longer needs.
+
+    ``again`` says that ``sender`` may still restart, and so forget which slots are chosen.
+    """
     match message:
         case Fetch():
             has_all_requested_slots = message.last <= sender.watermark

@@ -53,7 +53,10 @@ from consensus.simulation.model_state import ModelError
 from consensus.simulation.whole_bank import WholeBank, WholeBankError
 
 DRIFT_ALLOWED: Final = 1.01
-"""A bounded read may be 1 % staler than its bound, since the nodes' clocks drift by up to 0.5 %."""
+"""The factor by which a bounded read may exceed its staleness bound.
+
+It allows for the nodes' clocks, each of which drifts by up to 0.5 %.
+"""
 
 
 class Violation(AssertionError):
@@ -463,7 +466,8 @@ class Checker(ReplyChecker):
     def _check_rebuilt(self, node: NodeId, replica: Replica) -> None:
         """Check that a node which has lost its disk and caught up has not lowered its earlier promise.
 
-        A promise to a candidate that has also lost its disk is exempt.
+        The node relearns that promise from the other members. So the promise is exempt if the candidate to
+        which it was given has also lost data, and may have forgotten its own ballot.
         """
         observed = self._watched[node]
         observed.damaged = False
@@ -532,8 +536,8 @@ def _check_waiters(node: NodeId, replica: Replica) -> None:
     """Check that an idle leader has no transaction waiting for accounts that it could have.
 
     Each waiting transaction must need an account that is locked, claimed by a proposal, or wanted by an older
-    waiting transaction, possibly one in another cluster. A request for a turn may also wait for a bulk in
-    flight.
+    waiting transaction, possibly one in another cluster. A request for a turn (a place at the head of a lock
+    queue) may also wait for a bulk that is proposed but not yet applied.
     """
     has_bulk_in_flight = replica.scheduler.bulk_slot > replica.applied
     locks, taken = replica.machine.state.cross.locks, set(replica.scheduler.claims)

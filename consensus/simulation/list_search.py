@@ -1,9 +1,9 @@
 """Exhaustive search of a reset that races with adding or retiring a cluster, using the real rules.
 
 A running cluster may decide a change to the list of clusters, and each of its nodes may apply it at any later
-time. Once the change counts, an operator's command *acts* on it: it starts the added cluster, or lets the
-retired one be switched off. A command or a node may stop for good after any step, and one node may lose its
-disk. The reset is run with the original topology file.
+time. Once enough nodes have stored the change, an operator's command *acts* on it: it starts the added
+cluster, or lets the retired one be switched off. A command or a node may stop for good after any step, and
+one node may lose its disk. The reset is run with the original topology file.
 
 Invariants of every state:
 
@@ -11,7 +11,7 @@ Invariants of every state:
 * after the reset, every node has the reset's list;
 * an added node does not begin as a voter twice.
 
-The reset's confirmation is one step here, since ``seal_search.py`` covers it.
+The round in which a reset confirms its seals is a single step here, since ``seal_search.py`` covers it.
 """
 
 from collections import Counter
@@ -40,14 +40,15 @@ SAFEGUARDS: Final = (
     "carry",
     "catch-up",
 )
-"""What a search can leave out, to show that it is needed."""
+"""The names of the protocol's safety rules that a search can switch off, to show that each is needed."""
 _EMPTY: Final = Standing(0, votes=False)
 
 
 class Scope(NamedTuple):
     """The bounds of a search over two clusters, whose numbers of nodes are ``sizes``.
 
-    ``inits`` is how many commands may try to add the second cluster. With 0, it is there from the start.
+    ``inits`` is how many of an operator's commands may try to add the second cluster. If it is 0, that
+    cluster exists from the start.
     """
 
     sizes: tuple[int, int]
@@ -78,16 +79,19 @@ class Member(Struct, frozen=True):
     That command waits until enough nodes have stored the change.
     """
     taken: frozenset[str] = frozenset()
-    """The ids of the seals that it has ever held."""
+    """The ids of all seals that this node has ever held."""
     began: tuple[int, ...] = ()
-    """The incarnations that it has begun as a voter."""
+    """The incarnations that this node has begun as a voter."""
 
 
 class State(Struct, frozen=True):
     nodes: tuple[Member, ...]
     joins: tuple[Seal, ...] = ()
     decided: frozenset[Cluster] = frozenset()
-    """The changes that the logs of the first incarnation have chosen."""
+    """The additions and retirements of clusters that were chosen in a log before the reset.
+
+    Each is stored as the cluster's new description.
+    """
     acted: frozenset[Cluster] = frozenset()
     reset: Seal | None = None
     has_begun: bool = False
@@ -95,9 +99,10 @@ class State(Struct, frozen=True):
 
 
 class ListSearch(BreadthFirstSearch[State]):
-    """The search of one scope. Each action is a method that yields the states that it can lead to.
+    """Searches all orders in which a reset and a change to the list of clusters can proceed, in one scope.
 
-    A step's event consists of the action's name and the position of one of these states.
+    Each action is a method that yields the states that it can lead to. A step is identified by the action's
+    name and the index of one of these states.
     """
 
     _violation = ViolationError
@@ -142,10 +147,10 @@ class ListSearch(BreadthFirstSearch[State]):
     # --- commands and logs -------------------------------------------------------------------
 
     def _draws_a_seal_to_join(self, state: State) -> Iterator[State]:
-        """An operator's command begins to add the second cluster, by creating a seal for its nodes.
+        """Yield the state after an operator's command has created a seal for adding the second cluster.
 
-        The command may rely on outdated answers, so this step is possible even if the cluster was added
-        meanwhile.
+        The command may have an outdated list of clusters, so this step is possible even if another command
+        has added the cluster meanwhile.
         """
         if len(state.joins) < self._scope.inits:
             new = replace(self._both[1], enrolled_by=f"init {len(state.joins)}")

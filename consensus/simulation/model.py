@@ -447,7 +447,10 @@ class Bank(ModelState):
             self.whole.prepared(self.cluster_id, tx, self._prepared_part(tuple(row.legs)))
 
     def _prepared_part(self, legs: tuple[int, ...], even_zero: bool = False) -> Part:
-        """This cluster's legs, with the version and balance that each would leave after a commit."""
+        """This cluster's legs, with the version and balance that each account will have after a commit.
+
+        A leg with a delta of 0 creates a new version only if ``even_zero`` is set.
+        """
         versions, balances = dict(self.versions), dict(self.balances)
         states_after_commit: list[int] = []
         for account, delta in _pairs(legs):
@@ -502,7 +505,10 @@ class Bank(ModelState):
             self._record_outcome(row.session, session, row.number, Verdict(row.status, self.slot, states))
 
     def _may_end_zero(self, tx: TxId, payer: AccountId) -> bool:
-        """Whether a zero transfer still lacks an outcome, and its payer is here and not migrating."""
+        """Whether this cluster may record an outcome for the zero transfer ``tx`` now.
+
+        The transfer must still lack one, and its payer must be in this cluster and not migrating.
+        """
         session = self.sessions.get(tx.session)
         if session is None or tx.number in session.verdicts or not session.accepts(tx.number):
             return False
@@ -674,7 +680,10 @@ def _run_on(states: dict[AccountId, tuple[int, int]], item: CrossItem) -> int:
 
 
 def _part_in(legs: tuple[int, ...], homes: tuple[ClusterId, ...], cluster: ClusterId) -> tuple[int, ...]:
-    """The legs that lie in ``cluster``. Unlike :func:`_legs_in`, this allows an account several legs."""
+    """The legs in ``cluster``, as flat (account, delta) pairs. ``homes`` has the cluster of each leg.
+
+    An account may occur in several legs.
+    """
     return tuple(
         [value for leg, home in zip(_pairs(legs), homes, strict=True) if home == cluster for value in leg]
     )

@@ -65,7 +65,10 @@ class ModelMigration:
 
     @property
     def is_closed(self) -> bool:
-        """Whether the cluster has begun its last batch, the one without accounts, and not rolled it back."""
+        """Whether the cluster is retiring: it has begun its final migration, and has not rolled that back.
+
+        The final migration is the only batch without accounts.
+        """
         return any(not each.accounts and each.end != "rolled back" for each in self.outgoing_batches.values())
 
     def apply(self, entry: MoveEntry, changed: set[AccountId]) -> None:

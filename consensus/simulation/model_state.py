@@ -173,7 +173,7 @@ class ModelState:
         The values are (coordinator, attempt slot, whether it committed).
         """
         self._finished_below: dict[ClusterId, Slot] = {}
-        """For each coordinator, the slot below which all its attempts are finished."""
+        """For each coordinator, a slot: all attempts that it prepared in earlier slots are finished."""
         self._snapshots: list[Snapshot] = [Snapshot.of({})]
         self._snapshot_slots: list[Slot] = [0]
         """The first slot at which each snapshot is valid."""

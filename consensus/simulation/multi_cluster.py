@@ -16,9 +16,9 @@ MULTI_CLUSTER_SHARE: Final = 0.9
 MOVES_EVERY_US: Final = (3_000, 10_000, 10_000, 40_000)
 RESTART_PROBABILITIES: Final = (0.0, 0.0, 0.01, 0.05)
 FIRST_BULK_SEED: Final = 32
-"""From this seed on, two runs in three have bulks.
+"""The first seed whose run may have bulks. From it on, two runs in three have them.
 
-The runs of the other seeds must not change, since stored regressions rely on them.
+Lower seeds must keep their runs unchanged, since stored regression tests rely on them.
 """
 FIRST_STORMY_SEED: Final = 1_001
 """From this seed on, the odd seeds inject storms (bursts of faults) instead of following a schedule."""
@@ -27,9 +27,9 @@ FIRST_ZERO_SEED: Final = 1_501
 FIRST_OPENING_SEED: Final = 1_601
 """From this seed on, two runs in five open accounts."""
 LARGE_MOVE_ACCOUNTS: Final = 160
-"""The accounts per cluster in a run with large migrations.
+"""The number of accounts per cluster in a run with large migrations.
 
-From ``FIRST_BULK_SEED`` on, that is one run in eight.
+From the seed ``FIRST_BULK_SEED`` on, one run in eight has such migrations.
 """
 CRASHES: Final = frozenset({"crash", "crash_leader", "crash_all"})
 """Faults that restart nodes. Most runs have at least one of these kinds."""
@@ -140,7 +140,10 @@ def _with_large_moves(config: Config) -> Config:
 def draw_for_clusters(
     seed: int, topology: Topology, kinds: tuple[str, ...], gap_us: int, until_us: int
 ) -> list[Fault]:
-    """Each cluster draws its faults from a separate seed, made of the run's seed and the cluster id."""
+    """Generate the random faults of all clusters, sorted by time.
+
+    Each cluster's faults come from a separate seed, made of the run's seed and the cluster id.
+    """
     faults = [
         fault
         for cluster in topology.clusters

@@ -104,7 +104,7 @@ class SimNode:
         self.wake_us = FAR_US
         """When the node's next timer fires, on the simulator's clock."""
         self.wake_due_us = FAR_US
-        """The time for which the replica requested that timer, on the node's clock."""
+        """The time for which the replica requested its next timer, on the node's own clock."""
         self.disk_stuck = False
         """Set by faults: no sync completes while this is true."""
         self.disk_slowdown = 1
@@ -158,7 +158,7 @@ class SimNode:
         self._waiting_sends = []
 
     def check_journal_alone(self) -> None:
-        """Check that, if its checkpoint were lost now, the node would take no unchosen value for chosen."""
+        """Check that the node, restarted without its checkpoint, would treat no wrong value as chosen."""
         if self.disk.checkpoint_slot:
             try:
                 self.checker.check_log(self.id, self._rebuilt(has_checkpoint=False).log, checked_to=0)

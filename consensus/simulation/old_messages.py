@@ -19,13 +19,16 @@ from consensus.simulation.seeded_random import SeededRandom
 RECENT: Final = 6
 """A message to duplicate is usually picked from this many of the latest messages of its kind."""
 GAPS_US: Final = (0, 300, 5_000)
-"""The longest time between two messages that come again together."""
+"""The possible upper limits for the random pause between two old messages that are delivered again."""
 LOST_SHARE: Final = 0.6
-"""The chance that a lost message arrives after all, once its receiver has deleted the record it concerns."""
-SHAPE_SHARES: Final = (0.0, 0.1, 0.4)
-"""When a node changes its role, this share of the kinds of its old messages is delivered again.
+"""The chance that a lost message is delivered after all, late.
 
-The share is picked from these values each time.
+That happens when its receiver deletes the record of the transaction or migration that the message is about.
+"""
+SHAPE_SHARES: Final = (0.0, 0.1, 0.4)
+"""The possible chances that old messages of one kind are delivered again when a node changes its role.
+
+One of these values is picked at each change.
 """
 type Push = Callable[[int, Callable[[Any], None], Any], None]
 
@@ -94,7 +97,8 @@ class OldMessages:
     def note(self, source: NodeId, target: NodeId, cluster: ClusterId, message: Any, copy: Copy) -> None:
         """Store a message to a node of ``cluster``, so that it can be delivered again later.
 
-        In the index by transaction or migration, a message and its retries count as one.
+        The message is filed under its sender, its receiver, and each transaction or migration that it is
+        about. Under a transaction or migration, only the first message of each kind on each link is kept.
         """
         shape = shape_of(message)
         for node in (source, target):

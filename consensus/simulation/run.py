@@ -35,9 +35,12 @@ COMMITS: Final = 100
 """Minimum number of commits per run. A run that has fewer continues without faults until it has enough."""
 COMMIT_SPANS: Final = 60
 SHRINK_SLACK_US: Final = 500_000
-"""A shrunk schedule may fail at most this much later than the full schedule."""
+"""How much later than the original a run with fewer faults may fail, and still count as a reproduction."""
 SHRINK_STEPS_MAX: Final = 3_000_000
-"""About how many steps all tries may take. A run that lacks liveness can take a million."""
+"""The rough budget of simulator steps for all reruns that try to reproduce a failure with fewer faults.
+
+A single run in which the bank gets stuck can take a million steps.
+"""
 _GC_THRESHOLD: Final = 50_000
 """The garbage collector's threshold. It can be high, because a run creates few reference cycles."""
 
@@ -77,8 +80,12 @@ class Run(msgspec.Struct, frozen=True):
     """Counts of other events, such as torn writes. A count of zero is normal here."""
     failure: Failure | None = None
     injected: dict[str, Any] = {}
-    """The ``faults`` that happened, until ``ended_us``, the nodes of each of the ``clusters``, and how many
-    ``commits`` the clients heard of in each of equal spans up to ``commits_until_us``."""
+    """The data for a timeline of the run's faults and commits.
+
+    ``faults`` lists the injected faults, ``ended_us`` is when they ended, and ``clusters`` lists the nodes of
+    each cluster. ``commits`` counts the commits that clients heard of, in equal periods up to
+    ``commits_until_us``.
+    """
 
 
 def play(
@@ -411,8 +418,8 @@ def report(runs: list[Run]) -> dict[str, Any]:
     """Build the document that ``simulate --json`` prints.
 
     ``steps_per_second`` is the rate of one process. ``steps_per_second_by_nodes`` breaks that rate down by
-    the number of nodes, because the average step takes longer in a bank with fewer nodes. ``injected`` is
-    that of the first run.
+    the number of nodes, because the average step takes longer in a bank with fewer nodes. ``injected`` has
+    the faults and commits of the first run only.
     """
     failures = [run.failure for run in runs if run.failure is not None]
     node_counts = sorted({run.nodes for run in runs})

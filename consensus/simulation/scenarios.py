@@ -40,7 +40,10 @@ class Scenario(msgspec.Struct, frozen=True):
     zeros: float = 0.0
     alone: bool = False
     theme: str = ""
-    """If set, the run has storms of this theme, and the seed draws everything else."""
+    """If set, the run has storms (bursts of faults) of this theme: ``deposals`` or ``recoveries``.
+
+    All other settings of the run are then generated from the seed.
+    """
 
 
 SCENARIOS: Final[dict[str, Scenario]] = {

@@ -1,14 +1,14 @@
 """Exhaustive search of how a reset or ``init`` begins an incarnation, by the rules of ``protocol/seals.py``.
 
-A *command* is one run of such a program. Paxos is left out: a cluster *serves* while a majority of it votes
-in one incarnation and is not sealed. A command or a node may stop for good after any step. A message may
-arrive at any later time, and repeatedly. One node may lose its disk.
+A *command* is one run of the reset or of ``init``. Paxos is left out: a cluster *serves* while a majority of
+it votes in one incarnation and is not sealed. A command or a node may stop for good after any step. A message
+may arrive at any later time, and repeatedly. One node may lose its disk.
 
 Invariants of every state:
 
-* a command's incarnation begins at no node if an older one has served since the command's last round;
+* no node begins an incarnation if an older one has served since its command last asked the nodes;
 * two commands do not begin incarnations with the same number;
-* a node that has lost its disk does not begin an incarnation again in which its lost votes may count;
+* a node that has lost its disk does not begin an incarnation as a voter if it had voted in it before;
 * latecomers, who lack the incarnation's initial state, are a minority of their cluster;
 * ``init`` erases no bank that has served;
 * the bank recovers without a further reset, once every node is up and the seals are settled.
@@ -33,7 +33,7 @@ from consensus.simulation.breadth_first import BreadthFirstSearch, Event, Found,
 from consensus.simulation.small_world import ViolationError
 
 STEPS: Final = ("ask", "seal", "confirm", "begin", "revoke", "redial")
-"""What a search can leave out, to show that it is needed."""
+"""The steps of the protocol that a search can leave out, to show that each is needed."""
 _NO_ANSWER: Final = Standing(-1, votes=False)
 _NOBODY: Final = -1
 
@@ -69,10 +69,10 @@ class Phase(IntEnum):
 
 
 class News(IntEnum):
-    """From whom a node may still hear that a command has begun its incarnation.
+    """From whom a node may still hear that the incarnation of an operator's command has begun.
 
-    A node that has begun it says so in its Welcome messages. If several senders apply, the highest value is
-    kept.
+    A peer that has begun the incarnation says so when it connects (in its Welcome message). If several peers
+    have, the highest of these values applies.
     """
 
     NONE = auto()
@@ -84,42 +84,46 @@ class Command(Struct, frozen=True):
     phase: Phase = Phase.ASKING
     seal: Seal = Seal(0, "")
     begun_in: frozenset[int] = frozenset()
-    """The clusters in which it has begun a node."""
+    """The clusters in which some node has begun this command's incarnation."""
     is_outlived: bool = False
-    """Whether a cluster has served in an earlier incarnation since this command sent ``begin``.
+    """Whether a cluster has served in an earlier incarnation since this command ordered its own to begin.
 
-    If the command's incarnation then begins, it erases that work.
+    If the command's incarnation then begins, it erases the work that this cluster has done meanwhile.
     """
 
 
 class Node(Struct, frozen=True, order=True):
     """The state of a node in the search, including what the operator's commands and other nodes know of it.
 
-    With that knowledge stored here, sorting the nodes makes symmetric states of the search equal.
+    Storing that knowledge here lets the search sort the nodes. States that differ only in the nodes' ids then
+    count as equal.
     """
 
     cluster: int
     own: Standing
     answers: tuple[Standing, ...]
-    """Its answer in the present round of each command."""
+    """For each of the operator's commands, this node's answer to its latest round of queries."""
     has_acknowledged: tuple[bool, ...]
-    """For each command, whether this node has done what the command is waiting for.
+    """For each of the operator's commands, whether this node has done what the command is waiting for.
 
-    While the command confirms its seal, this says whether it knew before that round that the node has the
-    seal. While the command revokes its seal, this says whether the node has revoked it.
+    While the command confirms its seal, that means that the node was known to hold the seal before the
+    current round of queries. While the command revokes its seal, it means that the node has revoked the seal.
     """
     news: tuple[News, ...]
     may_begin: tuple[bool, ...]
-    """For each command: whether its ``begin`` counts here."""
+    """For each of the operator's commands, whether this node would obey its order to begin."""
     begun_by: int = _NOBODY
     is_latecomer: bool = False
     ticket: int = _NOBODY
-    """The only command that may seal this node: the last to ask, if the node has not changed since."""
+    """The index of the only command that may seal this node.
+
+    That is the command that last asked for the node's state, provided that the state has not changed since.
+    """
     is_wiped: bool = False
     forgotten: int = 0
-    """The incarnation in which it voted when it lost its disk."""
+    """The incarnation in which this node was a voter when it lost its disk; 0 if there is none."""
     told_wiped: int = 0
-    """The incarnation in which it has answered the query of the wiped node, as a voter."""
+    """The incarnation in which this node, as a voter, answered a peer that had lost its disk; 0 if none."""
 
 
 class State(NamedTuple):
@@ -312,10 +316,10 @@ class SealSearch(BreadthFirstSearch[State]):
         return self._anew(state, me, Standing(seal.number, votes), index, is_latecomer=role == "latecomer")
 
     def _anew(self, state: State, me: NodeId, own: Standing, begun_by: int, **changes: object) -> State:
-        """The state after the node ``me`` has had its data replaced, by a new incarnation or a lost disk.
+        """The state after a new incarnation or a lost disk has replaced the data of the node ``me``.
 
-        If the command ``begun_by`` has caused that, the node's peers may now hear of the new incarnation from
-        it.
+        ``begun_by`` is the command whose incarnation the node has begun, if any. The node's peers may now
+        hear of that incarnation from the node.
         """
         no = (False,) * len(state.commands)
         state = self._with(state, me, own=own, begun_by=begun_by, ticket=_NOBODY, may_begin=no, **changes)
@@ -349,9 +353,10 @@ class SealSearch(BreadthFirstSearch[State]):
         return self._with(state, me, told_wiped=node.own.incarnation)
 
     def _regains_its_vote(self, state: State, me: NodeId, _: int) -> State | None:
-        """A learner becomes a voter again, by rule 10 of docs/protocol/paxos.md.
+        """The state after the learner ``me`` has become a voter again; None if it may not vote yet.
 
-        If it has lost its disk, the answers on which it relies may be old by now.
+        This follows rule 10 of docs/protocol/paxos.md: the learner needs answers from the other members. If
+        it has lost its disk, it may rely on answers that they gave before their states changed.
         """
         node = state.nodes[me]
         own = node.own

@@ -29,9 +29,16 @@ BULK_CHOICES: Final[dict[str, tuple[int, ...]]] = {
     "consensus.core.bank.bulk:ARRAYS_MIN": (0, 4, 40),
     "consensus.protocol.messages.bulk:WIDE_ACCOUNTS": (2, 5, 128),
 }
-"""The same for the thresholds of bulks, which every run with bulks draws."""
+"""The values that each size threshold of bulks may have, keyed by ``module:constant``.
+
+Every run with bulks picks one value for each.
+"""
 HELD_BACK_CHOICES: Final[dict[str, tuple[int, ...]]] = {"consensus.core.context:HELD_BACK_MAX": (1, 4, 32)}
-"""The same runs also draw how soon each participant and destination is told separately what to forget."""
+"""The values that ``HELD_BACK_MAX`` may have in a run with bulks or storms.
+
+That limit says for how many slots or migrations one cluster's unfinished work may keep the other clusters
+from deleting their records.
+"""
 SESSION_LIMIT_NAMES: Final = (
     "consensus.core.bank.machine:SESSIONS_MAX",
     "consensus.core.bank.migration_rules:SESSIONS_MAX",

@@ -85,7 +85,7 @@ class NodeSnapshot:
         self.preparing = replica.election.ballot if replica.election.phase is Phase.PREPARE else None
         """The ballot for which this node is collecting promises, if any."""
         self.promises = frozenset(replica.election.promises) if self.preparing else frozenset()
-        """The nodes whose promises for that ballot have arrived."""
+        """The nodes that have promised the ballot for which this node is campaigning; empty if it is not."""
         leader = replica.leader
         self.ballot = leader.ballot if leader is not None else None
         self.counting: dict[Slot, frozenset[NodeId]] = {}

@@ -45,12 +45,12 @@ REST_MAX_US: Final = 20_000 * MS
 LOOK_US: Final = 20 * MS
 RUSH_GAP_US: Final = 2 * MS
 DREAM_GAP_US: Final = 200 * MS
-"""Old messages from and to a sleeper are delivered again at this interval."""
+"""The interval at which old messages from and to a cut-off leader are delivered again."""
 STRIKE_CHANCE_MAX: Final = 0.4
 DOWN_US: Final = (1 * MS, 30 * MS, 300 * MS)
 LOST: Final = -1
 LAGS_US: Final = (LOST, LOST, 60 * MS, 200 * MS)
-"""What happens to a type of messages that a storm hinders."""
+"""The extra delays from which a storm picks one for a type of message. ``LOST`` drops the messages."""
 HINDRANCE_SPANS_US: Final = (60 * MS, 200 * MS, 600 * MS)
 _LOSSES: Final[dict[str, Callable[[SimNode], bool]]] = {
     "lose_journal_file": lambda node: node.disk.lose_journal_file(),
@@ -77,7 +77,10 @@ class Storms:
         seed, topology = world.config.seed, world.config.topology
         self.seen: Counter[str] = Counter()
         self.is_idle = False
-        """Whether clients and operators ask for nothing. That can begin before the faults are healed."""
+        """Whether the simulated clients and operators have stopped sending new requests.
+
+        They stop for the quiet period after some storms, and may do so before the storm's faults are healed.
+        """
         self.is_resting = False
         self.old = OldMessages(SeededRandom(seed, "old messages"), world.push, weather.repeats)
         self._world, self._weather, self._rng = world, weather, SeededRandom(seed, "storms")
@@ -89,16 +92,16 @@ class Storms:
         self._last_struck = self._members[0]
         self._last_seen_us: dict[Hashable, int] = {}
         self._hindrances: dict[Hashable, tuple[int, int]] = {}
-        """Until when, and by how much, the messages of one type to one receiver are late."""
+        """The current storm's delays, as (end time, extra delay) for each type of message and receiver."""
         self._is_weak: dict[Hashable, bool] = {}
         """For each type of message and receiver: whether most storms of this run delay or drop it."""
         self._sleeps: dict[NodeId, Fault] = {}
         self._mute: set[NodeId] = set()
         """The sleepers (cut-off leaders) whose messages to other clusters are lost too."""
         self._dozing: set[NodeId] = set()
-        """The sleepers (cut-off leaders) that miss only messages with a ballot.
+        """The cut-off old leaders that still exchange some messages with their peers: those without a ballot.
 
-        Those messages would tell them that they have a successor.
+        A message with a ballot could tell such a leader that it has a successor.
         """
         self._roles: dict[NodeId, Hashable] = {}
         self._strike_by_name: dict[str, Callable[[SimNode], bool]] = {
@@ -266,8 +269,9 @@ class Storms:
     def _lag_us(self, target: NodeId, message: Any) -> int:
         """The extra delay that the storm gives to a message for ``target``.
 
-        A message from another cluster gets the same delay at all nodes but a cut-off old leader. Otherwise a
-        follower would forward its copy to the leader, and the delay would have no effect.
+        A message from another cluster gets the same delay at all nodes but a cut-off old leader. If only the
+        leader's copy were late, a follower would forward its own copy to the leader, and the delay would have
+        no effect.
         """
         rng, now_us, cluster = self._rng, self._world.now_us, self._cluster_of[target]
         if isinstance(message, TxnMessage | MigrationMessage | BirthsMessage):

@@ -1,8 +1,8 @@
 """Generates the random configuration of a run with storms, which are bursts of faults (``storms.py``).
 
 Each seed uses only a few kinds of faults and load. Cluster 1 has the storms. The others have one node each,
-which makes a run cheap. Clients are nearly idle, so that each leader fills only a few slots. The proposals of
-a cut-off old leader then reach beyond its successor's log.
+which makes a run cheap. Clients are nearly idle, so that each leader fills only a few slots. A cut-off old
+leader can then have proposals in slots that its successor has not filled, which tests primary order.
 """
 
 from typing import Final
@@ -19,7 +19,7 @@ from consensus.simulation.small_limits import HELD_BACK_CHOICES, SESSION_LIMIT_N
 
 MS: Final = 1_000
 DEPOSALS, RECOVERIES = "deposals", "recoveries"
-"""The themes of storms: leaders lose their office, or nodes their memory and files."""
+"""The two themes of storms (bursts of faults): leaders are deposed, or nodes lose their memory and files."""
 
 
 def stormy_config(seed: int, schedule: list[Fault] | None = None, theme: str = "") -> Config:
@@ -100,8 +100,9 @@ def _draw_deposals(rng: SeededRandom) -> Weather:
 def _draw_recoveries(rng: SeededRandom) -> Weather:
     """Generate the storm settings for a run that damages disks, and may replace a node's machine.
 
-    A real replacement can read its generation number (life) from the topology, but a simulated one cannot. So
-    a run with replacements only loses whole disks, and never damages single files.
+    A simulated replacement keeps its generation number (life) only in its files, whereas a real one can read
+    it from the topology. A damaged file could lose that number, so a run with replacements only loses whole
+    disks.
     """
     has_replacements = rng.chance(0.15)
     others = rng.subset(("sleep", "sleep", "stall", "stall", "crash", "isolate"), 0.6)

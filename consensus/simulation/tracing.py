@@ -38,7 +38,7 @@ from consensus.trace.message_summary import ELECTION_KINDS, SLOT_KINDS, batch_fi
 from consensus.trace.slottrace import SlotTrace
 
 T0_US: Final = 946_684_800_000_000
-"""2000-01-01, UTC."""
+"""The wall-clock time at which a simulated trace starts: 2000-01-01 UTC, in microseconds since 1970."""
 WINDOW_US: Final = 100_000
 """Interval between the ``agg`` (aggregate) events, which report the status of every node."""
 TX_MAX: Final = 8
@@ -52,7 +52,7 @@ _SLOT_EVENTS: Final = frozenset(("paxos.accepted", "paxos.chosen", "paxos.applie
 _TX_IN_SLOT_EVENTS: Final = frozenset(("tx.apply", "tx.lock"))
 """Events of a transaction that occur while a slot is applied."""
 _UNTRACED: Final = frozenset((paxos.HeartbeatAck,))
-"""Not traced: these make up half of all messages, and the viewer does not show them."""
+"""The types of messages that are not traced. They are half of all messages, and the viewer omits them."""
 _encode: Final = msgspec.json.Encoder().encode
 
 

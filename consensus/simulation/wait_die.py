@@ -4,10 +4,11 @@ A waiting transaction has a *place* in the queue of each of its accounts, oldest
 transaction holds no lock while it waits, so it may wait for anybody. At a participant, it already holds locks
 in another cluster. There it may wait for a younger transaction, but aborts if it meets an older one
 (``lock_conflict``). It aborts at once if this cluster coordinates the older one. Otherwise the older one may
-be decided already, so the younger one waits while the participant asks. A transaction that still waits after
-``lock_wait_ms`` aborts (``lock_timeout``).
+be decided already, so the younger one waits while the participant asks the older one's coordinator. A
+transaction that still waits after ``lock_wait_ms`` aborts (``lock_timeout``).
 
-Changing the order of anything in this file changes the beats of saved sandbox links.
+Saved sandbox links replay their moves on this code. If it handles events in another order, they show other
+steps.
 """
 
 from bisect import insort
@@ -79,7 +80,7 @@ class WaitDie(Scheduler):
         self._changed += filter(self._queues.__contains__, self._queues if accounts is None else accounts)
 
     def _on_locked(self, accounts: Sequence[AccountId]) -> None:
-        """Do nothing when accounts get locked. Conflicts were settled when the locks were proposed."""
+        """Do nothing when accounts get locked. Wait-die dealt with conflicts when the lock was proposed."""
 
     def dispatch(self) -> None:
         while self._changed:

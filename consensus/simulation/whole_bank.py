@@ -51,9 +51,9 @@ class WholeBank:
         self.clusters = frozenset(cluster.id for cluster in topology.clusters)
         self.money = topology.initial_balance * topology.accounts
         self.begun: set[ClusterId] = set()
-        """The clusters whose logs say that openings have begun."""
+        """The clusters whose logs have recorded that the bank may have accounts beyond the initial ones."""
         self.last_account = self.last_acknowledged = topology.accounts
-        """The highest id that a log has opened, and the highest that a client has been given."""
+        """The highest account id that exists, and the highest that a client knows to exist."""
         self.committed = 0
         self.aborted = 0
         self.cuts = 0
@@ -69,7 +69,7 @@ class WholeBank:
         self.forgotten_sessions: set[SessionId] = set()
         """The sessions that a cluster has evicted, or has left out of a move because its table was full."""
         self.paid_by: dict[AccountId, list[TxId]] = {}
-        """The transactions that each payer has committed within a cluster."""
+        """For each payer, its committed transactions that involved only one cluster."""
         self._committed_by: dict[TxId, ClusterId] = {}
         self._prepared_parts: dict[TxId, dict[ClusterId, Part]] = {}
         self._unapplied_changes: dict[tuple[TxId, ClusterId], int] = {}
@@ -87,7 +87,7 @@ class WholeBank:
         ] = {}
         """(destination, accounts) of each batch in flight. A batch's id is (source cluster, number)."""
         self._audit_reports: dict[int, dict[ClusterId, AuditReport]] = {}
-        """The reports of incomplete cuts, by cut number and cluster."""
+        """The reports of the audits that still await some cluster's report, by audit number and cluster."""
         self._last_cut_number = 0
 
     @property
@@ -173,9 +173,9 @@ class WholeBank:
         """Check that no transaction has run and committed twice, in two different clusters.
 
         The other checks could miss that, since the total stays right and the client may see only one answer.
-        An outcome that has migrated with its payer is the same object in both clusters, and counts once.
-        Sessions that a cluster has forgotten are skipped, because the bank promises nothing for their pending
-        requests.
+        When a payer migrates, its outcomes are copied to the new cluster; such a copy does not count as a
+        second run. Sessions that a cluster has forgotten are skipped, because the bank promises nothing for
+        their pending requests.
         """
         first_runs: dict[TxId, tuple[ClusterId, Any]] = {}
         for cluster, verdict_by_tx in self.verdicts_by_cluster.items():

@@ -320,7 +320,10 @@ class World:
             self.push(fires_at_us + lateness_us, self._wake, (node, node.life, fires_at_us))
 
     def _can_run(self, node: SimNode, life: int, callback: Callable[[Any], None], argument: Any) -> bool:
-        """Whether an event of the process ``life`` runs now: that process is alive, and not paused."""
+        """Whether an event may run now: the node's process number ``life`` is still up, and is not paused.
+
+        If the process is paused, the event is rescheduled for the end of the pause.
+        """
         is_alive = node.life == life and node.replica is not None
         return is_alive and not self._defer_if_paused(node, callback, argument)
 
@@ -441,7 +444,7 @@ class World:
             self.set_timer(node)
 
     def set_timer(self, node: SimNode) -> None:
-        """Restart the timers of a node that has none pending: wake it now, and let it set the next one."""
+        """Restart the timers of a node that has none pending: wake it now, so that it sets its next timer."""
         node.wake_us = node.wake_due_us = FAR_US
         self.push(self.now_us, self._wake, (node, node.life, self.now_us))
 

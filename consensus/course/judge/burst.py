@@ -35,9 +35,15 @@ from consensus.verification.checker.history import FOREVER_NS
 from consensus.verification.checker.search import order_exists
 
 STATES_MAX: Final = 500_000
-"""The search gives up here. Each transfer with an unknown outcome can double the number of states."""
+"""The linearizability check gives up after visiting this many states.
+
+Each transfer with an unknown outcome can double the number of states.
+"""
 DESCRIBING_STATES_MAX: Final = 20_000
-"""The limit for each of the many searches that say which balances were possible."""
+"""The most states for the linearizability check to visit when it tries an alternative to a wrong answer.
+
+The judge tries many alternatives, to tell the student which answers would have been right.
+"""
 
 ANSWERS_BEFORE_FAULTS: Final = 6
 NODE_PAUSE_S: Final = 1.0

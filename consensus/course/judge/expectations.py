@@ -173,7 +173,11 @@ class Expectations:
         self._transfer_count_at_failure = {node: 0 for node in topology.nodes if node not in self.live}
         """For each failed node, how many transfers in ``_maybe_applied`` were sent before it failed."""
         self._lagging_nodes: set[int] = set()
-        """After a node recovers, all nodes of its cluster may lag until the cluster's next commit."""
+        """The nodes that may print outdated balances.
+
+        When a node recovers, all nodes of its cluster are added. They are removed at that cluster's next
+        commit.
+        """
         self._possible_lock_holders: dict[int, list[tuple[Transfer, bool]]] = {}
         """For each account, the transfers that may still lock it, as (transfer, is_unknown) pairs."""
 

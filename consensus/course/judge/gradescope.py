@@ -22,7 +22,10 @@ def write_results(path: Path, judged: Judged) -> None:
 
 
 def results(judged: Judged) -> dict[str, Any]:
-    """One Gradescope test for each set. Gradescope needs a score even if the judge has failed."""
+    """Build the contents of Gradescope's ``results.json``, with one test for each set.
+
+    Gradescope needs a score, so there is one even if the judge itself has failed.
+    """
     notes = [f"not tested: {text}" for text in judged.untested] + judged.remarks
     if judged.failure:
         notes = [f"No mark: the judge failed, not the program. Tell your teacher: {judged.failure}"]

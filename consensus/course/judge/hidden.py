@@ -19,13 +19,19 @@ ACCOUNTS_PER_CLUSTER: Final = 3
 AMOUNT_MAX: Final = 8
 CLIENTS_PER_BURST: Final = 6
 OPERATIONS_PER_BURST: Final = 30
-"""The operations of all clients together. The judge's final reads after a burst are not counted."""
+"""The number of operations that all clients together send in a burst, a set with concurrent clients.
+
+The judge's final reads are not counted.
+"""
 READ_PROBABILITY: Final = 0.3
 MAJORITY_LOSS_PROBABILITY: Final = 0.25
 
 
 def hidden_sets(seed: int, topology: Topology) -> list[TestSet]:
-    """Generate the sets for a seed. A set depends only on the seed and the set's number."""
+    """Generate the random test sets that students do not see in advance.
+
+    For a given topology, a set depends only on ``seed`` and the set's number.
+    """
     sequential_sets = [
         _generate_sequential_set(number, Random(f"{seed}/{number}"), topology)
         for number in range(FIRST_NUMBER, FIRST_NUMBER + SEQUENTIAL_SETS)

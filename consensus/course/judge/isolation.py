@@ -1,7 +1,8 @@
 """Runs a student's program in a bubblewrap sandbox, with its own user, processes, network and environment.
 
-The sandbox starts empty, and gets the installed software and the program's folder. Hiding only what is known
-to be private would leave the seed in a grading script, other students' marks and the sockets in ``/run``.
+The sandbox starts empty, and gets the installed software and the program's folder. A list of things to hide
+could miss some, such as the seed of the hidden test sets in a grading script, other students' marks, or the
+sockets in ``/run``.
 """
 
 import contextlib
@@ -18,7 +19,7 @@ NOBODY_ID: Final = 65_534
 PROBE_TIMEOUT_S: Final = 60.0
 SYSTEM_FOLDERS: Final = ("usr", "bin", "sbin", "lib", "lib32", "lib64", "etc", "opt", "sys", "nix", "snap")
 PRIVATE_FOLDERS: Final = ("/home", "/root", "/tmp", "/run")
-"""Software below these folders is left out, even if it is on ``PATH``."""
+"""Folders whose software is kept out of a student's sandbox, even if it is on ``PATH``."""
 KEPT_VARIABLES: Final = ("PATH", "LANG", "LC_ALL", "TZ", "JAVA_HOME")
 COPY_BYTES_MAX: Final = 1 << 30
 OWN_PIDS: Final = (1, 2)

@@ -231,14 +231,20 @@ def _untested(judged: Judged, plan: Plan) -> list[str]:
 
 
 def title(test_set: TestSet, bank: Bank) -> str:
-    """Describe a set in one line. A burst's process faults are added once they were injected."""
+    """Describe a test set in one line.
+
+    For a burst (a set with concurrent clients), the line does not mention the nodes to be killed or paused.
+    """
     if isinstance(test_set, Burst):
         return f"{len(test_set.commands)} operations of {len(test_set.clients)} clients at the same time"
     return summary(test_set, bank.topology(bank.size_for(test_set)))
 
 
 def max_marks(test_set: TestSet) -> int:
-    """A set is worth one mark per transfer or read, up to ten; a burst is worth one mark in total."""
+    """The marks that a set is worth: one for each transfer or read, up to ten.
+
+    A burst, which is a set with concurrent clients, is worth one mark in total.
+    """
     if isinstance(test_set, Burst):
         return 1
     return min(sum(not command.is_fault for command in test_set.commands), MARKS_MAX)

@@ -34,14 +34,17 @@ from consensus.supervisor.process_lifetime import cancelled_on_sigterm
 
 DURABILITY: Final = "the program decides when it answers committed"
 READ_ALL_TIMEOUT_S: Final = 30.0
-"""Accounts that have not been read within this time are not checked."""
+"""Time limit for reading all balances after a benchmark. Accounts not read by then are not checked."""
 SETTLE_S: Final = 12.0
 """Timeout for replicas to agree, and for an account to become readable."""
 RETRY_PAUSE_S: Final = 0.2
 ERRORS_DESCRIBED_MAX: Final = 3
 PRINTED_BALANCES_MAX: Final = 200_000
-"""The ``print_db`` request is skipped if it would return more balances than this. Its answer is a single
-line, and the length of a line is limited."""
+"""The most balances to ask a student's program for with ``print_db``.
+
+The answer must fit into one line of limited length. So if there are more balances, the replicas are not
+compared.
+"""
 ABORT_REASONS: Final = {FUNDS: "insufficient_funds", "locked": "lock_conflict"}
 OUTSTANDING_MAX: Final = 64
 

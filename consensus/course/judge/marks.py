@@ -6,7 +6,7 @@ import msgspec
 
 MARKS_MAX: Final = 10
 NOT_RUN: Final = "not run"
-"""How ``SetMarks.ended`` begins if the set never started."""
+"""The prefix of ``SetMarks.ended``, the reason why a set ended early, for a set that never started."""
 AFTERWARDS: Final = "after the set"
 """The ``Lost.place`` of a mark that is lost in the checks which follow the set's commands."""
 

@@ -52,7 +52,10 @@ from consensus.protocol.topology import Topology
 RETRY_TIMEOUT_S: Final = 12.0
 """How long to retry a request whose wrong answer may be temporary, for example during a leader election."""
 SHORT_RETRY_TIMEOUT_S: Final = 3.0
-"""Replaces ``RETRY_TIMEOUT_S`` once the set has lost a mark."""
+"""How long to retry a request with a wrong answer once the set has lost a mark.
+
+Until then, the longer ``RETRY_TIMEOUT_S`` applies.
+"""
 TRIES_MIN: Final = 3
 """Minimum number of attempts before a retryable wrong answer costs a mark, even after the timeout."""
 PAUSE_S: Final = 0.05
@@ -96,7 +99,10 @@ class SetRun:
         self._marks = marks
         self._had_to_commit = False
         self._misread_accounts: set[int] = set()
-        """Accounts that have cost a mark in a read of the judge's own. They are not checked again."""
+        """Accounts whose balance was wrong when the judge read it to confirm a transfer.
+
+        Each has already cost a mark, so it is not checked again.
+        """
         self._executed_commands: list[tuple[str, tuple[int, ...]]] = []
         """The commands run so far, in the format of :class:`Oracle`, the reference model of a bank."""
 

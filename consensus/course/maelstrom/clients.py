@@ -18,9 +18,9 @@ from consensus.course.maelstrom.workloads.base import Workload
 STRAY_MAX: Final = 100_000
 """The run is stopped once a client receives more than this many messages that answer no request."""
 CATCH_UP_S: Final = 0.1
-"""Clients that have fallen behind their schedule catch up by at most this long.
+"""How far the clients may fall behind their schedule of requests and still catch up.
 
-Catching up further would send a burst far above the requested rate.
+Requests that were due earlier are skipped. Sending them all would far exceed the requested rate.
 """
 DOWN_POLL_S: Final = 0.05
 

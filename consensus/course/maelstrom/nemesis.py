@@ -14,7 +14,10 @@ from consensus.verification.checker.history import FOREVER_NS
 
 PARTITION, KILL, PAUSE = FAULTS = ("partition", "kill", "pause")
 LONGEST: Final = 1.5
-"""The longest fault, in intervals. The first fault is always that long, so that no run is an easy one."""
+"""The longest duration of a fault, as a multiple of the mean duration ``interval_s``.
+
+The first fault always lasts this long, so that every run has a long fault.
+"""
 
 
 class Nemesis:

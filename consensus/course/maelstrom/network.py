@@ -110,7 +110,7 @@ class Network:
             self._held_messages[name] = []
 
     def leave(self, node: str) -> None:
-        """Lose every message that reaches a killed node, until it joins again."""
+        """Mark a killed node as down. Messages to it are lost until it joins the network again."""
         self._down_nodes.add(node)
 
     def partition(self, groups: Sequence[Sequence[str]]) -> None:
@@ -203,7 +203,7 @@ class Network:
 
 
 type Neighbours = dict[str, list[str]]
-"""What the ``topology`` message of the broadcast workload suggests to the nodes."""
+"""The neighbours of each node. The ``broadcast`` workload suggests them in its ``topology`` message."""
 
 
 def _build_neighbours(nodes: Sequence[str], are_linked: Callable[[int, int], bool]) -> Neighbours:

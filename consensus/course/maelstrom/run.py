@@ -50,9 +50,12 @@ START_S: Final = 30.0
 RECOVERY_S: Final = 10.0
 """Time that the nodes get to converge after the load has stopped."""
 RECOVERY_DELAYS: Final = 20
-"""On a network with latency, ``RECOVERY_S`` is extended by this many mean message delays."""
+"""The extra time to converge on a network with latency, in mean message delays. It adds to ``RECOVERY_S``."""
 PARTITION_INTERVALS_MIN: Final = 4
-"""The interval of faults is shortened if necessary, so that a run lasts at least this many intervals."""
+"""The least number of fault intervals in a run. An interval is the mean duration of a fault.
+
+In a short run, the interval is shortened until this many fit.
+"""
 
 
 class Plan(msgspec.Struct, frozen=True):

@@ -21,20 +21,32 @@ from consensus.course.maelstrom.operations import Findings
 from consensus.verification.checker.verdict import Anomaly
 
 REQUEST_SHARE_MIN: Final = 0.25
-"""A run gets no verdict if the machine was overloaded and less than this share of the requests was sent."""
+"""On an overloaded machine, the share of the planned requests that a run must send to get a verdict."""
 UNAVAILABLE: Final = 11
-"""The one definite error that a correct node gives because others are slow."""
+"""Maelstrom's error code for "temporarily unavailable".
+
+Of the errors that say that a request had no effect, it is the only one that a slow machine can excuse.
+"""
 DATA_ERRORS: Final = (20, 22, 30)
-"""No such key, another value, a conflict: errors that a correct node must give to an unlucky request."""
+"""Maelstrom's error codes for a missing key, a failed compare-and-set, and a conflict of transactions.
+
+A correct node gives these errors too, depending on the data.
+"""
 UNLUCKY_MAX: Final = 20
-"""Up to this many requests of a type may all get one of ``DATA_ERRORS`` by chance."""
+"""The most requests of one type that may all fail with one of ``DATA_ERRORS`` by mere chance.
+
+If no more were sent and none succeeded, the run gets no verdict instead of failing.
+"""
 
 LOST_SHARE_MAX: Final = 0.5
 """The machine counts as overloaded in a period if it stalled the run for more than this share of the time."""
 TICK_NS: Final = 50_000_000
 SAMPLE_NS: Final = 250_000_000
 SAMPLE_COST_FACTOR: Final = 50
-"""Nodes with many threads are sampled less often: the pause is at least this many times a sample's cost."""
+"""The pause between measurements of the machine's load is at least this many times the CPU time of one.
+
+Measuring nodes with many threads takes long, and would otherwise slow the run down.
+"""
 
 
 class LostTime:

@@ -16,9 +16,12 @@ from consensus.course.mark.table import Row, Table
 from consensus.course.mark.unpacking import table_in
 
 LINKS_MAX: Final = 50
-"""If a cell has more links than this, only the last ones are marked."""
+"""The most links to mark in one cell. If a cell has more, only the last ones are marked."""
 _CANVAS_QUESTION: Final = re.compile(r"\d+: ")
-"""Canvas heads a column of answers with the question's id and text, as in "123: What is..."."""
+"""Matches the start of a heading such as "123: What is...".
+
+The course system Canvas heads each column of answers with the question's id and text.
+"""
 _LAST_NUMBER: Final = re.compile(r"\b\d{1,3}$")
 type _Links = dict[int, dict[int, list[Link]]]
 """The links in a table, by column and then by row number. Cells without a link are left out."""
@@ -116,7 +119,8 @@ def _answer_columns(table: Table, links: _Links, notices: list[str]) -> list[int
 
     Doubtful cases are added to ``notices``.
 
-    Shuffled questions move between "Answer 1" and "Answer 2", so columns with one stem are judged together.
+    Columns whose headings differ only in a number are treated as one. A quiz may shuffle its questions, so
+    the same question can be under "Answer 1" for one student and under "Answer 2" for another.
     """
     groups = _by_stem(table.headings, sorted(links))
     titles = {stem: f"“{table.headings[columns[0]][:40]}”" for stem, columns in groups.items()}
@@ -159,7 +163,7 @@ def _by_stem(headings: list[str], columns: list[int]) -> dict[str, list[int]]:
 
 
 type _Moves = dict[str, dict[int, set[str]]]
-"""The moves in all links to one exercise, by the column's simplified heading and then by row number."""
+"""The sandbox moves in all links to one exercise, by column heading (without numbers) and then by row."""
 
 
 def _moves_by_exercise(groups: dict[str, list[int]], links: _Links) -> list[_Moves]:
@@ -175,7 +179,7 @@ def _moves_by_exercise(groups: dict[str, list[int]], links: _Links) -> list[_Mov
 
 
 def _alike_in_every_row(moves: _Moves) -> set[str]:
-    """Find the columns whose links have the same moves for every student, and return their headings' stems.
+    """The headings, without numbers, of the columns whose links have the same moves for every student.
 
     Such a column probably holds the question or a model answer, whatever the language of its heading. A
     column whose heading says "answer" is never returned.
@@ -190,7 +194,7 @@ def _alike_in_every_row(moves: _Moves) -> set[str]:
 
 
 def _given_by_the_teacher(exercises: list[_Moves]) -> set[str]:
-    """Find the columns whose links come from the teacher, and return their headings' stems.
+    """Find the columns whose links come from the teacher, and return their headings without numbers.
 
     Such a column has the same link for all students. Also, either another column has differing links to the
     same exercise, or this column's links have no moves while another's have.

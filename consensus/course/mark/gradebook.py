@@ -15,7 +15,11 @@ from consensus.course.mark.table import Row, Table, check_size, one_line, read_t
 from consensus.files.text import decode, decode_file
 
 _NUMBERED: Final = re.compile(r"(?:participant |teilnehmer\D{0,5})?0*(\d{1,20})")
-"""Moodle writes "Participant 7" in a worksheet, and 7 in an archive. Spreadsheets drop leading zeros."""
+"""Matches a student's numeric id, and captures the number without a prefix or leading zeros.
+
+Moodle writes the same id as "Participant 7" in one file and as 7 in another, and spreadsheets drop leading
+zeros.
+"""
 _DECIMAL: Final = re.compile(r"\d+([.,])(?:\d{1,2}|\d{4,5})(?: ?%)?")
 """Matches a number with a decimal point or comma, and captures that mark.
 

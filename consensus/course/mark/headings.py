@@ -1,4 +1,7 @@
-"""What the headings of course systems mean. Each pattern is for a whole heading, as :func:`stem` gives it."""
+"""Patterns that recognize the column headings in files from course systems such as Moodle.
+
+Each pattern must match a whole heading, after :func:`stem` has put it in lower case and removed its numbers.
+"""
 
 import re
 from typing import Final

@@ -9,7 +9,10 @@ from typing import Final, NamedTuple
 from urllib.parse import parse_qsl, unquote
 
 CELL_CHARS_MAX: Final = 100_000
-"""The rest of a longer cell is not searched. A link with six branches of 100 moves has a fifth of this."""
+"""How many characters of a cell are searched for links.
+
+Even a very long link, with six branches of 100 moves each, needs only a fifth of that.
+"""
 _ESCAPES_MAX: Final = 3
 _FIELDS: Final = "exercise|one|bank|map|nets|rule|story|moves|title|at"
 _HREF: Final = re.compile(r"""href\s*=\s*(?:"([^"]*)"|'([^']*)')""", re.IGNORECASE)

@@ -28,9 +28,9 @@ If a link has several, the first in this order wins.
 """
 _BY_HAND: Final = "so mark them by hand."
 _attempt = lru_cache(maxsize=1_024)(attempt)
-"""In a large class, many students find the same moves."""
+"""Plays a student's moves in an exercise. Results are cached, since many students find the same moves."""
 type Progress = Callable[[int, int], object]
-"""Gets how many students are marked, and how many there are."""
+"""A callback that gets the number of students marked so far, and the total number of students."""
 
 
 def mark(
@@ -184,9 +184,10 @@ def _difference(exercise: Exercise, link: Link) -> str:
 
 
 def _difference_of_variants(exercise: Exercise, link: Link) -> str:
-    """A sentence on how the link's variants differ from the exercise's; empty if they do not.
+    """A sentence on how the link's protocol variants differ from the exercise's; empty if they do not.
 
-    A link that only names the exercise need not list the variants, since it gets them from the exercise.
+    A variant is an optional change to the protocol in the sandbox. A link that only names the exercise need
+    not list the variants, since it gets them from the exercise.
     """
     wanted, given = set(exercise.variant.split(",")) - {""}, set(link.listed("variant"))
     if others := sorted(given - wanted):

@@ -1,4 +1,7 @@
-"""Finds the student to whom each row of a table belongs. Only an identifier can join two rows."""
+"""Finds the student to whom each row of a table belongs.
+
+Two rows count as the same student's only if they share an identifier. Equal names are not enough.
+"""
 
 import re
 import unicodedata

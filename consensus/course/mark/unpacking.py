@@ -19,7 +19,10 @@ from consensus.sandbox.shape import RefusedError
 _TABLES: Final = (".csv", ".tsv", ".xls", ".xlsx")
 _TEXTS: Final = (".html", ".htm", ".txt", ".md", ".url")
 _DOCUMENT_PARTS: Final = frozenset(("mimetype", "[Content_Types].xml", "Index/Document.iwa"))
-"""The files of LibreOffice, Microsoft Office and Numbers are archives too, with one of these in them."""
+"""File names that show a ZIP archive to be an office document, and not an archive of submissions.
+
+LibreOffice, Microsoft Office and Numbers save their documents as ZIP archives.
+"""
 _HIDDEN: Final = re.compile(r"(^|/)(__MACOSX/|\.[^./])")
 _BLACKBOARD: Final = re.compile(r"[^_]+_(?P<name>)(?P<id>.+?)_attempt_\d{4}-.*")
 _OWNERS: Final = (

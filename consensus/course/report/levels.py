@@ -9,7 +9,10 @@ import msgspec
 from consensus.benchmark.options import BenchOptions
 
 ROUNDS: Final = 6
-"""If the levels are equally fast, the chance that one of them wins all six rounds is only 1 in 32."""
+"""How many times each of the two consistency levels is benchmarked.
+
+If the levels are equally fast, the chance that one of them wins all six rounds is only 1 in 32.
+"""
 LEVEL_DESCRIPTIONS: Final = {
     "linearizable": "The leader answers once a majority of its cluster has acknowledged it after the read "
     "arrived, and everything chosen by then is applied: the read sees every transfer that was answered "

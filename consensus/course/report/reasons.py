@@ -16,7 +16,10 @@ from consensus.trace.words import in_words
 
 COMMITTED = "committed"
 DOWN_AT_START_CAUSE = "had failed before the set began and missed"
-"""Used in sentences like "n2 had failed before the set began and missed (3, 4, 1)"."""
+"""The words that explain the outdated balance of a node that was down when the test set began.
+
+They appear in sentences like "n2 had failed before the set began and missed (3, 4, 1)".
+"""
 
 
 class Reasons(msgspec.Struct, frozen=True):

@@ -123,7 +123,7 @@ class _FormRunner:
         return False
 
     async def run_stage(self, stage: Stage) -> None:
-        """Run the cases of a stage; whenever one of its banks is free, that bank runs the next case."""
+        """Run a group of cases on ``stage.banks`` temporary banks. A free bank takes the next case."""
         waiting_cases = deque(stage.cases)
         async with asyncio.TaskGroup() as group:
             for _ in range(stage.banks):
@@ -172,7 +172,11 @@ class _FormRunner:
 
 
 def _raise_if_cancelled() -> None:
-    """Raise CancelledError if this task was cancelled, so that the case is not blamed for the error."""
+    """Raise CancelledError if this task was cancelled.
+
+    Call this after catching an error. If the cancellation has caused the error, the form's case has not
+    failed.
+    """
     task = asyncio.current_task()
     if task is not None and task.cancelling():
         raise asyncio.CancelledError

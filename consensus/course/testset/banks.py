@@ -10,9 +10,10 @@ NODES_MAX: Final = 25
 FIRST_PROJECT_NODES: Final = 5
 """Default cluster size for sets from the course's first project, which uses a single cluster."""
 CLUSTER_ACCOUNTS_MIN: Final = 100
-"""A set's highest account hints at the size of the bank that it was written for.
+"""The fewest accounts per cluster that a remark may suggest for a test set.
 
-No size below this many accounts per cluster is suggested, since such a set is just a small example.
+If all accounts of a set lie in one cluster, a remark asks whether a smaller bank was meant. A set with very
+low account numbers is probably just a small example, and gets no such remark.
 """
 
 

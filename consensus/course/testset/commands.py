@@ -67,7 +67,10 @@ _LEVELS_WITH_SYNONYMS: Final = LEVELS | {
 COMMAND_FORMS: Final = "(s, r, amt), (s), F(n3), R(n3), LF"
 
 _USUAL_COMMAND: Final = re.compile(r"\( *(\d{1,18})(?: *, *(\d{1,18}) *, *(\d{1,18}))? *\)")
-"""Most commands of a large file have this form, and are parsed on a fast path."""
+"""Matches a plain ``(sender, receiver, amount)`` or ``(account)``.
+
+Most commands of a large file have this form, and are parsed on a fast path.
+"""
 _ONE_COMMAND: Final = re.compile(
     rf"{FAILURE}|(?:[a-z]+\s*)?\([^()]*\)|-\s*\d+(?:[.,]\d+)*(?:E\+?\d+)?", re.IGNORECASE
 )

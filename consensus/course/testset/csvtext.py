@@ -18,7 +18,7 @@ from consensus.files.transfer_table import rank_of_header
 
 BYTES_MAX: Final = 16 << 20
 ROWS_MAX: Final = 500_000
-"""The most rows in a file. This bounds the time spent on rows without a command, such as comments."""
+"""The most rows in a file of test sets. Rows without a command count too, since they take time to read."""
 
 _LOOK_ALIKES: Final = str.maketrans(
     {

@@ -76,7 +76,7 @@ class TestSet(msgspec.Struct, frozen=True):
     remarks: tuple[str, ...] = ()
 
     def on(self, nodes: Iterable[NodeId]) -> TestSet:
-        """The set as it runs on a bank of these nodes."""
+        """This set for a bank with ``nodes``: if the file lists no live nodes, all of ``nodes`` are live."""
         return msgspec.structs.replace(self, live=tuple(nodes)) if self.all_live else self
 
 
@@ -85,7 +85,7 @@ def read(path: Path) -> list[TestSet]:
 
 
 def read_data(path: Path) -> bytes:
-    """Read a file of test sets. If ``testcases/NAME`` is missing, read the bank's own file of that name."""
+    """Read a file of test sets. For a missing ``testcases/NAME``, read the one that ships with the bank."""
     shipped = project.folder() / path
     if path.parent == Path("testcases") and not path.exists() and shipped.exists():
         path = shipped

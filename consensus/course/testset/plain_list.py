@@ -21,7 +21,7 @@ from consensus.files.transfer_table import TableError, TransferTable
 from consensus.files.typed_lists import COMMENT, letter_account
 
 _SAMPLED_COMMANDS: Final = 1_000
-"""To tell whether a line is a title, at most this many of its commands are parsed."""
+"""The most commands to parse in a line, when deciding whether the line is a title or a list of commands."""
 _ACCOUNT: Final = r"(?:\d++|[a-j]|s\d++)\b"
 _VERB: Final = r"(?:transfer|send|pay|tx|balance|read|print\w++|fail|recover|[tfr])"
 _OPENING: Final = rf"(?:\w*+|{_VERB}\s++)\(\s*+"
@@ -58,10 +58,10 @@ _MONTH: Final = re.compile(r"(?:[a-z]{2,}\s++)?(?:0?[1-9]|1[0-2])\s++20\d\d", re
 Without brackets, commas or a third value, such a line is taken for a title and not for a mistyped command.
 """
 _PART_OF_A_COMMAND: Final = re.compile(r"\w\s*[,;]\s*\w+\s*[,;]\s*-?\d|(?<![\w ])\s*\(\s*\d|\d\s*,\s*\d+\)")
-"""Matches a fragment of a command.
+"""Matches a fragment of a command, such as ``1, 2, 3`` or ``(1``.
 
-Above a list of commands, a line with such a fragment is not skipped as a title. Above a table it is, since a
-table's title may look like that.
+A line with such a fragment above a list of commands may be a mistyped transfer, so the file is refused. Above
+a table, the line is skipped as a title.
 """
 _NODE: Final = r"[ns]\d\d?(?!\d)"
 _LIVE_NODES: Final = re.compile(
@@ -195,7 +195,10 @@ def _refuse_live_nodes(line: Cell, pattern: re.Pattern[str]) -> None:
 
 
 def title_remarks(titles: list[Row], above: str) -> tuple[str, ...]:
-    """A remark that names the title lines which were left out, apart from empty lines and comments."""
+    """A remark for the user that names the rows in ``titles``, which the parser has skipped.
+
+    ``above`` says what they stand above. If all are empty or comments, there is no remark.
+    """
     lines = [line for line in map(_as_one_cell, titles) if _without_comment(line)]
     if not lines:
         return ()

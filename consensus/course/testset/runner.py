@@ -35,11 +35,15 @@ LEADER_TIMEOUT_S: Final = 5.0
 ELECTION_HOLD_S: Final = 60.0
 """Maximum time for which elections are suspended at the start of a set.
 
-The runner normally resumes them before the first command. The limit matters only if the runner exits earlier.
+The runner normally allows elections again before the first command. The limit matters only if it exits
+earlier.
 """
 CONCURRENT_MAX: Final = 1_000
 TRACED_COMMANDS_MAX: Final = 100
-"""The transfers of a longer set are never traced in full: the nodes would drop part of their events."""
+"""The most commands that a test set may have for its transfers to be traced in full.
+
+A longer set would produce so many trace events that the nodes would drop some.
+"""
 
 
 class SetRunner:
@@ -213,7 +217,7 @@ class _Run:
         )
 
     async def _find_leader(self) -> NodeId:
-        """The leader of the only cluster with accounts; 0 if it has no leader, or if there are several."""
+        """The leader of a bank that began with one cluster; 0 if it has none, or began with several."""
         cluster, *others = self._topology.first_clusters
         return 0 if others else leaders_in(await self._admin.statuses()).get(cluster.id, 0)
 

@@ -1,7 +1,7 @@
 """Exhaustive search of two-phase commit and migration, with the real code above Paxos (ADR 71).
 
-A cluster is one leader and a log to which it appends. Every state that a cluster has been in may act as a
-deposed leader for ever, and every message stays deliverable for ever. Read the modules in this order:
+A cluster is one leader and a log to which it appends. A deposed leader may go on answering for ever, from any
+state that its cluster has been in. Every message stays deliverable for ever. Read the modules in this order:
 
 * ``scopes``: what the client and the operator ask for, and the bounds of each search.
 * ``leader``: a real replica whose Paxos is replaced by a list, and which can return to any earlier state.

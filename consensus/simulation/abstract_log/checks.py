@@ -60,7 +60,7 @@ def check_bank(transfers: Sequence[Transfer], clusters: Sequence[Applied]) -> se
 
 
 def check_replies(transfers: Sequence[Transfer], committed: set[Transfer], replies: Iterable[object]) -> None:
-    """Raises :class:`ViolationError` if the client was told something false, or the core has failed."""
+    """Raise :class:`ViolationError` if the client was told something false, or a replica raised an error."""
     winners: dict[int, int] = {}
     for reply in replies:
         if isinstance(reply, Raised):
@@ -78,8 +78,8 @@ def check_replies(transfers: Sequence[Transfer], committed: set[Transfer], repli
 def check_openings(scope: Scope, clusters: Sequence[Applied], replies: Iterable[object]) -> None:
     """Raise :class:`ViolationError` if an opening ran twice, or an opened account was reported as unknown.
 
-    In these searches, the client sends transfers only after its first opening is answered. So the first new
-    account must exist for all of them.
+    Only the first new account is checked. The search's client sends its transfers after that account's
+    opening is answered, so the account must exist for all of them.
     """
     first_id = ACCOUNTS * scope.clusters + 1
     if max(each.machine.state.accounts_total for each in clusters) >= first_id + scope.openings:

@@ -45,12 +45,16 @@ from consensus.simulation.abstract_log.scopes import SESSION, Retirement
 
 CONNECTION: Final = 1
 CLOCK_START_US: Final = 10**15
-"""The clock starts here, so any number at least this large in a state is a time.
+"""The initial time of the replica's clock.
 
-States that differ only in their times count as equal.
+It is so large that any number from here on can be recognized as a time. The search ignores such numbers when
+it compares states.
 """
 WAIT_US: Final = 10_000_000
-"""The clock stands still, but for this jump before a Wake. It outlasts every timeout."""
+"""How far the clock jumps before the replica gets a timer event (Wake). This exceeds every timeout.
+
+At all other steps, the clock stands still.
+"""
 IGNORED_FIELDS: Final = frozenset(
     {"freezes", "_next_hint_index", "_page_changed_at", "_answered_us", "_formed"}
 )
@@ -98,9 +102,9 @@ class LeaderState:
 def takes_a_number(entries: list[Entry]) -> bool:
     """Whether a batch with these ``entries`` needs a slot number of its own in the search.
 
-    If every batch had one, each order of events would give a different state. So a batch reuses the previous
-    number, unless the protocol compares its number with others. That applies to a batch that prepares a
-    transaction, a bulk or a migration, and to a no-op.
+    If every batch had one, the same events in another order would give other slot numbers, and the search
+    would have far more states. So a batch reuses the previous number, unless the protocol compares its number
+    with others. That applies to a batch that prepares a transaction, a bulk or a migration, and to a no-op.
     """
     is_no_op = entries in ([], [Finish([])])
     return is_no_op or any(isinstance(entry, CrossPrepare | AnyBulk | MovePrepare) for entry in entries)
@@ -212,7 +216,7 @@ class AbstractLeader(Replica):
         self._propose_queued()
 
     def take_over(self, recovered: Iterable[Proposal]) -> None:
-        """Simulate a change of leader: apply the ``recovered`` proposals, and resume the unfinished work.
+        """Simulate a change of leader: apply the old leader's ``recovered`` proposals, and resume its work.
 
         The new leader keeps the old one's shard map.
         """

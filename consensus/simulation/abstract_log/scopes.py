@@ -16,12 +16,12 @@ from consensus.protocol.types import SESSION_BYTES, AccountId, ClusterId
 
 SESSION: Final = b"s" * SESSION_BYTES
 ACCOUNTS: Final = 10
-"""In each cluster: cluster 1 begins with the accounts 1 to 10, cluster 2 with 11 to 20, and so on."""
+"""The number of initial accounts per cluster: cluster 1 has 1 to 10, cluster 2 has 11 to 20, and so on."""
 BALANCE: Final = 1_000
 BID: Final = 10**9
-"""A resolve whose payer is at least this number is a *bid*.
+"""The lowest *bid*: a number with which a resumed ``transfer_many`` competes for the right to continue.
 
-A bid is the test-and-set by which a resumed ``transfer_many`` claims the sole right to continue.
+A bid is sent as a resolve request, in the field for the payer. No account has so high an id.
 """
 
 Request = Submit | SubmitPackedBulk | ResolveRequest

@@ -41,9 +41,10 @@ class Reach(NamedTuple):
 
 
 class _Round:
-    """One round of the search, in which the messages in the bit mask ``known`` are taken into account.
+    """One round of the search. It considers only the messages in the bit mask ``known``, from earlier rounds.
 
-    It numbers each *rule*, a pair of a known message and a deposed leader's answer to that message.
+    A *rule* is a pair of such a message and a deposed leader's answer to it. The round numbers the rules, so
+    that a set of them can be a bit mask.
     """
 
     def __init__(self, world: World, known: int) -> None:
@@ -53,10 +54,11 @@ class _Round:
         remember(self, self._of_deposed, self._of_past, self._spent)
 
     def reach(self, state: State) -> Reach:
-        """Compute the :class:`Reach` of ``state``, by which the search compares it with others.
+        """Compute the :class:`Reach` of ``state``, by which the search compares it with other states.
 
-        A deposed leader's rule makes no difference once its answer has been sent. All such rules are
-        therefore included, so that states do not differ by them.
+        A *rule* says how a deposed leader would answer a message. Once that answer is in the network, it no
+        longer matters whether a state has the rule. Every such rule is therefore counted as present, so that
+        more states compare as equal.
         """
         rules = union(map(self._of_past, state.pasts)) | self._spent(state.network)
         return Reach(state.network, rules, state.elections, state.timeouts)
@@ -78,9 +80,10 @@ class _Round:
 
 
 class LogSearch:
-    """One search. ``on_progress`` gets the result so far, every :data:`PROGRESS_EVERY` states.
+    """Searches all states of one scope for a violated invariant.
 
-    ``found.states`` adds up the visits of all rounds.
+    ``on_progress`` is called with the result so far, every :data:`PROGRESS_EVERY` states. The search runs in
+    several rounds, and ``found.states`` counts a state once for each round that visits it.
     """
 
     def __init__(self, scope: Scope, on_progress: Callable[[Found], None] = lambda found: None) -> None:
@@ -91,7 +94,7 @@ class LogSearch:
         self._has_got_through = False
         """Whether in some state every transfer has committed and every move has arrived."""
         self._sent = 0
-        """Every message of every state so far."""
+        """The bit mask of all messages that were sent in any state visited so far."""
         remember(self, self._verdict)
 
     def run(self) -> Found:
@@ -108,7 +111,7 @@ class LogSearch:
         return self._summary()
 
     def _visit(self, round: _Round) -> list[Step] | None:
-        """Returns the path to a violation, if there is one."""
+        """Run one round of the depth-first search. Returns the path to a violation, or None."""
         world, found = self.world, self.found
         first = world.first_state()
         if self._violation_in(first):

@@ -166,7 +166,7 @@ def _proposals(proposals: Iterable[Proposal]) -> str:
 
 
 def _details(content: Any) -> str:
-    """The rows of a message or an entry, in brackets."""
+    """The main contents of a message or a log entry in words, such as its transactions, in brackets."""
     match content:
         case migration.MapNews():
             facts = [

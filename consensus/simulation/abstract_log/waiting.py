@@ -26,7 +26,10 @@ from consensus.simulation.config import topology_of
 from consensus.simulation.small_world import ViolationError
 
 ATTEMPTS_MAX: Final = 12
-"""A cluster that makes more attempts runs a transaction again without end."""
+"""The most attempts that a cluster may make to prepare transactions.
+
+Beyond that, the search reports that a transaction is retried without end.
+"""
 SCOPES: Final[dict[str, tuple[tuple[AccountId, ...], ...]]] = {
     "waiting-pair": ((1, 11), (11, 1)),
     "waiting-wide": ((1, 2, 11), (1, 12), (2, 13)),
@@ -36,7 +39,10 @@ SCOPES: Final[dict[str, tuple[tuple[AccountId, ...], ...]]] = {
     "waiting-ring": ((1, 11), (11, 21), (21, 1)),
     "waiting-third-party": ((1, 11, 21), (21, 11)),
 }
-"""The transactions, oldest first. Each is a payer and its receivers."""
+"""The transactions of each search, by the search's name, oldest first.
+
+Each transaction is a tuple of accounts: the payer, and then the receivers.
+"""
 
 
 class Letter(NamedTuple):
@@ -55,7 +61,7 @@ class State(NamedTuple):
 
 
 type Step = Letter | ClusterId
-"""A letter arrives, or a cluster's oldest proposal is chosen."""
+"""A step of the search: a message arrives, or the cluster with this id chooses its oldest proposal."""
 
 
 class WaitingSearch:

@@ -56,13 +56,14 @@ class Told(msgspec.Struct, frozen=True):
     status: int
     statuses: bytes
     bid: int = 0
-    """If the transaction is a test-and-set, the bid that has won."""
+    """If this answers a bid of a resumed ``transfer_many``, the bid that has won; otherwise 0."""
 
 
 class Raised(msgspec.Struct, frozen=True):
     """An exception that the replica code has raised, wrapped as a message.
 
-    The search reports it only when it reaches a state in which this message has been sent.
+    The search also computes steps that it never takes. So it reports the exception only when it reaches a
+    state whose network holds this message.
     """
 
     error: str
@@ -101,7 +102,8 @@ class Effect(NamedTuple):
 class State(NamedTuple):
     """A state of the bank. ``leaders`` has each cluster's leader, and ``pasts`` its deposed leaders.
 
-    ``elections`` and ``timeouts`` count how many of each may still happen.
+    ``network`` is the bit mask of the messages sent so far. ``elections`` and ``timeouts`` count how many of
+    each may still happen.
     """
 
     leaders: tuple[LeaderState, ...]
@@ -162,8 +164,9 @@ class World:
     def steps(self, state: State) -> list[Step]:
         """The steps that are possible in ``state``.
 
-        If a leader has the most open proposals that the scope allows, only its steps are taken. That loses
-        nothing, since such a leader takes no message.
+        A leader takes no message while it has as many unchosen proposals as the scope allows. If there is
+        such a leader, only its steps are returned. The other clusters cannot affect it, so their steps can
+        wait.
         """
         return [
             step
@@ -186,7 +189,7 @@ class World:
         return len(leader.in_flight) >= self.scope.window
 
     def _settled(self, leaders: tuple[LeaderState, ...], pasts: tuple[int, ...], network: int) -> int:
-        """Add to ``network`` every message that can be sent without changing a leader, and return the set."""
+        """The bit mask ``network``, plus every message that can be sent without changing a leader's state."""
         while True:
             before = network
             network |= self._requests(network & self.addressed_to[OUTSIDE])
@@ -265,10 +268,10 @@ class World:
         return Effect(replica.state(), self._sent(replica))
 
     def recovered(self, leader: LeaderState, step: Step) -> list[Proposal]:
-        """The entries that the election ``step`` appends to the log.
+        """The proposals that a new leader appends to the log in the election ``step``.
 
-        They are the old proposals that survive, in their slots, and then a no-op that stands for the
-        NEW-VIEW.
+        They are those proposals of earlier leaders that survive the election, and then a no-op that stands
+        for the NEW-VIEW.
         """
         proposals = [each for each, is_kept in zip(leader.in_flight, step.kept, strict=False) if is_kept]
         slot = proposals[-1].slot if proposals else leader.bank.slot
@@ -300,7 +303,8 @@ class World:
     def answer(self, deposed: int, letter: int) -> int:
         """The bit mask of the messages that a deposed leader may send on receiving message ``letter``.
 
-        That leader may have had other proposals in flight, so a client's request is tried in several slots.
+        A client's request is tried once for each slot in which that leader might propose it. The slot depends
+        on how many other proposals the leader had in flight.
         """
         leader, content = self.deposed[deposed], self.letters[letter].content
         if isinstance(content, Revived):

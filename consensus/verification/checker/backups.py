@@ -12,7 +12,10 @@ from consensus.verification.checker.openings import last_opened_before
 from consensus.verification.checker.verdict import Anomaly
 
 TORN: Final = "torn"
-"""The reason of a backup that failed its own check. No fault excuses that."""
+"""The ``reason`` in the history for a backup that failed because its snapshot was inconsistent.
+
+That is always an anomaly, whatever faults were injected.
+"""
 
 
 def check(history: History) -> list[Anomaly]:

@@ -14,11 +14,17 @@ from consensus.verification.checker.history import FOREVER_NS
 from consensus.verification.checker.search import Timed
 
 STARTS_EACH_END: Final = 20
-"""Of the operations that lie on a cycle, the search always starts from this many first and last ones."""
+"""How many of the earliest, and of the latest, operations on cycles are always tried as a starting point.
+
+The search for a short cycle starts from the others only while ``VISITS_MAX`` allows.
+"""
 VISITS_MAX: Final = 500_000
-"""The other operations are tried until the searches have reached this many nodes."""
+"""The budget of visited graph nodes for finding a shortest cycle.
+
+Once it is used up and the starting points of ``STARTS_EACH_END`` are tried, the best cycle so far is taken.
+"""
 CYCLE_MIN: Final = 2
-"""No cycle has fewer operations, so the search stops at a cycle of this length."""
+"""The fewest operations that a cycle can have. The search for a short cycle stops at this length."""
 
 
 class Graph[Item: Timed]:

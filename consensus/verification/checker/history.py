@@ -28,9 +28,9 @@ FOREVER_NS: Final = 2**62
 _DELTA_MAX: Final = 2**62
 _COUNT_MAX: Final = 4_096
 _AHEAD_MAX: Final = 1
-"""How far beyond the last existing account a request's id may be.
+"""By how much an account id in a history may exceed the highest id that can exist at that point.
 
-A client may try the next id to be opened.
+A client may try to use the next id before it is opened.
 """
 _DESCRIBED_ACCOUNTS_MAX: Final = 8
 

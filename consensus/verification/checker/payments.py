@@ -19,7 +19,10 @@ from consensus.verification.checker.verdict import Anomaly
 from consensus.verification.checker.version_order import Chain, VersionGap, chains_of
 
 SUSPECTS_MAX: Final = 15
-"""To explain a gap, this many of the latest payments before it are tried, alone or combined."""
+"""How many recent payments are considered as the cause of an unexplained change of a balance.
+
+The limit applies separately to the refused payments and to the others. They are tried alone and combined.
+"""
 
 
 def check(history: History) -> list[Anomaly]:

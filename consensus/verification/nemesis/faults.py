@@ -117,7 +117,10 @@ class Injector:
             return None
 
     async def _call_or_undo(self, node: NodeId, undo: Undo, command: str, **arguments: Any) -> None:
-        """Send the command that causes a fault. Without an answer it may still take effect, so undo it."""
+        """Send ``node`` the command that causes a fault.
+
+        If there is no answer, the fault may still take effect. So it is undone before the error is raised.
+        """
         try:
             await self._admin.call(node, command, timeout_s=CALL_TIMEOUT_S, **arguments)
         except TimeoutError, ConnectionError:

@@ -122,10 +122,13 @@ class Outcome(msgspec.Struct):
     outages: list[Outage] = []
     rest: RestCounters = msgspec.field(default_factory=RestCounters)
     after_restores: list[Anomaly] = []
-    """What the fault ``restore`` has found. It is not part of the history."""
+    """The anomalies that were found after backups were restored.
+
+    Restores run after the history is complete, so the checker does not see them.
+    """
     started_s: float = 0.0
     faults_at_once: int = 0
-    """How many faults did not wait for a commit after the one before."""
+    """How many faults were injected without waiting for their cluster to commit after its previous fault."""
 
     @property
     def injected(self) -> dict[str, int]:
@@ -178,7 +181,8 @@ class Outcome(msgspec.Struct):
 def _further_faults(gap: Gap, faults: list[Period]) -> list[Gap]:
     """The periods of the faults that overlap ``gap``, a time without commits, except the earliest fault.
 
-    These periods may excuse the gap. A single fault does not, since a cluster must overcome that in time.
+    A cluster must commit again soon after one fault. But a further fault during its recovery may delay it, so
+    these periods are not held against the cluster.
     """
     durations = sorted(Gap(fault.begin_s, fault.undone_s) for fault in faults)
     return [one for one in durations if one.begin_s < gap.end_s and one.end_s > gap.begin_s][1:]

@@ -38,7 +38,7 @@ AMOUNT_MAX: Final = 150
 PAUSE_S: Final = 0.05
 SHORT_TIMEOUT_S: Final = 4.0
 LONG_TIMEOUT_S: Final = 15.0
-"""Half of the clients use this request timeout, which exceeds the site's database timeout."""
+"""The request timeout of the clients that pay across clusters. It exceeds the site's database timeout."""
 REPEAT_PROBABILITY: Final = 0.1
 """The probability that a client, after a request, also resends an old one with its original key."""
 FINISHED_REQUESTS_MAX: Final = 20

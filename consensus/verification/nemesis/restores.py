@@ -44,9 +44,10 @@ type Ask = Callable[[], Awaitable[list[str] | None]]
 
 
 class Entry(NamedTuple):
-    """A payment request, with its transfers' final statuses (``told``), which arrived at ``ended_s``.
+    """A request for one or more ``transfers``, and its answer.
 
-    Calling ``ask`` sends the same request again.
+    ``told`` has the final status of each transfer, and ``ended_s`` is when the answer arrived. Calling
+    ``ask`` sends the same request again.
     """
 
     transfers: Sequence[Transfer]

@@ -54,14 +54,17 @@ READ_SHARE: Final = 0.3
 HUB_SHARE: Final = 0.4
 """Share of the load's operations that touch the hub, so that convoys form."""
 HUB_INTERVAL_S: Final = 3.0
-"""After this time, another account becomes the hub."""
+"""How long one account stays the hub, which takes part in many transfers, before another takes over."""
 AUDIT_INTERVAL_S: Final = 5.0
 """Interval between audits, which sum all balances."""
 BACKUP_INTERVAL_S: Final = 1.0
 BACKUPS_KEPT: Final = 8
 """The number of recent backups that are kept. The oldest of them is the one that is restored."""
 BOOKED_ACCOUNTS: Final = 4
-"""With the fault ``restore``, this many accounts of each cluster are taken from the load clients."""
+"""How many accounts of each cluster are reserved for the payments that test the fault ``restore``.
+
+The ordinary load does not use them.
+"""
 AMOUNT_MAX: Final = 300
 BULK_SIZE: Final = 60
 BULK_INTERVAL_S: Final = 0.05
@@ -216,7 +219,10 @@ class _Run:
         )
 
     def _shared_accounts(self) -> list[AccountId]:
-        """The accounts that the load clients share: all except those of the probes and the payers."""
+        """The accounts for the load clients: the first ones of each cluster, except the probe's two.
+
+        With a site, the range is shorter, because the REST clients need accounts of their own.
+        """
         accounts: list[AccountId] = []
         for cluster in self._bank.topology.clusters:
             first_account = cluster.first_account + 2  # the probe has the first two accounts

@@ -46,7 +46,7 @@ AT_ONCE_SHARE: Final = 1 / 3
 """Probability that a node's fault follows the one before it without waiting for a commit or a pause."""
 SITE_FAULT_RANGE_S: Final = (0.5, 4.0)
 SITE_PAUSE_RANGE_S: Final = (1.0, 6.0)
-"""The shortest and longest pause between two faults of the site. Clients need that time to use the site."""
+"""The shortest and longest pause between two faults of the site, in which clients can get answers."""
 DATABASE_FAULT_DURATIONS_S: Final = (1.0, 4.0, 13.0)
 """The possible durations of a database fault. The longest exceeds the site's timeout for a database lock."""
 NETWORK_FAULT_RANGE_S: Final = (2.0, 8.0)

@@ -19,7 +19,7 @@ ENVELOPE_FIELDS: Final = ("type", "msg_id", "in_reply_to")
 
 
 class Options(msgspec.Struct, frozen=True):
-    """Maelstrom's options that shape the requests, with its defaults."""
+    """The options that determine which requests a workload generates. The defaults are Maelstrom's."""
 
     key_count: int = 10
     max_txn_length: int = 4
@@ -103,7 +103,10 @@ class Workload(ABC):
         return {}
 
     def latencies_ms(self) -> dict[str, dict[str, float]]:
-        """Quantiles of latencies other than those of requests, by name."""
+        """Quantiles of the delays that only this workload measures, by name. By default there are none.
+
+        An example is the time until an added value appears in every read.
+        """
         return {}
 
     def _check_reply_format(self, operation: Operation) -> bool:

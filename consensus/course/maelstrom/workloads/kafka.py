@@ -23,10 +23,13 @@ from consensus.course.maelstrom.workloads.base import DEFAULTS, RETRY_S, Ask, Ke
 from consensus.course.maelstrom.workloads.sets import Done
 
 REASSIGN_SHARE: Final = 1 / 8
-"""How often a client chooses other logs to follow instead of polling."""
+"""The probability that a client, instead of polling, chooses other logs to read from."""
 FOLLOWED_MAX: Final = 3
 FINAL_POLL_KEYS: Final = 8
-"""Keys in one final poll. A node that fetches each message from a service would time out on all keys."""
+"""The most logs to ask for in one poll, when all logs are read at the end of a run.
+
+A node may fetch each message from a storage service, so a poll of all logs at once could time out.
+"""
 
 
 class SendOk(msgspec.Struct):
@@ -50,7 +53,7 @@ class Entry(NamedTuple):
 
 
 class Log:
-    """What the answers have shown of one key."""
+    """What the nodes' answers have revealed about one append-only log."""
 
     def __init__(self) -> None:
         self.sends: dict[int, Operation | None] = {}
@@ -62,10 +65,10 @@ class Log:
         self.polled: dict[int, Operation] = {}
         """The first poll that returned each message."""
         self.polls: list[tuple[Operation, list[int]]] = []
-        """Each poll that returned messages in order, with their offsets."""
+        """The polls whose messages came in the order of their offsets, each with these offsets."""
         self.last_send_by_client: dict[str, Operation] = {}
         self.committed = -1
-        """The highest offset that a client has asked to commit."""
+        """The highest offset that a client has sent in ``commit_offsets`` for this log; -1 if none."""
         self.listings: list[tuple[Operation, int]] = []
         """The answers that reported a higher committed offset than any client had asked to commit.
 

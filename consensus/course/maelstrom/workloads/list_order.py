@@ -43,7 +43,7 @@ MODELS: Final = {
     "read-committed": Model(reads_before_writes=False, real_time=False),
     "read-uncommitted": Model(reads_before_writes=False, real_time=False, committed_reads=False),
 }
-"""From the strongest to the weakest. Each implies all that follow it."""
+"""The consistency models by name, from the strongest to the weakest. Each implies all that follow it."""
 REASONS: Final = {"real time": "it was answered before the next one began"}
 """Each edge of the graph carries a reason. This expands the reason that :class:`Graph` adds by itself."""
 

@@ -118,7 +118,7 @@ def _order_stale_reads(
     """Add the edges that expose stale reads of ``key`` under strict serializability.
 
     A transaction that read a value must precede every write that began after that value's write was answered.
-    One edge is enough: to the one of those later writes that was answered first.
+    The reader gets only one edge, to whichever of those later writes was answered first.
     """
     by_begin = sorted(writers, key=lambda writer: writer.begin_ns)
     first_answered = list(by_begin)  # among the writers from each index on
